@@ -72,7 +72,7 @@ def read_compose(path: Path) -> None:
 
 
 def read_kubernetes(path: Path) -> None:
-    load_objects([(path.name, path.read_text())]).asked.request()
+    load_objects([(path.name, path.read_text())]).builder.request()
 
 
 def main() -> None:

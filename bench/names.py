@@ -18,9 +18,9 @@ from pathlib import Path
 
 import dns.message
 
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.zone import Zone
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.roles.threads import SideLoop
+from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
 from swarmpy.pb.objects_pb2 import NetworkAddress
@@ -33,9 +33,9 @@ WINDOW = 32
 STALL_MS = 20
 
 
-def book() -> Book:
+def build_zone() -> Zone:
     """Return 1,000 services of 10 tasks."""
-    return Book(
+    return Zone(
         ServiceEndpoints(
             id=f"s{n}",
             name=f"shop_web{n}",
@@ -57,7 +57,7 @@ def book() -> Book:
     )
 
 
-def ask(results: multiprocessing.Queue[tuple[float, list[float]]]) -> None:
+def send_queries(results: multiprocessing.Queue[tuple[float, list[float]]]) -> None:
     """Measure throughput under a flood of queries, then the latency of sequential ones."""
     queries = [dns.message.make_query(f"web{n}.shop", "A").to_wire() for n in range(SERVICES)]
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
@@ -77,20 +77,20 @@ def ask(results: multiprocessing.Queue[tuple[float, list[float]]]) -> None:
         waits = []
         began = time.perf_counter()
         while time.perf_counter() - began < SECONDS:
-            asked = time.perf_counter()
+            sent_at = time.perf_counter()
             sock.send(rng.choice(queries))
             sock.recv(2000)
-            waits.append((time.perf_counter() - asked) * 1000)
+            waits.append((time.perf_counter() - sent_at) * 1000)
             time.sleep(0.002)
     results.put((rate, sorted(waits)))
 
 
-async def measured(what: str, *, busy: bool) -> None:
+async def measure(what: str, *, busy: bool) -> None:
     spawn = multiprocessing.get_context("spawn")
     results: multiprocessing.Queue[tuple[float, list[float]]] = spawn.Queue()
-    asking = spawn.Process(target=ask, args=(results,))
-    asking.start()
-    while asking.is_alive() and results.empty():
+    client = spawn.Process(target=send_queries, args=(results,))
+    client.start()
+    while client.is_alive() and results.empty():
         if busy:
             until = time.perf_counter() + STALL_MS / 1000
             while time.perf_counter() < until:
@@ -105,7 +105,7 @@ async def main() -> None:
     for where in ("loop", "thread"):
         server = DnsServer("bench", SystemClock(), random.SystemRandom(), port=PORT)
         began = time.perf_counter()
-        server.install(book())
+        server.install(build_zone())
         made_ms = (time.perf_counter() - began) * 1000
         if where == "loop":
             running = asyncio.ensure_future(server.run())
@@ -115,7 +115,7 @@ async def main() -> None:
             running.cancel()
             await asyncio.gather(running, return_exceptions=True)
         else:
-            side = SideLoop("names")
+            side = LoopThread("names")
             async with side.running():
                 running = asyncio.ensure_future(side.run(server.run()))
                 await asyncio.sleep(0.1)
@@ -127,8 +127,8 @@ async def main() -> None:
 
 
 async def _both(where: str) -> None:
-    await measured(f"{where}, idle", busy=False)
-    await measured(f"{where}, busy half the time", busy=True)
+    await measure(f"{where}, idle", busy=False)
+    await measure(f"{where}, busy half the time", busy=True)
 
 
 if __name__ == "__main__":

@@ -22,7 +22,7 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.ids import IdSource
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.security.data_keys import DataKeys
@@ -33,7 +33,7 @@ GOAL_MS = 20.0
 ROUNDS = 5
 
 
-def filled(tasks: int) -> Store:
+def build_store(tasks: int) -> Store:
     store = Store(SystemClock(), IdSource(random.Random(1)))
     for number in range(tasks):
         row = task(f"task{number:08d}", on=f"node{number % 100}")
@@ -64,7 +64,7 @@ async def beat(stall: Stall) -> None:
         last, last_cpu = now, now_cpu
 
 
-async def stalled(work: Awaitable[object]) -> Stall:
+async def measure_stall(work: Awaitable[object]) -> Stall:
     """Return the longest event loop stall during `work`."""
     stall = Stall()
     beating = asyncio.ensure_future(beat(stall))
@@ -77,7 +77,7 @@ async def stalled(work: Awaitable[object]) -> Stall:
     return stall
 
 
-def say(what: str, stalls: list[Stall], verdict: str = "") -> None:
+def print_row(what: str, stalls: list[Stall], verdict: str = "") -> None:
     clock_ms = max(stall.clock_s for stall in stalls) * 1000
     median_ms = statistics.median(stall.clock_s for stall in stalls) * 1000
     cpu_ms = max(stall.cpu_s for stall in stalls) * 1000
@@ -90,9 +90,9 @@ def say(what: str, stalls: list[Stall], verdict: str = "") -> None:
 
 async def measure(store: Store, directory: Path) -> None:
     rng = random.SystemRandom()
-    sealing = Sealing("bench", DataKeys.create(rng), rng)
+    encryption = Encryption("bench", DataKeys.create(rng), rng)
     chunk_bytes = RaftSettings().snapshot_chunk_bytes
-    files = SnapshotStore(LocalDisk(), directory, SystemClock(), chunk_bytes, sealing)
+    files = SnapshotStore(LocalDisk(), directory, SystemClock(), chunk_bytes, encryption)
     files.recover()
     sizes = []
 
@@ -102,12 +102,12 @@ async def measure(store: Store, directory: Path) -> None:
     async def in_one_go() -> None:
         b"".join(store.as_bytes())
 
-    say("idle", [await stalled(asyncio.sleep(1)) for _ in range(ROUNDS)])
-    written = [await stalled(write(index + 1)) for index in range(ROUNDS)]
+    print_row("idle", [await measure_stall(asyncio.sleep(1)) for _ in range(ROUNDS)])
+    written = [await measure_stall(write(index + 1)) for index in range(ROUNDS)]
     is_met = max(stall.cpu_s for stall in written) * 1000 <= GOAL_MS
     verdict = f"goal {GOAL_MS:g} ms of CPU: {'met' if is_met else 'MISSED'}"
-    say(f"snapshot written: {sizes[0] / 1e6:.0f} MB", written, verdict)
-    say("serialized in one step", [await stalled(in_one_go())])
+    print_row(f"snapshot written: {sizes[0] / 1e6:.0f} MB", written, verdict)
+    print_row("serialized in one step", [await measure_stall(in_one_go())])
 
 
 def main() -> None:
@@ -115,7 +115,7 @@ def main() -> None:
     parser.add_argument("--tasks", type=int, default=100_000)
     parser.add_argument("--directory", type=Path)
     options = parser.parse_args()
-    store = filled(options.tasks)
+    store = build_store(options.tasks)
     with tempfile.TemporaryDirectory(dir=options.directory) as directory:
         asyncio.run(measure(store, Path(directory) / "snapshots"))
 

@@ -37,7 +37,7 @@ def main() -> None:
             for _ in range(TURNS):
                 for way, file in files.items():
                     took[way] += _write(file, os.urandom(size))
-            print(f"{size:6} bytes:  " + ",  ".join(f"{w}: {_words(t)}" for w, t in took.items()))
+            print(f"{size:6} bytes:  " + ",  ".join(f"{w}: {_format(t)}" for w, t in took.items()))
 
 
 def _write(file: AppendFile, record: bytes) -> list[float]:
@@ -51,7 +51,7 @@ def _write(file: AppendFile, record: bytes) -> list[float]:
     return took
 
 
-def _words(took_ms: list[float]) -> str:
+def _format(took_ms: list[float]) -> str:
     return f"median {statistics.median(took_ms):.3f} ms, mean {statistics.mean(took_ms):.3f} ms"
 
 

@@ -27,7 +27,7 @@ import docker
 from bench.process_usage import rss_mb
 from swarmpy import Client
 from swarmpy.daemon.bootstrap import prepare_first
-from swarmpy.daemon.keys.key_choice import KeyWish
+from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import Settings
 from swarmpy.pb.specs_pb2 import ContainerSpec, ReplicatedMode, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import UpdateConfig
@@ -49,7 +49,7 @@ def until(condition: Callable[[], bool], pause_s: float = 0.02) -> float:
     return time.monotonic()
 
 
-class Floor:
+class EngineBaseline:
     """The baseline: the engine alone, at its best request concurrency."""
 
     def __init__(self, engine: docker.DockerClient) -> None:
@@ -61,18 +61,18 @@ class Floor:
     def _create(self, count: int) -> float:
         began = time.monotonic()
         with ThreadPoolExecutor(FLOOR_THREADS) as pool:
-            made = list(
+            containers = list(
                 pool.map(
                     lambda _: self._engine.containers.run(IMAGE, SLEEP, detach=True), range(count)
                 )
             )
         took_s = time.monotonic() - began
-        for container in made:
+        for container in containers:
             container.remove(force=True)
         return took_s
 
 
-class Ours:
+class SwarmPyNode:
     """A node of SwarmPy through its SDK."""
 
     def __init__(self, client: Client, engine: docker.DockerClient) -> None:
@@ -213,7 +213,7 @@ async def node(host: str) -> AsyncIterator[tuple[Client, int]]:
                 docker_host=host,
                 socket_path=state_dir / "swarmpy.sock",
             ),
-            KeyWish(f"file:{root}/key"),
+            KeyOptions(f"file:{root}/key"),
         ).settings
         argv = [sys.executable, "-m", "swarmpy.daemon", str(state_dir)]
         with (state_dir / "daemon.log").open("wb") as log:
@@ -246,10 +246,10 @@ def show(what: str, found: dict[str, float], goal: str = "") -> None:
 async def run(host: str, *, quick: bool) -> None:
     engine = docker.DockerClient(base_url=host, max_pool_size=32, timeout=60)
     times = 1 if quick else 3
-    floor, swarm = Floor(engine), Swarm(engine, host)
+    floor, swarm = EngineBaseline(engine), Swarm(engine, host)
     engine.swarm.init(advertise_addr="127.0.0.1", listen_addr="127.0.0.1:2477")
     async with node(host) as (client, pid):
-        ours = Ours(client, engine)
+        ours = SwarmPyNode(client, engine)
         for count in (1, 10) if quick else (1, 10, 50):
             found = await rounds(
                 times,

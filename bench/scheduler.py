@@ -16,8 +16,8 @@ import time
 from collections.abc import Iterator
 from itertools import islice
 
-from swarmpy.core.model.actions import ACTIONS_AT_ONCE
-from swarmpy.core.scheduler.node_info import tally
+from swarmpy.core.model.actions import MAX_ACTIONS_PER_DECISION
+from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import place
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ids import IdSource
@@ -62,9 +62,9 @@ def pending(count: int) -> Iterator[Task]:
 
 def decision_us(node_count: int, task_count: int) -> float:
     tasks = list(pending(task_count))
-    tallies = tally(nodes(node_count), (), 0)
+    node_infos = build_node_infos(nodes(node_count), (), 0)
     started_s = time.process_time()
-    placed = sum(1 for _ in place(tasks, tallies))
+    placed = sum(1 for _ in place(tasks, node_infos))
     assert placed == len(tasks)
     return (time.process_time() - started_s) / placed * 1e6
 
@@ -87,7 +87,7 @@ async def loop_us(node_count: int, task_count: int) -> float:
     store.connect(propose)
     for node in nodes(node_count):
         store.view.nodes.put(node.id, node)
-    for batch in batched(pending(task_count), ACTIONS_AT_ONCE):
+    for batch in batched(pending(task_count), MAX_ACTIONS_PER_DECISION):
         async with store.update() as tx:
             for task in batch:
                 tx.tasks.create(task)
@@ -105,11 +105,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, default=1000)
     parser.add_argument("--tasks", type=int, default=100_000)
-    wanted = parser.parse_args()
-    in_loop = asyncio.run(loop_us(wanted.nodes, wanted.tasks))
+    args = parser.parse_args()
+    in_loop = asyncio.run(loop_us(args.nodes, args.tasks))
     peak_bytes = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
-    alone = decision_us(wanted.nodes, wanted.tasks)
-    print(f"{wanted.nodes} nodes, {wanted.tasks} tasks; goal {GOAL_US:g} us of CPU a task")
+    alone = decision_us(args.nodes, args.tasks)
+    print(f"{args.nodes} nodes, {args.tasks} tasks; goal {GOAL_US:g} us of CPU a task")
     print(f"  the decision alone   {alone:6.1f} us a task")
     print(f"  the leader's loop    {in_loop:6.1f} us a task, with transactions")
     print(f"  the loop's memory    {peak_bytes / 1e9:6.2f} GB at its peak, all objects included")

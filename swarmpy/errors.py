@@ -95,7 +95,7 @@ class AlreadyExists(Clash):
 
     @classmethod
     def named(cls, kind: str, name: str) -> Self:
-        return cls(f"a {kind} named {name!r} already exists", remedy=_listing(kind))
+        return cls(f"a {kind} named {name!r} already exists", remedy=_list_command(kind))
 
 
 class InUse(Clash):
@@ -107,7 +107,7 @@ class NotFound(SwarmPyError):
 
     @classmethod
     def named(cls, kind: str, name: str) -> Self:
-        return cls(f"no {kind} is named {name!r}", remedy=_listing(kind))
+        return cls(f"no {kind} is named {name!r}", remedy=_list_command(kind))
 
 
 class Ambiguous(SwarmPyError):
@@ -192,16 +192,16 @@ class Locked(WrongState):
 def error_classes() -> dict[str, type[SwarmPyError]]:
     """Return all error classes by name, for decoding errors received over RPC."""
 
-    def below(cls: type[SwarmPyError]) -> list[type[SwarmPyError]]:
-        return [cls, *(sub for child in cls.__subclasses__() for sub in below(child))]
+    def with_subclasses(cls: type[SwarmPyError]) -> list[type[SwarmPyError]]:
+        return [cls, *(sub for child in cls.__subclasses__() for sub in with_subclasses(child))]
 
-    return {cls.__name__: cls for cls in below(SwarmPyError)}
+    return {cls.__name__: cls for cls in with_subclasses(SwarmPyError)}
 
 
-_NOUNS = {"cron job": "cronjob", "join token": "token", "load balancer": "balancer"}
+_CLI_NOUNS = {"cron job": "cronjob", "join token": "token", "load balancer": "balancer"}
 """Kinds whose CLI command has a different name."""
 
 
-def _listing(kind: str) -> str:
+def _list_command(kind: str) -> str:
     """Return the command that lists the objects of a kind."""
-    return f"swarmpy {_NOUNS.get(kind, kind)} ls"
+    return f"swarmpy {_CLI_NOUNS.get(kind, kind)} ls"

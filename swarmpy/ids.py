@@ -9,25 +9,25 @@ ALPHABET: Final = "0123456789abcdefghijklmnopqrstuvwxyz"
 LENGTH: Final = 16
 """Characters per id. That is 82 bits, so ids do not collide even across swarms."""
 
-_MADE_AT_ONCE: Final = 512
+_BATCH_SIZE: Final = 512
 """An upper bound, because some random bytes are rejected."""
 
 
-class _Characters:
+class _Encoder:
     """Maps random bytes to uniformly distributed characters by rejection sampling."""
 
     def __init__(self, alphabet: str) -> None:
-        fair = 256 - 256 % len(alphabet)
+        limit = 256 - 256 % len(alphabet)
         self._table = (alphabet * 256)[:256].encode()
-        self._unfair = bytes(range(fair, 256))
+        self._rejected = bytes(range(limit, 256))
 
-    def of(self, chance: bytes) -> str:
+    def encode(self, random_bytes: bytes) -> str:
         """Return one character per byte, skipping the bytes that would cause modulo bias."""
-        return chance.translate(self._table, self._unfair).decode()
+        return random_bytes.translate(self._table, self._rejected).decode()
 
 
-_ANY: Final = _Characters(ALPHABET)
-_LETTER: Final = _Characters(ALPHABET[10:])
+_ANY: Final = _Encoder(ALPHABET)
+_LETTER: Final = _Encoder(ALPHABET[10:])
 
 
 class IdSource:
@@ -39,16 +39,16 @@ class IdSource:
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
-        self._made: list[str] = []
+        self._batch: list[str] = []
 
     def new_id(self) -> str:
-        while not self._made:
-            self._made = self._make()
-        return self._made.pop()
+        while not self._batch:
+            self._batch = self._generate_batch()
+        return self._batch.pop()
 
-    def _make(self) -> list[str]:
-        letters = _LETTER.of(self._rng.randbytes(_MADE_AT_ONCE))
-        others = _ANY.of(self._rng.randbytes(_MADE_AT_ONCE * (LENGTH - 1)))
+    def _generate_batch(self) -> list[str]:
+        letters = _LETTER.encode(self._rng.randbytes(_BATCH_SIZE))
+        others = _ANY.encode(self._rng.randbytes(_BATCH_SIZE * (LENGTH - 1)))
         starts = range(0, len(others) - LENGTH + 2, LENGTH - 1)
         return [
             letter + others[start : start + LENGTH - 1]

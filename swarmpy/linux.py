@@ -18,7 +18,7 @@ from typing import Final
 
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _MFD_CLOEXEC: Final = 1
-_CALLS: Final = {
+_SYSCALL_NUMBERS: Final = {
     "add_key": (248, 217),
     "bpf": (321, 280),
     "io_destroy": (207, 1),
@@ -67,7 +67,7 @@ def syscall(name: str, *arguments: object) -> int:
     """
     if _COLUMN is None:
         raise OSError(errno.ENOSYS, f"{name} is not supported on this architecture")
-    return libc("syscall", _CALLS[name][_COLUMN], *arguments)
+    return libc("syscall", _SYSCALL_NUMBERS[name][_COLUMN], *arguments)
 
 
 def pidfd_open(pid: int) -> int:

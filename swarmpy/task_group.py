@@ -7,7 +7,7 @@ import sys
 from types import TracebackType
 from typing import TYPE_CHECKING
 
-_CANCELS_ANEW = sys.version_info >= (3, 13)
+_RECANCELS = sys.version_info >= (3, 13)
 
 if TYPE_CHECKING:
     TaskGroup = asyncio.TaskGroup  # noqa: TID251  the only allowed use
@@ -31,10 +31,10 @@ else:
             try:
                 await super().__aexit__(kind, error, traceback)
             except BaseExceptionGroup as failures:
-                if self._parent_cancel_requested and not (was_counted or _CANCELS_ANEW):
+                if self._parent_cancel_requested and not (was_counted or _RECANCELS):
                     task.uncancel()  # undo the group's own cancellation of its parent
                 if task.cancelling():
-                    if _CANCELS_ANEW:
+                    if _RECANCELS:
                         await asyncio.sleep(0)  # take the cancellation here, not in later cleanup
                     raise asyncio.CancelledError from failures
                 raise

@@ -15,17 +15,17 @@ import pytest
 from swarmpy.dataplane.overlay.namespace import DIRECTORY as NAMESPACES
 from swarmpy.dataplane.overlay.tunnel import Tunnel
 from swarmpy.dataplane.overlay.vxlan import VxlanOverlay
-from swarmpy.dataplane.overlay.wireguard import CARRIERS, Carrier
+from swarmpy.dataplane.overlay.wireguard import WIREGUARD_BACKENDS, WireGuardBackend
 from swarmpy.interfaces import Clock
 
 
 def ip(*argv: str) -> str:
-    done = subprocess.run(["ip", *argv], capture_output=True, text=True, timeout=20, check=True)
-    return done.stdout
+    result = subprocess.run(["ip", *argv], capture_output=True, text=True, timeout=20, check=True)
+    return result.stdout
 
 
 @contextlib.contextmanager
-def one_machine() -> Iterator[str]:
+def host_namespace() -> Iterator[str]:
     """Create an isolated network namespace and yield its name."""
     if os.geteuid() != 0 or not shutil.which("ip"):
         pytest.skip("namespaces need root and iproute2: run scripts/test as root")
@@ -39,31 +39,31 @@ def one_machine() -> Iterator[str]:
         yield name
     finally:
         for path in NAMESPACES.glob(f"swarmpy-*-{name}"):
-            tunnel_of(path.name.removeprefix("swarmpy-"), name).remove()
+            create_tunnel(path.name.removeprefix("swarmpy-"), name).remove()
         ip("netns", "del", name)
 
 
 def vxlan_overlay(
-    machine: str,
+    namespace: str,
     clock: Clock,
     node_id: str = "n1",
     address: str = "192.0.2.1",
-    carriers: tuple[Carrier, ...] = CARRIERS,
+    carriers: tuple[WireGuardBackend, ...] = WIREGUARD_BACKENDS,
 ) -> VxlanOverlay:
     """Create a node's overlay in the namespace, as its daemon does at each start."""
-    node_id = f"{node_id}-{machine}"
-    tunnel = tunnel_of(node_id, machine, address, carriers)
-    return VxlanOverlay(node_id, address, clock, tunnel, machine)
+    node_id = f"{node_id}-{namespace}"
+    tunnel = create_tunnel(node_id, namespace, address, carriers)
+    return VxlanOverlay(node_id, address, clock, tunnel, namespace)
 
 
-def tunnel_of(
+def create_tunnel(
     node_id: str,
-    machine: str,
+    namespace: str,
     address: str = "192.0.2.1",
-    carriers: tuple[Carrier, ...] = CARRIERS,
+    carriers: tuple[WireGuardBackend, ...] = WIREGUARD_BACKENDS,
 ) -> Tunnel:
     """Create the tunnel in a separate thread, because it queries the kernel and this thread may be
     running an event loop.
     """
     with ThreadPoolExecutor(1) as pool:
-        return pool.submit(Tunnel, node_id, address, machine, carriers).result()
+        return pool.submit(Tunnel, node_id, address, namespace, carriers).result()

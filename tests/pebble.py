@@ -18,7 +18,7 @@ from pathlib import Path
 from swarmpy.pb.specs_pb2 import AcmeSettings
 from swarmpy.security.certificates import Authority
 
-PATIENCE_S = 20.0
+TIMEOUT_S = 20.0
 
 
 def is_installed() -> bool:
@@ -53,9 +53,9 @@ def pebble(
     with contextlib.ExitStack() as running, (directory / "pebble.log").open("wb") as log:
         for argv in servers:
             process = subprocess.Popen(argv, stdout=log, stderr=log, env=environment)
-            running.callback(process.wait, PATIENCE_S)
+            running.callback(process.wait, TIMEOUT_S)
             running.callback(process.terminate)
-        _until_open(api)
+        _wait_for_port(api)
         yield AcmeSettings(
             directory=f"https://localhost:{api}/dir",
             email="ann@example.com",
@@ -64,15 +64,15 @@ def pebble(
 
 
 def _free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as held:
-        sockets = [held.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
+    with contextlib.ExitStack() as stack:
+        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
+        for sock in sockets:
+            sock.bind(("127.0.0.1", 0))
+        return [sock.getsockname()[1] for sock in sockets]
 
 
-def _until_open(port: int) -> None:
-    deadline = time.monotonic() + PATIENCE_S
+def _wait_for_port(port: int) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
     while True:
         try:
             socket.create_connection(("127.0.0.1", port), 1).close()

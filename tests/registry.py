@@ -19,7 +19,7 @@ from contextlib import AbstractContextManager
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 
-from tests.http_server import answering
+from tests.http_server import serve_http
 
 MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 CHUNK_BYTES = 64 * 1024
@@ -37,7 +37,7 @@ class Registry:
         """Partial blob uploads by upload path."""
         self.manifests: dict[str, bytes] = {}
         """By "name:tag" and by "name@digest"."""
-        self.asked: list[str] = []
+        self.requests: list[str] = []
         """Method and path of each authorized pull request, in order."""
         self.refused = 0
         self.pause = threading.Event()
@@ -49,9 +49,9 @@ class Registry:
         If `layer` is given, it is added as the file /layer, which makes a different image.
         """
         files = _files(saved)
-        (described,) = json.loads(files["manifest.json"])
-        config = json.loads(files[described["Config"]])
-        layers = [files[path] for path in described["Layers"]]
+        (manifest_entry,) = json.loads(files["manifest.json"])
+        config = json.loads(files[manifest_entry["Config"]])
+        layers = [files[path] for path in manifest_entry["Layers"]]
         if layer:
             layers.append(_tar("layer", layer))
             digest = f"sha256:{hashlib.sha256(layers[-1]).hexdigest()}"
@@ -83,12 +83,12 @@ class Registry:
 
     def pulls(self, path: str) -> int:
         """Return the number of requests whose path ends with `path`."""
-        return sum(one.endswith(path) for one in self.asked)
+        return sum(one.endswith(path) for one in self.requests)
 
 
 def serving(registry: Registry) -> AbstractContextManager[str]:
     """Serve a registry and yield its "host:port"."""
-    return answering(type("Handler", (_Handler,), {"registry": registry}))
+    return serve_http(type("Handler", (_Handler,), {"registry": registry}))
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -96,10 +96,10 @@ class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_HEAD(self) -> None:
-        self._answer(with_body=False)
+        self._respond(with_body=False)
 
     def do_GET(self) -> None:
-        self._answer(with_body=True)
+        self._respond(with_body=True)
 
     def do_POST(self) -> None:
         """Start a blob upload."""
@@ -130,22 +130,22 @@ class _Handler(BaseHTTPRequestHandler):
         """Read the request body, which may be chunked."""
         if self.headers.get("Transfer-Encoding") != "chunked":
             return self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        found = b""
+        body = b""
         while size := int(self.rfile.readline().partition(b";")[0], 16):
-            found += self.rfile.read(size)
+            body += self.rfile.read(size)
             self.rfile.readline()
         self.rfile.readline()
-        return found
+        return body
 
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
         """Suppress the access log."""
 
-    def _answer(self, *, with_body: bool) -> None:
-        if not self._is_let_in():
+    def _respond(self, *, with_body: bool) -> None:
+        if not self._is_authorized():
             self.registry.refused += 1
             self._send(401, b'{"errors":[{"code":"UNAUTHORIZED"}]}', "application/json")
             return
-        self.registry.asked.append(f"{self.command} {self.path}")
+        self.registry.requests.append(f"{self.command} {self.path}")
         name, _, rest = self.path.removeprefix("/v2/").rpartition("/")
         name, _, kind = name.rpartition("/")
         if not rest:
@@ -163,9 +163,9 @@ class _Handler(BaseHTTPRequestHandler):
         media = MANIFEST if kind == "manifests" else "application/octet-stream"
         self._send(200, data, media, with_body=with_body)
 
-    def _is_let_in(self) -> bool:
-        wanted = "Basic " + base64.b64encode(self.registry.login.encode()).decode()
-        return not self.registry.login or self.headers.get("Authorization") == wanted
+    def _is_authorized(self) -> bool:
+        expected = "Basic " + base64.b64encode(self.registry.login.encode()).decode()
+        return not self.registry.login or self.headers.get("Authorization") == expected
 
     def _send(
         self,
@@ -210,9 +210,9 @@ def _files(saved: bytes) -> dict[str, bytes]:
 
 
 def _tar(name: str, content: bytes) -> bytes:
-    made = io.BytesIO()
-    with tarfile.open(fileobj=made, mode="w") as archive:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
         entry = tarfile.TarInfo(name)
         entry.size = len(content)
         archive.addfile(entry, io.BytesIO(content))
-    return made.getvalue()
+    return buffer.getvalue()

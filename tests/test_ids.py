@@ -17,9 +17,9 @@ def ids(seed: int, count: int) -> list[str]:
 
 
 def test_ids_have_one_shape_and_do_not_repeat() -> None:
-    made = ids(1, 5000)
-    assert all(SHAPE.fullmatch(one) for one in made)
-    assert len(set(made)) == len(made)
+    generated = ids(1, 5000)
+    assert all(SHAPE.fullmatch(id_) for id_ in generated)
+    assert len(set(generated)) == len(generated)
 
 
 def test_a_seed_gives_the_same_ids_again_and_another_seed_others() -> None:
@@ -28,9 +28,9 @@ def test_a_seed_gives_the_same_ids_again_and_another_seed_others() -> None:
 
 
 def test_every_character_occurs_in_every_position() -> None:
-    made = ids(3, 5000)
-    for place in range(LENGTH):
-        counts = Counter(one[place] for one in made)
-        possible = ALPHABET[10:] if place == 0 else ALPHABET
+    generated = ids(3, 5000)
+    for position in range(LENGTH):
+        counts = Counter(id_[position] for id_ in generated)
+        possible = ALPHABET[10:] if position == 0 else ALPHABET
         assert set(counts) == set(possible)
-        assert max(counts.values()) < 2 * len(made) / len(possible)
+        assert max(counts.values()) < 2 * len(generated) / len(possible)

@@ -10,7 +10,7 @@ async def fail(at: asyncio.Event) -> None:
     raise OSError("broken")
 
 
-async def patient(at: asyncio.Event, turns: list[str]) -> None:
+async def retrying(at: asyncio.Event, turns: list[str]) -> None:
     """Retry after a failure, as sessions and watches do."""
     for turn in ("first", "second"):
         turns.append(turn)
@@ -24,7 +24,7 @@ async def patient(at: asyncio.Event, turns: list[str]) -> None:
 async def test_a_failure_is_raised_without_a_cancellation() -> None:
     at, turns = asyncio.Event(), list[str]()
     at.set()
-    await patient(at, turns)
+    await retrying(at, turns)
     assert turns == ["first", "second"]
 
 
@@ -33,7 +33,7 @@ async def test_a_cancellation_wins_over_a_simultaneous_failure(
     is_failure_first: bool,
 ) -> None:
     at, turns = asyncio.Event(), list[str]()
-    task = asyncio.create_task(patient(at, turns))
+    task = asyncio.create_task(retrying(at, turns))
     await asyncio.sleep(0)
     await asyncio.sleep(0)
     (at.set if is_failure_first else task.cancel)()

@@ -26,7 +26,7 @@ from swarmpy.testing import builders
 
 GOAL_PER_S = 5000
 START_S = 300.0
-PATIENCE_S = 300.0
+TIMEOUT_S = 300.0
 CLUSTER_ADDRESS, API_ADDRESS = "127.0.0.41:2377", "127.0.0.41:2378"
 
 
@@ -56,11 +56,11 @@ def service(name: str, replicas: int, network: str = "") -> ServiceSpec:
     return builders.service_spec(name, replicas=replicas, task=task)
 
 
-async def until_held(told: asyncio.StreamReader, count: int) -> float:
+async def wait_for_assignments(reports: asyncio.StreamReader, count: int) -> float:
     """Return the time at which the agents had received `count` tasks."""
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while True:
-            held, at_s = (await told.readline()).split()
+            held, at_s = (await reports.readline()).split()
             if int(held) == count:
                 return float(at_s)
 
@@ -68,7 +68,7 @@ async def until_held(told: asyncio.StreamReader, count: int) -> float:
 async def measure(
     root: Path, agent_count: int, task_count: int, service_count: int, network: str
 ) -> None:
-    async with swarm(root) as client, agents(client, agent_count) as told:
+    async with swarm(root) as client, agents(client, agent_count) as reports:
         if network:
             await client.create_network(NetworkSpec(name=network, subnet="10.64.0.0/12"))
         each = task_count // service_count
@@ -77,7 +77,7 @@ async def measure(
         began_s = time.monotonic()
         for number in range(service_count):
             await client.create_service(service(f"service{number}", each, network))
-        took_s = await until_held(told, each * service_count) - began_s
+        took_s = await wait_for_assignments(reports, each * service_count) - began_s
         used_s = {pid: cpu_s(pid) - before_s[pid] for pid in (leader, *others)}
     print(f"{agent_count} agents, {each * service_count} tasks of {service_count} services")
     print(f"  {took_s:.2f} s, {each * service_count / took_s:,.0f} tasks/s (goal {GOAL_PER_S:,})")
@@ -93,11 +93,9 @@ def main() -> None:
     parser.add_argument(
         "--network", action="store_const", const="net", default="", help="each task gets an address"
     )
-    wanted = parser.parse_args()
+    args = parser.parse_args()
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as root:
-        asyncio.run(
-            measure(Path(root), wanted.agents, wanted.tasks, wanted.services, wanted.network)
-        )
+        asyncio.run(measure(Path(root), args.agents, args.tasks, args.services, args.network))
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ from swarmpy.rpc.join_client import join
 from swarmpy.security.certificates import new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity
 
-AT_ONCE = 16
+CONCURRENCY = 16
 """Maximum concurrent joins and handshakes."""
 QUIET_S = 0.2
 
@@ -41,7 +41,7 @@ class Agents:
     def tasks(self) -> int:
         return sum(map(len, self._tasks.values()))
 
-    def take(self, node_id: str, message: ManagerMessage) -> None:
+    def handle(self, node_id: str, message: ManagerMessage) -> None:
         match message.WhichOneof("message"):
             case "assignments":
                 self._tasks[node_id] = set(_tasks(message.assignments.items))
@@ -63,8 +63,8 @@ async def one_agent(
 ) -> None:
     async with gate:
         key_pem, csr_pem = new_key_and_csr()
-        answer = await join(cluster, token, csr_pem, int(time.time() * 1000))
-        identity = NodeIdentity.read(answer.certificate_pem, key_pem, answer.ca_certificate_pem)
+        response = await join(cluster, token, csr_pem, int(time.time() * 1000))
+        identity = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
         channel = GrpcTransport(lambda: identity).channel(api)
         call = DispatcherStub(channel).Session()  # type: ignore[no-untyped-call]
         stream: Stream[AgentMessage, ManagerMessage] = Stream(call)
@@ -75,7 +75,7 @@ async def one_agent(
     async with asyncio.TaskGroup() as group:
         group.create_task(_beat(stream, welcome.welcome.heartbeat_s))
         while (message := await stream.read()) is not None:
-            agents.take(identity.node_id, message)
+            agents.handle(identity.node_id, message)
 
 
 def _hello(number: int) -> Hello:
@@ -96,7 +96,7 @@ async def _beat(stream: Stream[AgentMessage, ManagerMessage], every_s: float) ->
 
 async def main() -> None:
     cluster, api, token, count = sys.argv[1:]
-    agents, gate = Agents(), asyncio.Semaphore(AT_ONCE)
+    agents, gate = Agents(), asyncio.Semaphore(CONCURRENCY)
     async with asyncio.TaskGroup() as group:
         for number in range(int(count)):
             group.create_task(one_agent(agents, number, cluster, api, token, gate))
@@ -105,13 +105,13 @@ async def main() -> None:
         gc.freeze()  # the agents' objects are long-lived, so collection only costs time
         gc.disable()
         sys.stdout.write("connected\n")
-        told = 0.0
+        reported_s = 0.0
         while True:
             sys.stdout.flush()
             await asyncio.sleep(QUIET_S)
-            if agents.last_s != told and time.monotonic() - agents.last_s > QUIET_S:
-                told = agents.last_s
-                sys.stdout.write(f"{agents.tasks} {told}\n")
+            if agents.last_s != reported_s and time.monotonic() - agents.last_s > QUIET_S:
+                reported_s = agents.last_s
+                sys.stdout.write(f"{agents.tasks} {reported_s}\n")
 
 
 if __name__ == "__main__":

@@ -65,10 +65,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="bench.gossip", description=__doc__)
     parser.add_argument("--quick", action="store_true", help="fewer nodes and rounds")
     parser.add_argument("--only", choices=PARTS, help="one part")
-    asked = parser.parse_args()
-    for part in [asked.only] if asked.only else PARTS:
+    args = parser.parse_args()
+    for part in [args.only] if args.only else PARTS:
         began_s = time.process_time()
-        run(part, quick=asked.quick)
+        run(part, quick=args.quick)
         row("  CPU for this part", f"{time.process_time() - began_s:.0f} s", "", met=None)
     sys.exit(1 if MISSED else 0)
 

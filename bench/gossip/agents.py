@@ -23,18 +23,18 @@ RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(range(32)))], primary_id=1)
 JOIN_S = 60.0
 IDENTITIES = SwarmIdentities()
 
-Told = Callable[[str, str, str, float], None]
+OnEvent = Callable[[str, str, str, float], None]
 """Called with (observer, "alive" or "dead", subject, time)."""
 
 
 class OurAgent:
     """One gossip process; this process is its daemon."""
 
-    def __init__(self, name: str, profile: str, told: Told) -> None:
+    def __init__(self, name: str, profile: str, on_event: OnEvent) -> None:
         self.name, self.address = name, free_address()
         self.alive: set[str] = set()
         self._profile = profile
-        self._told = told
+        self._on_event = on_event
 
     async def start(self, join: str) -> None:
         ours, theirs = socket.socketpair()
@@ -69,10 +69,10 @@ class OurAgent:
                 for one in report.sighting.members:
                     if one.state == GOSSIP_STATE_ALIVE:
                         self.alive.add(one.member.node_id)
-                        self._told(self.name, "alive", one.member.node_id, now)
+                        self._on_event(self.name, "alive", one.member.node_id, now)
                     elif one.state == GOSSIP_STATE_DEAD:
                         self.alive.discard(one.member.node_id)
-                        self._told(self.name, "dead", one.member.node_id, now)
+                        self._on_event(self.name, "dead", one.member.node_id, now)
 
 
 class SerfAgent:
@@ -80,10 +80,10 @@ class SerfAgent:
 
     EVENT = re.compile(rb"serf: EventMember(Join|Failed): (\S+)")
 
-    def __init__(self, name: str, told: Told) -> None:
+    def __init__(self, name: str, on_event: OnEvent) -> None:
         self.name, self.address = name, free_address()
         self.alive = {name}
-        self._told = told
+        self._on_event = on_event
 
     async def start(self, join: str) -> None:
         argv = [
@@ -101,26 +101,28 @@ class SerfAgent:
                 now = asyncio.get_running_loop().time()
                 kind, name = found[1].decode(), found[2].decode()
                 (self.alive.add if kind == "Join" else self.alive.discard)(name)
-                self._told(self.name, "alive" if kind == "Join" else "dead", name, now)
+                self._on_event(self.name, "alive" if kind == "Join" else "dead", name, now)
 
 
 class Cluster:
     """A cluster of agents of one kind. `start` waits for full membership."""
 
     def __init__(
-        self, label: str, agents: int, make: Callable[[str, Told], OurAgent | SerfAgent]
+        self, label: str, agents: int, make: Callable[[str, OnEvent], OurAgent | SerfAgent]
     ) -> None:
         self.label = label
         self._started: list[OurAgent | SerfAgent] = []
         self.dead: dict[str, dict[str, float]] = {}
         """Dead node -> observer -> time of detection."""
-        self.agents = {name: make(name, self._told) for name in (f"n{i:02}" for i in range(agents))}
+        self.agents = {
+            name: make(name, self._on_event) for name in (f"n{i:02}" for i in range(agents))
+        }
 
-    def _told(self, by: str, kind: str, of: str, now: float) -> None:
+    def _on_event(self, by: str, kind: str, of: str, now: float) -> None:
         if kind == "dead":
             self.dead.setdefault(of, {}).setdefault(by, now)
 
-    async def started(self, tasks: asyncio.TaskGroup) -> None:
+    async def start(self, tasks: asyncio.TaskGroup) -> None:
         join = ""
         for agent in self.agents.values():
             await agent.start(join)
@@ -140,7 +142,7 @@ class Cluster:
         self.agents[name].process.send_signal(signal.SIGKILL)
         return asyncio.get_running_loop().time()
 
-    async def known(self, victim: str, by: int, timeout_s: float) -> list[float]:
+    async def detection_times(self, victim: str, by: int, timeout_s: float) -> list[float]:
         """Return the sorted times at which `by` agents detected the death; [] on timeout."""
         try:
             async with asyncio.timeout(timeout_s):
@@ -150,7 +152,7 @@ class Cluster:
             return []
         return sorted(self.dead[victim].values())
 
-    def end(self) -> None:
+    def stop(self) -> None:
         for agent in self._started:
             with contextlib.suppress(ProcessLookupError):
                 agent.process.kill()

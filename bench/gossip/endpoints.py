@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from bench.gossip.observe import Observer, part, sent
+from bench.gossip.observe import Observer, quantile, total_bytes_sent
 from bench.gossip.report import row
 from swarmpy.testing.gossip_sim.swarm import GossipSwarm
 from swarmpy.testing.gossip_sim.tasks import endpoint
@@ -28,7 +28,7 @@ def one_update(size: int, loss: float, goal_s: float, rounds: int) -> None:
         _put(swarm, number, swarm.machines[number * 7 % size].index)
         swarm.run(began_s + WAIT_S)
         is_known = len(observer.shown) >= size * 0.999
-        worst = max(worst, part(observer.shown, 0.999) - began_s if is_known else math.inf)
+        worst = max(worst, quantile(observer.shown, 0.999) - began_s if is_known else math.inf)
     row(
         f"1 update to 99.9 % of {size:,}, {loss:.0%} loss, worst of {rounds}",
         f"{worst:.2f} s",
@@ -42,14 +42,14 @@ def burst(size: int, updates: int, owners: int, goal_bytes: float | None = None)
     swarm = GossipSwarm(size, 5)
     observer = Observer(swarm)
     swarm.run(3.0)
-    began_s, before = swarm.now, sent(swarm)
+    began_s, before = swarm.now, total_bytes_sent(swarm)
     observer.shown.clear()
     for number in range(updates):
         _put(swarm, number, number % owners)
     payload = sum(e.ByteSize() for m in swarm.machines[:owners] for e in m.gossip.endpoints())
     done_s = swarm.run_until(lambda: len(observer.shown) >= size * updates, 60) - began_s
     swarm.run(swarm.now + QUIET_S)
-    ratio = (sent(swarm) - before) / size / payload
+    ratio = (total_bytes_sent(swarm) - before) / size / payload
     what = f"{updates:,} updates by {owners:,} of {size:,} nodes"
     row(f"{what}: known to all", f"{done_s:.2f} s", "<= 3 s", met=done_s <= 3)
     row(

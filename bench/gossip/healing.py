@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bench.gossip.observe import part
+from bench.gossip.observe import quantile
 from bench.gossip.report import row
 from swarmpy.testing.gossip_sim.judge import untrue
 from swarmpy.testing.gossip_sim.seed import healed_after_s, run_gossip_seed
@@ -23,7 +23,7 @@ def healing(seeds: int) -> None:
         "0",
         met=not failed,
     )
-    row("  convergence time, median", f"{part(times, 0.5):.2f} s", "", met=None)
+    row("  convergence time, median", f"{quantile(times, 0.5):.2f} s", "", met=None)
     row("  the slowest of the seeds", f"{max(times):.2f} s", "<= 5 s", met=max(times) <= 5)
 
 

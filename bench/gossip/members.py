@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 from statistics import median
 
-from bench.gossip.observe import Observer, sent
+from bench.gossip.observe import Observer, total_bytes_sent
 from bench.gossip.report import row
 from swarmpy.core.cluster.gossip_profile import DEFAULT, Profile
 from swarmpy.testing.gossip_sim.swarm import GossipSwarm
@@ -14,7 +14,7 @@ from swarmpy.testing.gossip_sim.swarm import GossipSwarm
 APART_S = 1.0
 """Pause between a detected failure and the next one."""
 WITHOUT_LIFEGUARD = replace(
-    DEFAULT, health_max=0, confirmations=0, tells_suspects=False, mass_fraction=1.0
+    DEFAULT, health_max=0, confirmations=0, notify_suspects=False, mass_fraction=1.0
 )
 
 
@@ -70,7 +70,7 @@ def false_deaths(size: int, probes: int, loss: float) -> None:
 def slow_nodes(lag_s: float, seconds: float, seeds: int) -> None:
     """Count false positives while 16 of 100 nodes process messages up to `lag_s` late."""
     plain, ours = (
-        sum(_blamed(profile, lag_s, seconds, seed) for seed in range(seeds))
+        sum(_false_positives(profile, lag_s, seconds, seed) for seed in range(seeds))
         for profile in (WITHOUT_LIFEGUARD, DEFAULT)
     )
     met = plain >= 50 * max(1, ours)
@@ -82,7 +82,7 @@ def slow_nodes(lag_s: float, seconds: float, seeds: int) -> None:
     )
 
 
-def _blamed(profile: Profile, lag_s: float, seconds: float, seed: int) -> int:
+def _false_positives(profile: Profile, lag_s: float, seconds: float, seed: int) -> int:
     swarm = GossipSwarm(100, seed, profile=profile)
     slow = set(swarm.rng("slow").sample(range(100), 16))
     for index in slow:
@@ -112,9 +112,9 @@ def idle(sizes: tuple[int, ...], seconds: float) -> None:
     for size in sizes:
         swarm = GossipSwarm(size, 3)
         swarm.run(5.0)
-        before = sent(swarm)
+        before = total_bytes_sent(swarm)
         swarm.run(5.0 + seconds)
-        rates.append((sent(swarm) - before) / seconds / size)
+        rates.append((total_bytes_sent(swarm) - before) / seconds / size)
     shown = " ".join(f"{rate:.0f}" for rate in rates)
     sizes_shown = ", ".join(f"{size:,}" for size in sizes)
     row(f"N = {sizes_shown}", f"{shown} B/s", "<= 450 B/s", met=max(rates) <= 450)

@@ -38,12 +38,12 @@ class Observer:
                 pass
 
 
-def part(times: Sequence[float], fraction: float) -> float:
+def quantile(times: Sequence[float], fraction: float) -> float:
     """Return the `fraction` quantile of `times`."""
     ordered = sorted(times)
     return ordered[max(0, math.ceil(len(ordered) * fraction) - 1)]
 
 
-def sent(swarm: GossipSwarm) -> int:
+def total_bytes_sent(swarm: GossipSwarm) -> int:
     """Return the bytes all have sent so far, headers of IP and UDP or TCP included."""
     return sum(machine.bytes_sent for machine in swarm.machines)

@@ -26,10 +26,10 @@ from collections.abc import Sequence
 from bench.gossip.agents import RING, Cluster, OurAgent, SerfAgent
 from bench.gossip.report import MISSED, row, title
 from swarmpy.core.cluster.gossip_profile import DEFAULT
-from swarmpy.gossip.member import Member
+from swarmpy.gossip.member import GossipNode
 from swarmpy.gossip.swim.events import EndpointChanged, Event, MemberDead, MemberSuspected
 from swarmpy.gossip.swim.gossip import Gossip
-from swarmpy.gossip.wire import Wire
+from swarmpy.gossip.wire import PacketCodec
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipMember
 from tests.gossip.ports import free_address
 
@@ -41,8 +41,8 @@ async def kill(nodes: int, rounds: int) -> None:
     """Print how long each cluster takes to find deaths, side by side."""
     title(f"Real processes, {nodes} of each kind, kill -9, median of {rounds}")
     clusters = [
-        Cluster("default", nodes, lambda name, told: OurAgent(name, "default", told)),
-        Cluster("lan", nodes, lambda name, told: OurAgent(name, "lan", told)),
+        Cluster("default", nodes, lambda name, on_event: OurAgent(name, "default", on_event)),
+        Cluster("lan", nodes, lambda name, on_event: OurAgent(name, "lan", on_event)),
     ]
     if shutil.which("serf"):
         clusters.append(Cluster("serf", nodes, SerfAgent))
@@ -53,14 +53,14 @@ async def kill(nodes: int, rounds: int) -> None:
     async with asyncio.TaskGroup() as tasks:
         try:
             for cluster in clusters:
-                await cluster.started(tasks)
+                await cluster.start(tasks)
             await asyncio.sleep(5)
             names = random.Random(time.time_ns()).sample(list(clusters[0].agents), rounds)
             for number, victim in enumerate(names):
                 began = [cluster.kill(victim) for cluster in clusters]
                 left = nodes - number - 1
                 for cluster, at in zip(clusters, began, strict=True):
-                    known = await cluster.known(victim, left, KNOWN_S)
+                    known = await cluster.detection_times(victim, left, KNOWN_S)
                     if not known:
                         print(f"{cluster.label}: {victim} is not known as dead to all")
                         continue
@@ -81,7 +81,7 @@ async def kill(nodes: int, rounds: int) -> None:
                     row(f"{label}: first detection", f"{ratio:.2f} x serf", f"<= {goal} x", met=met)
         finally:
             for cluster in clusters:
-                cluster.end()
+                cluster.stop()
 
 
 def _spread(times: Sequence[float]) -> str:
@@ -93,10 +93,10 @@ def _spread(times: Sequence[float]) -> str:
 async def stop(nodes: int, rounds: int, profile: str) -> None:
     """Print how many deaths were reported while a node was paused."""
     title(f"Real processes, one of {nodes} stopped for {STOP_S:g} s at a time")
-    cluster = Cluster(profile, nodes, lambda name, told: OurAgent(name, profile, told))
+    cluster = Cluster(profile, nodes, lambda name, on_event: OurAgent(name, profile, on_event))
     async with asyncio.TaskGroup() as tasks:
         try:
-            await cluster.started(tasks)
+            await cluster.start(tasks)
             stopped: set[str] = set()
             for name in list(cluster.agents)[1 : rounds + 1]:
                 process = cluster.agents[name].process
@@ -106,11 +106,11 @@ async def stop(nodes: int, rounds: int, profile: str) -> None:
                 await asyncio.sleep(8)
                 others = len(set(cluster.dead) - {name} - stopped)
                 by = len(cluster.dead.get(name, {}))
-                said = f"dead to {by}, and {others} others"
-                row(f"{profile}: {name}", said, "dead to 0", met=not by and not others)
+                text = f"dead to {by}, and {others} others"
+                row(f"{profile}: {name}", text, "dead to 0", met=not by and not others)
                 stopped.add(name)
         finally:
-            cluster.end()
+            cluster.stop()
 
 
 async def many(nodes: int, seconds: float) -> None:
@@ -127,7 +127,7 @@ async def many(nodes: int, seconds: float) -> None:
     async with asyncio.TaskGroup() as tasks:
         running = [tasks.create_task(member.run()) for member in members]
         for member in members:
-            member.core.join(everybody, member.now(), ask=False)
+            member.core.join(everybody, member.now(), sync=False)
             member.flush()
             await asyncio.sleep(0)
         await asyncio.sleep(15)
@@ -148,13 +148,13 @@ async def many(nodes: int, seconds: float) -> None:
         counts.clear()
         while counts["dead"] < nodes - 1 and members[0].now() - at < 30:
             await asyncio.sleep(0.05)
-        said = f"{members[0].now() - at:.1f} s"
-        row(f"one that is gone is dead to {counts['dead']:,}", said, "", met=None)
+        text = f"{members[0].now() - at:.1f} s"
+        row(f"one that is gone is dead to {counts['dead']:,}", text, "", met=None)
         for task in running:
             task.cancel()
 
 
-async def _update(member: Member, seen: dict[str, float]) -> None:
+async def _update(member: GossipNode, seen: dict[str, float]) -> None:
     """Print the time for one endpoint to reach all members."""
     at = member.now()
     member.core.put(GossipEndpoint(network_id="net", task_id="t1"), at)
@@ -166,17 +166,17 @@ async def _update(member: Member, seen: dict[str, float]) -> None:
         row(f"one update to 99.9 % of {len(times):,}", f"{most:.2f} s", "", met=None)
 
 
-def _member(name: str, counts: collections.Counter[str], seen: dict[str, float]) -> Member:
-    wire = Wire("bench", random.SystemRandom(), 0.0)
+def _member(name: str, counts: collections.Counter[str], seen: dict[str, float]) -> GossipNode:
+    wire = PacketCodec("bench", random.SystemRandom(), 0.0)
     wire.set_keys(RING)
 
     def core(address: str, now: float) -> Gossip:
         me = GossipMember(node_id=name, address=address, epoch=1)
         return Gossip(me, DEFAULT, random.Random(name), now)
 
-    member = Member(free_address(), wire, None, "bench", core)
+    member = GossipNode(free_address(), wire, None, "bench", core)
 
-    def heard(events: Sequence[Event]) -> None:
+    def on_events(events: Sequence[Event]) -> None:
         for event in events:
             match event:
                 case MemberDead():
@@ -188,7 +188,7 @@ def _member(name: str, counts: collections.Counter[str], seen: dict[str, float])
                 case _:
                     pass
 
-    member.on_events = heard
+    member.on_events = on_events
     return member
 
 
@@ -199,14 +199,14 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=6)
     parser.add_argument("--profile", default="default", help="of stop")
     parser.add_argument("--seconds", type=float, default=60.0)
-    wanted = parser.parse_args()
-    match wanted.what:
+    args = parser.parse_args()
+    match args.what:
         case "kill":
-            asyncio.run(kill(wanted.nodes or 20, wanted.rounds))
+            asyncio.run(kill(args.nodes or 20, args.rounds))
         case "stop":
-            asyncio.run(stop(wanted.nodes or 20, wanted.rounds, wanted.profile))
+            asyncio.run(stop(args.nodes or 20, args.rounds, args.profile))
         case _:
-            asyncio.run(many(wanted.nodes or 1000, wanted.seconds))
+            asyncio.run(many(args.nodes or 1000, args.seconds))
     sys.exit(1 if MISSED else 0)
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 MISSED: list[str] = []
 
 
-def title(words: str) -> None:
-    print(f"\n{words}", flush=True)
+def title(text: str) -> None:
+    print(f"\n{text}", flush=True)
 
 
 def row(what: str, value: str, goal: str, *, met: bool | None) -> None:

@@ -6,15 +6,17 @@ import random
 import time
 
 from swarmpy.gossip.rate import Rate
-from swarmpy.gossip.wire import Wire
+from swarmpy.gossip.wire import PacketCodec
 from swarmpy.pb.types_pb2 import GossipKey, GossipKeyRing
 
 PACKETS = 50_000
 NO_LIMIT = Rate(per_s=1e9, burst=10**9)
 
 
-def end(seed: int, keys: int = 2) -> Wire:
-    wire = Wire("bench", random.Random(seed), 0.0, a_peer=NO_LIMIT, strangers=NO_LIMIT)
+def new_wire(seed: int, keys: int = 2) -> PacketCodec:
+    wire = PacketCodec(
+        "bench", random.Random(seed), 0.0, peer_rate=NO_LIMIT, unauthenticated_rate=NO_LIMIT
+    )
     ring = [GossipKey(id=one, key=bytes([one]) * 32) for one in range(1, keys + 1)]
     wire.set_keys(GossipKeyRing(keys=ring, primary_id=keys))
     return wire
@@ -22,17 +24,17 @@ def end(seed: int, keys: int = 2) -> Wire:
 
 def main() -> None:
     for size in (60, 400, 1343):
-        a, b, plain = end(1), end(2), bytes(size)
+        a, b, plain = new_wire(1), new_wire(2), bytes(size)
         began = time.process_time()
-        packets = [a.seal(plain) or b"" for _ in range(PACKETS)]
+        packets = [a.encrypt(plain) or b"" for _ in range(PACKETS)]
         sealed = time.process_time()
         for packet in packets:
-            b.open(packet, ("127.0.0.1", 7947), 0.0)
+            b.decrypt(packet, ("127.0.0.1", 7947), 0.0)
         opened = time.process_time()
         forged = [bytes([packets[0][0]]) + packet[2:] + b"x" for packet in packets]
         before = time.process_time()
         for packet in forged:
-            b.open(packet, ("127.0.0.1", 7947), 0.0)
+            b.decrypt(packet, ("127.0.0.1", 7947), 0.0)
         dropped = time.process_time()
         assert b.dropped["forged"] == PACKETS
         print(

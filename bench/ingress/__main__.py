@@ -16,7 +16,7 @@ from pathlib import Path
 
 from bench.ingress.disturbed import SLOW, broken_by, slowed_by
 from bench.ingress.envoy import PROGRAM, envoy
-from bench.ingress.load import CASES, Case, Measured, measure
+from bench.ingress.load import CASES, Case, Measurement, measure
 from bench.ingress.ours import running
 from bench.ingress.peers import CORE, TASKS, Peer, haproxy, nginx, tasks
 from bench.ingress.tunnel import TUNNEL_PORT
@@ -34,22 +34,22 @@ from swarmpy.pb.http_pb2 import (
 from tests.ingress.papers import certificate
 
 
-def table(shown: ServerCertificate, version: int = 1) -> IngressTable:
+def table(server_cert: ServerCertificate, version: int = 1) -> IngressTable:
     """Return a table in which each version has a new route, and even versions one task fewer."""
     routes, pools = [], {}
-    asked = TASKS if version % 2 else TASKS[1:]
-    for name, path, ports in ((f"r{version}", "/", asked), ("t", "/tunnel", (TUNNEL_PORT,))):
+    task_ports = TASKS if version % 2 else TASKS[1:]
+    for name, path, ports in ((f"r{version}", "/", task_ports), ("t", "/tunnel", (TUNNEL_PORT,))):
         upstreams = [Upstream(id=str(port), host="127.0.0.1", port=port) for port in ports]
         match, share = HttpMatch(path=path), PoolShare(pool_id=name)
         routes.insert(0, HttpRoute(id=name, name=name, matches=[match], shares=[share]))
         pools[name] = UpstreamPool(id=name, upstreams=upstreams)
-    return IngressTable(version=version, routes=routes, pools=pools, certificates=[shown])
+    return IngressTable(version=version, routes=routes, pools=pools, certificates=[server_cert])
 
 
 @contextlib.asynccontextmanager
-async def ours(shown: ServerCertificate) -> AsyncIterator[tuple[HttpRouter, Peer]]:
+async def ours(server_cert: ServerCertificate) -> AsyncIterator[tuple[HttpRouter, Peer]]:
     ports = [Port(19021, host="127.0.0.1"), Port(19022, host="127.0.0.1", is_tls=True)]
-    async with running(ports, table(shown)) as (router, worker):
+    async with running(ports, table(server_cert)) as (router, worker):
         os.sched_setaffinity(worker, {int(CORE)})
         yield router, Peer("swarmpy", 19021, 19022, (worker,))
 
@@ -59,26 +59,26 @@ async def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=1)
     parser.add_argument("--only", default="")
-    wanted = parser.parse_args()
-    cases = [case for case in CASES if wanted.only in case.name]
-    shown = certificate("bench.example")
+    args = parser.parse_args()
+    cases = [case for case in CASES if args.only in case.name]
+    server_cert = certificate("bench.example")
     async with contextlib.AsyncExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        (work / "both.pem").write_bytes(shown.chain_pem + shown.key_pem)
+        (work / "both.pem").write_bytes(server_cert.chain_pem + server_cert.key_pem)
         stack.enter_context(tasks(work))
-        router, own = await stack.enter_async_context(ours(shown))
+        router, own = await stack.enter_async_context(ours(server_cert))
         peers = [own, stack.enter_context(nginx(work)), stack.enter_context(haproxy(work))]
         if PROGRAM is not None:
             peers.append(stack.enter_context(envoy(work)))
         names = "".join(f"{peer.name:>9}" for peer in peers)
         print(f"{'CPU for one request, us':38}{names}   relative cost")
         for case in cases:
-            await asyncio.to_thread(compare, peers, case, wanted.rounds, wanted.seconds, work)
-        if not wanted.only:
-            tables = (table(shown, version) for version in itertools.count(2))
+            await asyncio.to_thread(compare, peers, case, args.rounds, args.seconds, work)
+        if not args.only:
+            tables = (table(server_cert, version) for version in itertools.count(2))
             reload = partial(asyncio.to_thread, os.kill, peers[1].pids[0], signal.SIGHUP)
             for peer, change in ((own, lambda: router.install(next(tables))), (peers[1], reload)):
-                slowed = await asyncio.to_thread(slowed_by, peer, wanted.rounds)
+                slowed = await asyncio.to_thread(slowed_by, peer, args.rounds)
                 print(f"{peer.name}: beside {SLOW} slow clients p99 is {slowed:.2f} x")
                 broken = await broken_by(change, peer, work)
                 print(f"{peer.name}: a change of routes fails {broken:.1f} requests")
@@ -86,7 +86,7 @@ async def main() -> None:
 
 def compare(peers: list[Peer], case: Case, rounds: int, seconds: int, work: Path) -> None:
     """Measure the proxies alternately, so that background load affects all equally."""
-    found: dict[str, list[Measured]] = {peer.name: [] for peer in peers}
+    found: dict[str, list[Measurement]] = {peer.name: [] for peer in peers}
     for peer in peers:
         measure(peer, case, 1, work)
     for _ in range(rounds):
@@ -102,9 +102,9 @@ def compare(peers: list[Peer], case: Case, rounds: int, seconds: int, work: Path
     print(f"{case.name:38}{row}   {ratios}{failed}", flush=True)
 
 
-def ratio(theirs: list[Measured], own: list[Measured]) -> float:
+def ratio(other: list[Measurement], own: list[Measurement]) -> float:
     """Compare within each round: a shared machine's speed changes by half between them."""
-    return statistics.median(a.cpu_us / b.cpu_us for a, b in zip(theirs, own, strict=True))
+    return statistics.median(a.cpu_us / b.cpu_us for a, b in zip(other, own, strict=True))
 
 
 if __name__ == "__main__":

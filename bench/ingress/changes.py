@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 
 from bench.ingress.ours import running
 from bench.process_usage import rss_mb
-from swarmpy.core.routes.matcher import Matcher, rules_of
-from swarmpy.core.routes.table import IngressTable, Tables
-from swarmpy.daemon.gc_tuning import look_seldom
+from swarmpy.core.routes.matcher import Matcher, compile_rules
+from swarmpy.core.routes.table import IngressTable, TableBuilder
+from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
 from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints
@@ -28,7 +28,7 @@ CHANGES = 200
 FINDS = 100_000
 
 
-def row(number: int, service: int) -> Route:
+def build_route(number: int, service: int) -> Route:
     """Return a route with a host of its own, to a service."""
     return Route(
         id=f"r{number}",
@@ -41,14 +41,14 @@ def row(number: int, service: int) -> Route:
     )
 
 
-def told(number: int, port: int) -> ServiceEndpoints:
+def build_endpoints(number: int, port: int) -> ServiceEndpoints:
     """Return a service whose only task listens on `port`."""
     backend = Backend(task_id=f"{number}-{port}", host="127.0.0.1", port=port)
     frontend = Frontend(port=PortConfig(target=80), backends=[backend])
     return ServiceEndpoints(id=f"s{number}", name=f"shop{number}", frontends=[frontend])
 
 
-async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def serve_backend(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Act as a backend that responds with its own port."""
     port = writer.get_extra_info("sockname")[1]
     while await reader.readline():
@@ -74,21 +74,21 @@ class Node:
     """A node's routes and endpoints. The first route targets one of the first two services."""
 
     def __init__(self, count: int) -> None:
-        self._routes = {f"r{number}": row(number, number) for number in range(count)}
-        self._services = [told(number, TASKS[number % 2]) for number in range(count)]
-        self._tables = Tables()
+        self._routes = {f"r{number}": build_route(number, number) for number in range(count)}
+        self._services = [build_endpoints(number, TASKS[number % 2]) for number in range(count)]
+        self._tables = TableBuilder()
 
     def table(self) -> IngressTable:
-        return self._tables.next(self._routes, self._services)
+        return self._tables.build(self._routes, self._services)
 
     def turn(self, port: int) -> IngressTable:
         """Point the first route at the service that listens on `port`."""
-        self._routes["r0"] = row(0, TASKS.index(port))
+        self._routes["r0"] = build_route(0, TASKS.index(port))
         return self.table()
 
     def move(self, port: int) -> IngressTable:
         """Move the first service's task to `port`."""
-        self._services[0] = told(0, port)
+        self._services[0] = build_endpoints(0, port)
         return self.table()
 
 
@@ -110,7 +110,7 @@ async def followed_ms(
 
 def find_us(routes: Sequence[HttpRoute]) -> float:
     """Return the CPU time that finding a route takes."""
-    matcher = Matcher(map(rules_of, routes))
+    matcher = Matcher(map(compile_rules, routes))
     hosts = [b"shop%d.example" % (n * 7919 % len(routes)) for n in range(1000)]
     began = time.process_time()
     for n in range(FINDS):
@@ -119,13 +119,13 @@ def find_us(routes: Sequence[HttpRoute]) -> float:
 
 
 async def main() -> None:
-    look_seldom()  # as a node does
+    tune_gc()  # as a node does
     count = int(sys.argv[1]) if len(sys.argv) > 1 else 10_000
     node = Node(count)
     first = node.table()
     print(f"{count} routes: {find_us(first.routes):.1f} us to find one")
     for port in TASKS:
-        await asyncio.start_server(answer, "127.0.0.1", port)
+        await asyncio.start_server(serve_backend, "127.0.0.1", port)
     async with running([Port(PORT, host="127.0.0.1")], first) as (router, worker):
         print(f"the worker has {rss_mb(worker):.0f} MB")
         client = Client(*await asyncio.open_connection("127.0.0.1", PORT))

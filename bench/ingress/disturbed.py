@@ -15,7 +15,7 @@ from bench.ingress.load import CASES, measure
 from bench.ingress.peers import Peer
 
 SLOW = 1000
-ASKED = 4000
+REQUESTS = 4000
 CHANGES = 5
 
 
@@ -32,8 +32,8 @@ def _p99_s(peer: Peer, slow_count: int) -> float:
         for sock in slow:
             sock.sendall(b"GET / HTTP/1.1\r\nX-")
         good = stack.enter_context(contextlib.closing(http.client.HTTPConnection(*address)))
-        for number in range(ASKED):
-            if slow and not number % (ASKED // SLOW):
+        for number in range(REQUESTS):
+            if slow and not number % (REQUESTS // SLOW):
                 slow.pop().sendall(b"x")
             began = time.perf_counter()
             good.request("GET", "/128")

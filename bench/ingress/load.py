@@ -60,7 +60,7 @@ CASES = (
 
 
 @dataclass(frozen=True)
-class Measured:
+class Measurement:
     cpu_us: float
     """The proxy's CPU time per request."""
     errors: int
@@ -94,12 +94,12 @@ def command(peer: Peer, case: Case, seconds: int, work: Path) -> list[str]:
     return argv
 
 
-def measure(peer: Peer, case: Case, seconds: int, work: Path) -> Measured:
+def measure(peer: Peer, case: Case, seconds: int, work: Path) -> Measurement:
     """Send requests as fast as possible for `seconds`."""
     argv = ["taskset", "-c", "0", *command(peer, case, seconds, work)]
     before = cpu_ns(peer.pids)
-    told = subprocess.run(argv, check=True, capture_output=True, text=True).stdout
+    output = subprocess.run(argv, check=True, capture_output=True, text=True).stdout
     used = cpu_ns(peer.pids) - before
-    requests = int(re.search(r"(\d+) (?:requests in|done)", told)[1])  # type: ignore[index]
-    errors = sum(int(one) for pattern in ERRORS for one in re.findall(pattern, told))
-    return Measured(used / max(requests, 1) / 1000, errors, requests)
+    requests = int(re.search(r"(\d+) (?:requests in|done)", output)[1])  # type: ignore[index]
+    errors = sum(int(one) for pattern in ERRORS for one in re.findall(pattern, output))
+    return Measurement(used / max(requests, 1) / 1000, errors, requests)

@@ -15,21 +15,21 @@ from collections.abc import Iterator
 TUNNEL_PORT = 18090
 CONNECTIONS = 64
 MESSAGE = b"x" * 32
-ASKS = (
+UPGRADE_REQUEST = (
     b"GET /tunnel HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
     b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: MDEyMzQ1Njc4OTAxMjM0NQ==\r\n\r\n"
 )
-AGREES = (
+UPGRADE_RESPONSE = (
     b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
     b"Sec-WebSocket-Accept: NM2wMSB9sZL53yEpUIOpcfYKwpc=\r\n\r\n"
 )
 
 
-def answers(sock: socket.socket) -> bool:
+def echo(sock: socket.socket) -> bool:
     """Echo the received data; return whether the connection is still open."""
     with contextlib.suppress(OSError):
         data = sock.recv(4096)
-        return bool(sock.send(AGREES if data.startswith(b"GET ") else data))
+        return bool(sock.send(UPGRADE_RESPONSE if data.startswith(b"GET ") else data))
     return False
 
 
@@ -45,7 +45,7 @@ def serve() -> None:
                 sock = listener.accept()[0]
                 open_[sock.fileno()] = sock
                 poll.register(sock, select.EPOLLIN)
-            elif not answers(open_[fd]):
+            elif not echo(open_[fd]):
                 poll.unregister(fd)
                 open_.pop(fd).close()
 
@@ -58,10 +58,10 @@ def tunnels(port: int) -> Iterator[dict[int, socket.socket]]:
         for _ in range(CONNECTIONS):
             sock = stack.enter_context(socket.create_connection(("127.0.0.1", port), 5))
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            sock.sendall(ASKS)
-            answer = sock.recv(4096)
-            if not answer.startswith(b"HTTP/1.1 101"):
-                raise RuntimeError(f"no tunnel: {answer!r}")
+            sock.sendall(UPGRADE_REQUEST)
+            response = sock.recv(4096)
+            if not response.startswith(b"HTTP/1.1 101"):
+                raise RuntimeError(f"no tunnel: {response!r}")
             open_[sock.fileno()] = sock
         yield open_
 

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from typing import Final
 
 PAUSE_S: Final = 0.005
-ANSWER_S: Final = 0.1
+ATTEMPT_TIMEOUT_S: Final = 0.1
 """Timeout of one attempt. It is short because a later attempt may succeed sooner."""
-PATIENCE_S: Final = 30.0
+TIMEOUT_S: Final = 30.0
 LOST_S: Final = 0.9
 """A slower connection lost its first SYN, which the kernel retransmits after a second."""
 CLONE_NEWNET: Final = 0x40000000
@@ -28,11 +28,11 @@ def now_s() -> float:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class ProbeTarget:
     """A source namespace and the address to probe from it."""
 
     host: str
-    way: str
+    path: str
     """The path to the tasks: virtual IP or published port."""
     namespace: str
     """Path of the network namespace."""
@@ -50,30 +50,30 @@ class Place:
 
     def page(self) -> str:
         """Return the page that a server shows. Raises OSError when none comes in time."""
-        with socket.create_connection((self.address, self.port), ANSWER_S) as sock:
+        with socket.create_connection((self.address, self.port), ATTEMPT_TIMEOUT_S) as sock:
             sock.sendall(b"GET / HTTP/1.0\r\n\r\n")
-            said = b"".join(iter(lambda: sock.recv(4096), b"")).decode()
-        return said.partition("\r\n\r\n")[2]
+            response = b"".join(iter(lambda: sock.recv(4096), b"")).decode()
+        return response.partition("\r\n\r\n")[2]
 
 
-def first_page(place: Place) -> tuple[float, str]:
+def first_page(target: ProbeTarget) -> tuple[float, str]:
     """Return when the first page came, and the page."""
-    place.enter()
-    give_up_at = now_s() + PATIENCE_S
+    target.enter()
+    give_up_at = now_s() + TIMEOUT_S
     while now_s() < give_up_at:
         with contextlib.suppress(OSError):
-            if page := place.page():
+            if page := target.page():
                 return now_s(), page
         time.sleep(PAUSE_S)
-    raise TimeoutError(f"no response within {PATIENCE_S:g} s: {place}")
+    raise TimeoutError(f"no response within {TIMEOUT_S:g} s: {target}")
 
 
-def until_refused(place: Place) -> None:
+def until_refused(target: ProbeTarget) -> None:
     """Return once connections are refused."""
-    place.enter()
+    target.enter()
     while True:
         try:
-            place.page()
+            target.page()
         except ConnectionRefusedError:
             return
         except OSError:
@@ -81,12 +81,12 @@ def until_refused(place: Place) -> None:
         time.sleep(PAUSE_S)
 
 
-def last_lost(place: Place, enough: threading.Event) -> float:
+def last_lost(target: ProbeTarget, stop: threading.Event) -> float:
     """Return the start time of the last lost connection; 0 if there was none."""
-    place.enter()
-    calls = Calls()
-    while not enough.is_set():
-        calls.begin(place)
+    target.enter()
+    calls = Attempts()
+    while not stop.is_set():
+        calls.begin(target)
         calls.settle(0)
         time.sleep(2 * PAUSE_S)
     give_up_at = now_s() + LOST_S
@@ -95,7 +95,7 @@ def last_lost(place: Place, enough: threading.Event) -> float:
     return max([calls.lost_s, *(began_s for began_s, _ in calls.waiting.values())])
 
 
-class Calls:
+class Attempts:
     """Concurrent non-blocking connection attempts."""
 
     def __init__(self) -> None:
@@ -105,11 +105,11 @@ class Calls:
         """Start time of the last lost connection."""
         self._poll = select.poll()
 
-    def begin(self, place: Place) -> None:
+    def begin(self, target: ProbeTarget) -> None:
         sock = socket.socket()
         sock.setblocking(False)
         self.waiting[sock.fileno()] = now_s(), sock
-        sock.connect_ex((place.address, place.port))
+        sock.connect_ex((target.address, target.port))
         self._poll.register(sock, select.POLLOUT)
 
     def settle(self, timeout_ms: int) -> None:

@@ -56,11 +56,11 @@ def main() -> None:
         stack.enter_context(tasks(work))
         router = ("taskset", "-c", CORE, sys.executable, "-m", "bench.network.mesh", "serve")
         ours = Peer("swarmpy", PORT, 0, (stack.enter_context(program(PORT, *router)),))
-        theirs = stack.enter_context(haproxy(work, HAPROXY_CONFIG))
+        reference = stack.enter_context(haproxy(work, HAPROXY_CONFIG))
         print(f"{'CPU for one request, us':38}{'swarmpy':>9}{'haproxy':>9}   relative cost")
         for case in CASES:
             if case.name in MEASURED:
-                compare([ours, theirs], case, ROUNDS, 1, work)
+                compare([ours, reference], case, ROUNDS, 1, work)
 
 
 if __name__ == "__main__":

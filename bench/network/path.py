@@ -17,16 +17,16 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from swarmpy.core.network.routing import RoutingTable, Virtual
+from swarmpy.core.network.routing import RoutingTable, Vip
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
-from tests.dataplane.namespaces import Machine
+from tests.dataplane.namespaces import NetnsHost
 
 SUBNET = "10.5.0.0/16"
 GATEWAY = "10.5.255.254"
 SERVER, CLIENT = "10.5.0.1", "10.5.0.2"
-VIRTUAL = Virtual("10.5.1.0", SUBNET)
+VIRTUAL = Vip("10.5.1.0", SUBNET)
 PORT = 80
 OTHERS = 999
 SLICES = 9
@@ -44,9 +44,9 @@ class Figure:
 
 
 @contextlib.contextmanager
-def machines() -> Iterator[tuple[Machine, Machine, Machine]]:
+def machines() -> Iterator[tuple[NetnsHost, NetnsHost, NetnsHost]]:
     """Yield a node, and a server and a client on its bridge."""
-    node, server, client = Machine("node"), Machine("server"), Machine("client")
+    node, server, client = NetnsHost("node"), NetnsHost("server"), NetnsHost("client")
     try:
         node.add_bridge("br0", f"{GATEWAY}/16")
         for machine, address in ((server, SERVER), (client, CLIENT)):
@@ -94,7 +94,7 @@ async def _install() -> None:
     plane = NftablesRouter(mesh, clock, node=GATEWAY)
     await plane.start()
     others = {
-        Virtual(f"10.5.{2 + n // 250}.{n % 250}", SUBNET): tuple(f"10.5.9.{k}" for k in range(10))
+        Vip(f"10.5.{2 + n // 250}.{n % 250}", SUBNET): tuple(f"10.5.9.{k}" for k in range(10))
         for n in range(OTHERS)
     }
     table = RoutingTable(virtual={**others, VIRTUAL: (SERVER,)}, own=frozenset({SERVER}))
@@ -103,7 +103,7 @@ async def _install() -> None:
     await plane.close()
 
 
-def _figure(what: str, client: Machine, work: Callable[[Machine, str], float]) -> Figure:
+def _figure(what: str, client: NetnsHost, work: Callable[[NetnsHost, str], float]) -> Figure:
     return compare(what, lambda: work(client, SERVER), lambda: work(client, VIRTUAL.address))
 
 
@@ -116,16 +116,16 @@ def compare(what: str, direct: Callable[[], float], other: Callable[[], float]) 
     return Figure(what, medians[0], medians[1], ratio)
 
 
-def _connect(client: Machine, address: str, wish: bytes) -> socket.socket:
+def _connect(client: NetnsHost, address: str, mode: bytes) -> socket.socket:
     sock = client.socket()
     sock.setblocking(True)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.connect((address, PORT))
-    sock.sendall(wish)
+    sock.sendall(mode)
     return sock
 
 
-def bulk_gb_s(client: Machine, address: str, size_bytes: int = BULK_BYTES) -> float:
+def bulk_gb_s(client: NetnsHost, address: str, size_bytes: int = BULK_BYTES) -> float:
     data = memoryview(bytes(1 << 20))
     with _connect(client, address, b"s") as sock:
         began = time.perf_counter()
@@ -136,7 +136,7 @@ def bulk_gb_s(client: Machine, address: str, size_bytes: int = BULK_BYTES) -> fl
         return size_bytes / (time.perf_counter() - began) / 1e9
 
 
-def _round_trips(client: Machine, address: str) -> list[float]:
+def _round_trips(client: NetnsHost, address: str) -> list[float]:
     took = []
     with _connect(client, address, b"p") as sock:
         for _ in range(PINGS):
@@ -147,15 +147,15 @@ def _round_trips(client: Machine, address: str) -> list[float]:
     return took
 
 
-def round_trip_us(client: Machine, address: str) -> float:
+def round_trip_us(client: NetnsHost, address: str) -> float:
     return statistics.median(_round_trips(client, address)) * 1e6
 
 
-def round_trips_k(client: Machine, address: str) -> float:
+def round_trips_k(client: NetnsHost, address: str) -> float:
     return PINGS / sum(_round_trips(client, address)) / 1e3
 
 
-def connect_us(client: Machine, address: str) -> float:
+def connect_us(client: NetnsHost, address: str) -> float:
     took = []
     sockets = client.inside(lambda: [socket.socket() for _ in range(CONNECTIONS)])
     for sock in sockets:

@@ -17,11 +17,11 @@ def main() -> None:
         while True:
             connection, _ = server.accept()
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            wish = connection.recv(1)
-            if wish == b"c":
+            mode = connection.recv(1)
+            if mode == b"c":
                 connection.close()
                 continue
-            threading.Thread(target=_serve, args=(connection, wish == b"p"), daemon=True).start()
+            threading.Thread(target=_serve, args=(connection, mode == b"p"), daemon=True).start()
 
 
 def _serve(connection: socket.socket, ping: bool) -> None:

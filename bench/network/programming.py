@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import cycle
 
-from swarmpy.core.network.routing import Listener, Virtual
-from swarmpy.dataplane.nftables.kernel import Kernel
+from swarmpy.core.network.routing import Listener, Vip
+from swarmpy.dataplane.nftables.kernel import NftablesKernel
 from swarmpy.dataplane.nftables.wanted import Hop, Rules
-from tests.dataplane.namespaces import Machine
+from tests.dataplane.namespaces import NetnsHost
 
 SUBNET = "10.64.0.0/10"
 ENDPOINTS = 10
@@ -26,7 +26,7 @@ class Time:
 
 
 def measure() -> list[Time]:
-    machine = Machine("rules")
+    machine = NetnsHost("rules")
     try:
         return machine.inside(lambda: list(_times()))
     finally:
@@ -34,7 +34,7 @@ def measure() -> list[Time]:
 
 
 def _times() -> Iterator[Time]:
-    kernel = Kernel()
+    kernel = NftablesKernel()
     for count in (10, 1000):
         for what, rules in (
             ("virtual addresses", Rules(virtual=_virtual(count))),
@@ -50,7 +50,7 @@ def _times() -> Iterator[Time]:
     kernel.close()
 
 
-def _writer(kernel: Kernel, rules: Rules) -> Callable[[], float]:
+def _writer(kernel: NftablesKernel, rules: Rules) -> Callable[[], float]:
     def write() -> float:
         kernel.remove()
         return _timed(lambda: kernel.write(rules))
@@ -58,9 +58,9 @@ def _writer(kernel: Kernel, rules: Rules) -> Callable[[], float]:
     return write
 
 
-def _virtual(count: int) -> dict[Virtual, tuple[str, ...]]:
+def _virtual(count: int) -> dict[Vip, tuple[str, ...]]:
     return {
-        Virtual(f"10.64.{n // 250}.{n % 250}", SUBNET): tuple(
+        Vip(f"10.64.{n // 250}.{n % 250}", SUBNET): tuple(
             f"10.{65 + slot}.{n // 250}.{n % 250}" for slot in range(ENDPOINTS)
         )
         for n in range(count)
@@ -70,7 +70,7 @@ def _virtual(count: int) -> dict[Virtual, tuple[str, ...]]:
 def _published(count: int) -> dict[Listener, tuple[Hop, ...]]:
     return {
         Listener("tcp", 1000 + n): tuple(
-            Hop(f"192.0.2.{slot + 1}", 32768 + n, is_own=False) for slot in range(ENDPOINTS)
+            Hop(f"192.0.2.{slot + 1}", 32768 + n, is_local=False) for slot in range(ENDPOINTS)
         )
         for n in range(count)
     }

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from bench.gossip.report import MISSED, row, title
 from bench.network.asker import first_page, last_lost, now_s, until_refused
-from bench.network.three_hosts import OFF, ON, places, revive, three_hosts
+from bench.network.three_hosts import OFF, ON, probe_targets, restart_host, three_hosts
 from swarmpy.client.sync import SyncClient
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host
@@ -28,39 +28,39 @@ from tests.e2e.hosts import Host
 QUIET_S = 1.5
 """Time without a lost connection after which no more are expected."""
 REACHED_S, GONE_S = 0.3, 0.2
-Took = Mapping[str, Sequence[float]]
+Durations = Mapping[str, Sequence[float]]
 """Path -> seconds, for each host and round."""
 
 
-def starts(cluster: Cluster, count: int) -> Took:
+def starts(cluster: Cluster, count: int) -> Durations:
     """Start tasks one at a time on each host; measure from ready to the first response."""
     took: dict[str, list[float]] = defaultdict(list)
     numbers = [host.number for host in cluster.hosts]
-    asked = {number: places(cluster, ON, number, cluster.hosts) for number in numbers}
+    targets = {number: probe_targets(cluster, ON, number, cluster.hosts) for number in numbers}
     socket_path = cluster.state_dir(cluster.hosts[0]) / "swarmpy.sock"
     with SyncClient.connect(f"unix://{socket_path}") as client, ThreadPoolExecutor(6) as pool:
         for turn in range(count):
             number = numbers[turn % len(numbers)]
-            list(pool.map(until_refused, asked[number]))
-            answers = pool.map(first_page, asked[number])
+            list(pool.map(until_refused, targets[number]))
+            answers = pool.map(first_page, targets[number])
             client.scale(f"t_on{number}", 1)
-            for place, (answered_s, page) in zip(asked[number], answers, strict=True):
-                took[place.way].append(answered_s - float(page))
+            for place, (answered_s, page) in zip(targets[number], answers, strict=True):
+                took[place.path].append(answered_s - float(page))
             client.scale(f"t_on{number}", 0)
     return took
 
 
-def deaths(cluster: Cluster, count: int, *, of_leaders: bool) -> Took:
+def deaths(cluster: Cluster, count: int, *, of_leaders: bool) -> Durations:
     """Power off hosts one by one; measure from gossip detection to the last lost connection."""
     took: dict[str, list[float]] = defaultdict(list)
     for _ in range(count):
         leader = cluster.leader(cluster.hosts[0])
         victim = next(host for host in cluster.hosts if (host == leader) is of_leaders)
         left = first, spared = [host for host in cluster.hosts if host != victim]
-        asked = places(cluster, OFF, spared.number, left)
+        targets = probe_targets(cluster, OFF, spared.number, left)
         enough = threading.Event()
-        with ThreadPoolExecutor(len(asked)) as pool:
-            lost = pool.map(lambda place: last_lost(place, enough), asked)  # noqa: B023
+        with ThreadPoolExecutor(len(targets)) as pool:
+            lost = pool.map(lambda place: last_lost(place, enough), targets)  # noqa: B023
             try:
                 time.sleep(1)
                 died_s = now_s()
@@ -69,10 +69,10 @@ def deaths(cluster: Cluster, count: int, *, of_leaders: bool) -> Took:
                 time.sleep(QUIET_S)
             finally:
                 enough.set()
-            for place, lost_s in zip(asked, lost, strict=True):
+            for place, lost_s in zip(targets, lost, strict=True):
                 assert lost_s > died_s, f"{place} lost no call"
-                took[place.way].append(lost_s - known[place.host])
-        revive(cluster, victim, first)
+                took[place.path].append(lost_s - known[place.host])
+        restart_host(cluster, victim, first)
     return took
 
 
@@ -89,17 +89,17 @@ def _deaths_in(log: Path) -> Iterator[float]:
     for line in log.read_text().splitlines():
         if "gossip_member_down" in line:
             event = json.loads(line)
-            told_s = datetime.fromisoformat(event["timestamp"]).timestamp()
-            yield told_s - event["ago_s"] + since_boot_s
+            logged_s = datetime.fromisoformat(event["timestamp"]).timestamp()
+            yield logged_s - event["ago_s"] + since_boot_s
 
 
-def show(what: str, took: Took, goal_s: float) -> None:
+def show(what: str, took: Durations, goal_s: float) -> None:
     """Print the figures of each way."""
     for way, times in took.items():
         ordered = sorted(times)
         p99 = ordered[math.ceil(0.99 * len(ordered)) - 1]
-        said = f"{1e3 * statistics.median(ordered):.0f} ms, {1e3 * p99:.0f} ms"
-        row(f"{what}, {way}, {len(ordered)} times", said, f"p99 <= {1e3 * goal_s:.0f} ms",
+        text = f"{1e3 * statistics.median(ordered):.0f} ms, {1e3 * p99:.0f} ms"
+        row(f"{what}, {way}, {len(ordered)} times", text, f"p99 <= {1e3 * goal_s:.0f} ms",
             met=p99 <= goal_s)  # fmt: skip
 
 
@@ -107,14 +107,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--starts", type=int, default=120)
     parser.add_argument("--deaths", type=int, default=4, help="of each kind")
-    wanted = parser.parse_args()
+    args = parser.parse_args()
     with three_hosts() as cluster:
         title("Three managers on one machine")
-        if wanted.starts:
-            show("ready to reached", starts(cluster, wanted.starts), REACHED_S)
-        if wanted.deaths:
+        if args.starts:
+            show("ready to reached", starts(cluster, args.starts), REACHED_S)
+        if args.deaths:
             for who, of_leaders in (("a follower", False), ("the leader", True)):
-                took = deaths(cluster, wanted.deaths, of_leaders=of_leaders)
+                took = deaths(cluster, args.deaths, of_leaders=of_leaders)
                 show(f"death of {who}", took, GONE_S)
     sys.exit(1 if MISSED else 0)
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from bench.network.asker import Place
+from bench.network.asker import ProbeTarget
 from bench.replicas import bench_engine
 from tests.e2e import hosts
 from tests.e2e.cluster import Cluster, until
@@ -25,7 +25,7 @@ VIRTUAL, PUBLISHED = "virtual address", "published port"
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
+class ServiceGroup:
     """One service for each node."""
 
     name: str
@@ -34,7 +34,7 @@ class Kind:
     target: int
 
 
-ON, OFF = Kind("on", 8100, 80), Kind("off", 8110, 81)
+ON, OFF = ServiceGroup("on", 8100, 80), ServiceGroup("off", 8110, 81)
 
 
 @contextlib.contextmanager
@@ -86,24 +86,26 @@ def _stack(node_ids: Sequence[str]) -> dict[str, Any]:
     return {"services": services, "networks": {"wide": {"driver": "overlay"}}}
 
 
-def places(cluster: Cluster, kind: Kind, number: int, askers: Iterable[Host]) -> list[Place]:
+def probe_targets(
+    cluster: Cluster, kind: ServiceGroup, number: int, clients: Iterable[Host]
+) -> list[ProbeTarget]:
     """Return a service's probe targets on each host: from a container and from outside."""
     argv = ("service", "inspect", f"t_{kind.name}{number}", "--format", "json")
     shown = cluster.swarmpy(cluster.hosts[0], *argv)
     (virtual,) = json.loads(shown.stdout)["virtual_addresses"]
     found = []
-    for host in askers:
+    for host in clients:
         (container,) = host.docker("ps", "-q", "--filter", "label=swarmpy.service=t_ask").split()
         pid = host.docker("inspect", "-f", "{{.State.Pid}}", container).strip()
         outside = f"/run/netns/{FABRIC}"
         found += [
-            Place(host.name, VIRTUAL, f"/proc/{pid}/ns/net", virtual["address"], kind.target),
-            Place(host.name, PUBLISHED, outside, host.address, kind.published + number),
+            ProbeTarget(host.name, VIRTUAL, f"/proc/{pid}/ns/net", virtual["address"], kind.target),
+            ProbeTarget(host.name, PUBLISHED, outside, host.address, kind.published + number),
         ]
     return found
 
 
-def revive(cluster: Cluster, host: Host, witness: Host) -> None:
+def restart_host(cluster: Cluster, host: Host, witness: Host) -> None:
     """Power a host on and wait until `witness` reports it and its tasks as running."""
     host.power_on()
     cluster.start_node(host)

@@ -18,7 +18,7 @@ from shutil import which
 from bench.raft.bulk import bulk
 from bench.raft.etcd import Etcd
 from bench.raft.failover import failover
-from bench.raft.ours import Ours
+from bench.raft.ours import RaftCluster
 from bench.raft.recovery import ENTRIES, recovery
 from bench.raft.report import title
 from bench.raft.swarm import swarm
@@ -42,7 +42,7 @@ async def run(root: Path, part: str, *, quick: bool) -> None:
         return
     settings = {"snapshot_entries": NO_SNAPSHOTS} if part == "recovery" else {}
     async with (
-        Ours(directory / "ours", **settings).running() as ours,
+        RaftCluster(directory / "ours", **settings).running() as ours,
         Etcd(directory / "etcd").running() as etcd,
     ):
         match part:
@@ -61,13 +61,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/bench raft", description=__doc__)
     parser.add_argument("--quick", action="store_true", help="fewer rounds")
     parser.add_argument("--only", choices=PARTS, help="one part")
-    asked = parser.parse_args()
+    args = parser.parse_args()
     for program, package in (("etcd", "etcd-server"), ("h2load", "nghttp2-client")):
         if which(program) is None:
             sys.exit(f"{program} is missing: apt-get install {package}")
-    for part in [asked.only] if asked.only else PARTS:
+    for part in [args.only] if args.only else PARTS:
         with tempfile.TemporaryDirectory(prefix="swarmpy-bench-raft-") as root:
-            asyncio.run(run(Path(root), part, quick=asked.quick))
+            asyncio.run(run(Path(root), part, quick=args.quick))
 
 
 if __name__ == "__main__":

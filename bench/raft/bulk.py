@@ -29,8 +29,8 @@ async def bulk(client: Client, etcd: Etcd, rounds: int, seconds: float) -> None:
             (await _rate(call, names, seconds), (await etcd.load(OBJECTS, seconds)).commits_per_s)
             for _ in range(1 + rounds)
         ]
-        ratio = statistics.median(mine / theirs for mine, theirs in pairs)
-        row(f"{OBJECTS} {how} a call", *map(_words, zip(*pairs, strict=True)), ratio, ">= 2x")
+        ratio = statistics.median(mine / etcd_rate for mine, etcd_rate in pairs)
+        row(f"{OBJECTS} {how} a call", *map(_format, zip(*pairs, strict=True)), ratio, ">= 2x")
 
 
 async def _rate(
@@ -39,18 +39,18 @@ async def _rate(
     """Call with new names for `seconds`; return the objects written per second."""
     began = time.perf_counter()
     end = began + seconds
-    answered = 0
+    completed = 0
 
     async def one() -> None:
-        nonlocal answered
+        nonlocal completed
         while time.perf_counter() < end:
             await call(next(names))
-            answered += 1
+            completed += 1
 
     async with asyncio.TaskGroup() as tasks:
         for _ in range(CALLERS):
             tasks.create_task(one())
-    return answered * OBJECTS / (time.perf_counter() - began)
+    return completed * OBJECTS / (time.perf_counter() - began)
 
 
 def _configs(name: str) -> list[ConfigSpec]:
@@ -58,5 +58,5 @@ def _configs(name: str) -> list[ConfigSpec]:
     return [ConfigSpec(name=f"{name}-config{number}", data=contents) for number in range(OBJECTS)]
 
 
-def _words(rates: Iterable[float]) -> str:
+def _format(rates: Iterable[float]) -> str:
     return f"{statistics.median(rates):,.0f} objects/s"

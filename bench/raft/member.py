@@ -19,10 +19,10 @@ from typing import Any
 import structlog
 
 from bench.raft.slices import VALUE_BYTES, slice_of
-from swarmpy.daemon.gc_tuning import look_seldom
+from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.errors import Unavailable
 from swarmpy.raft.settings import RaftSettings
-from tests.e2e.child import Answer, answer_parent
+from tests.e2e.child import Response, serve_parent
 from tests.e2e.raft_member import RaftMember
 
 KEYS = 1000
@@ -30,7 +30,7 @@ KEY_BYTES = 8
 FILLERS = 256
 
 
-class Rows:
+class KeyValueState:
     """A state machine that keeps the last value of every key."""
 
     def __init__(self) -> None:
@@ -54,7 +54,7 @@ class Rows:
 
 class BenchMember:
     def __init__(self, config: dict[str, Any]) -> None:
-        self._rows = Rows()
+        self._rows = KeyValueState()
         settings = RaftSettings(**config["settings"])
         self._member = RaftMember(
             Path(config["directory"]), config["members"], self._rows, settings
@@ -64,9 +64,9 @@ class BenchMember:
 
     async def main(self) -> None:
         async with self._member.running():
-            await answer_parent(self._answer)
+            await serve_parent(self._answer)
 
-    async def _answer(self, order: str, values: Answer) -> Answer:
+    async def _answer(self, order: str, values: Response) -> Response:
         match order:
             case "where":
                 return {
@@ -86,14 +86,14 @@ class BenchMember:
         self._count += 1
         return b"%08d" % (self._count % KEYS) + self._value
 
-    async def _write(self) -> Answer:
+    async def _write(self) -> Response:
         try:
             await self._member.node.propose(self._entry())
         except Unavailable:
             return {"applied": False}
         return {"applied": True}
 
-    async def _load(self, outstanding: int, seconds: float) -> Answer:
+    async def _load(self, outstanding: int, seconds: float) -> Response:
         """Keep `outstanding` proposals in flight; return the slice's statistics."""
         latencies: list[float] = []
         began = time.perf_counter()
@@ -115,7 +115,7 @@ class BenchMember:
         cpu_s = time.process_time() - cpu_began
         return asdict(slice_of(latencies, time.perf_counter() - began, cpu_s))
 
-    async def _fill(self, count: int) -> Answer:
+    async def _fill(self, count: int) -> Response:
         left = iter(range(count))
 
         async def one() -> None:
@@ -133,5 +133,5 @@ if __name__ == "__main__":
         wrapper_class=structlog.make_filtering_bound_logger(logging.INFO),
         logger_factory=structlog.PrintLoggerFactory(sys.stderr),
     )
-    look_seldom()
+    tune_gc()
     asyncio.run(BenchMember(json.loads(sys.argv[1])).main())

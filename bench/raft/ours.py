@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from bench.raft.slices import Slice
-from tests.e2e.child import Child, Gone
-from tests.e2e.raft_member import found
+from tests.e2e.child import Child, ChildExited
+from tests.e2e.raft_member import create_identities
 from tests.raft.ports import free_addresses
 
 NAMES = "abc"
@@ -19,7 +19,7 @@ TRY_S = 0.3
 PAUSE_S = 0.005
 
 
-class Ours:
+class RaftCluster:
     """A three-member Raft cluster with default settings, except for the given ones."""
 
     def __init__(self, directory: Path, **settings: float) -> None:
@@ -29,8 +29,8 @@ class Ours:
         self._running: dict[str, Child] = {}
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[Ours]:
-        found(self._directory, NAMES)
+    async def running(self) -> AsyncIterator[RaftCluster]:
+        create_identities(self._directory, NAMES)
         try:
             for name in NAMES:
                 await self._start(name)
@@ -82,9 +82,9 @@ class Ours:
         """Return once one member leads and all have applied the same."""
         async with asyncio.timeout(START_S):
             while True:
-                places = [await child.ask("where", START_S) for child in self._running.values()]
-                leads = sum(place["leads"] for place in places)
-                if leads == 1 and len({place["index"] for place in places}) == 1:
+                statuses = [await child.ask("where", START_S) for child in self._running.values()]
+                leads = sum(place["leads"] for place in statuses)
+                if leads == 1 and len({place["index"] for place in statuses}) == 1:
                     return
                 await asyncio.sleep(0.02)
 
@@ -114,6 +114,6 @@ class Ours:
             try:
                 if (await child.ask("write", TRY_S))["applied"]:
                     return True
-            except (Gone, TimeoutError):
+            except (ChildExited, TimeoutError):
                 continue
         return False

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 
-def title(words: str) -> None:
-    print(f"\n{words}", flush=True)
+def title(text: str) -> None:
+    print(f"\n{text}", flush=True)
 
 
 def row(what: str, ours: str, etcd: str, ratio: float, goal: str) -> None:

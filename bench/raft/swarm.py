@@ -11,7 +11,7 @@ from pathlib import Path
 
 from swarmpy import Client
 from swarmpy.daemon.bootstrap import prepare_first, prepare_joining
-from swarmpy.daemon.keys.key_choice import KeyWish
+from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import Settings
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 
@@ -53,8 +53,8 @@ def _prepare_first(root: Path) -> Settings:
     return prepare_first(_settings(root, 1), _key(root, 1)).settings
 
 
-def _key(root: Path, number: int) -> KeyWish:
-    return KeyWish(f"file:{root}/key{number}")
+def _key(root: Path, number: int) -> KeyOptions:
+    return KeyOptions(f"file:{root}/key{number}")
 
 
 def _settings(root: Path, number: int) -> Settings:

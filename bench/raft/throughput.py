@@ -6,14 +6,14 @@ import statistics
 from collections.abc import Iterable
 
 from bench.raft.etcd import Etcd
-from bench.raft.ours import Ours
+from bench.raft.ours import RaftCluster
 from bench.raft.report import row
 from bench.raft.slices import Slice
 
 GOALS = {1: 1.0, 16: 3.0, 256: 3.5}
 
 
-async def throughput(ours: Ours, etcd: Etcd, rounds: int, seconds: float) -> None:
+async def throughput(ours: RaftCluster, etcd: Etcd, rounds: int, seconds: float) -> None:
     found: dict[tuple[str, int], list[Slice]] = {}
     for system in (ours, etcd):
         await system.load(16, seconds)
@@ -23,10 +23,16 @@ async def throughput(ours: Ours, etcd: Etcd, rounds: int, seconds: float) -> Non
                 taken = found.setdefault((name, outstanding), [])
                 taken.append(await system.load(outstanding, seconds))
     for outstanding, goal in GOALS.items():
-        mine, theirs = (_median(found[name, outstanding]) for name in ("ours", "etcd"))
+        our_slice, etcd_slice = (_median(found[name, outstanding]) for name in ("ours", "etcd"))
         pairs = zip(found["ours", outstanding], found["etcd", outstanding], strict=True)
         ratio = statistics.median(a.commits_per_s / b.commits_per_s for a, b in pairs)
-        row(f"{outstanding} outstanding", _words(mine), _words(theirs), ratio, f">= {goal}x")
+        row(
+            f"{outstanding} outstanding",
+            _format(our_slice),
+            _format(etcd_slice),
+            ratio,
+            f">= {goal}x",
+        )
 
 
 def _median(slices: Iterable[Slice]) -> Slice:
@@ -34,7 +40,7 @@ def _median(slices: Iterable[Slice]) -> Slice:
     return Slice(*(statistics.median(column) for column in columns))
 
 
-def _words(found: Slice) -> str:
+def _format(found: Slice) -> str:
     return (
         f"{found.commits_per_s:,.0f}/s  p50 {found.p50_ms:.2f} ms  p99 {found.p99_ms:.1f} ms  "
         f"cpu {found.cpu_us:.0f} us"

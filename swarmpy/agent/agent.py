@@ -12,49 +12,49 @@ from pathlib import Path
 
 import structlog
 
-from swarmpy.agent.description import Description
+from swarmpy.agent.description import NodeDescriber
 from swarmpy.agent.disk_watch import DiskWatch
 from swarmpy.agent.engine_watch import EngineWatch
-from swarmpy.agent.network.diagnostics import Trials
-from swarmpy.agent.network.dns import Names
-from swarmpy.agent.network.gossip_sync import Neighbourhood
+from swarmpy.agent.network.diagnostics import ConnectivityChecker
+from swarmpy.agent.network.dns import DnsSync
+from swarmpy.agent.network.gossip_sync import GossipSync
 from swarmpy.agent.network.http_routes import HttpRoutes
-from swarmpy.agent.network.overlays import Overlays
-from swarmpy.agent.network.routes import Routes
+from swarmpy.agent.network.overlays import OverlaySync
+from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.agent.reporter import Reporter
-from swarmpy.agent.session import Parts, Session, SessionState
+from swarmpy.agent.session import Session, SessionComponents, SessionState
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.address_change import fail_tasks_on_old_address
-from swarmpy.agent.tasks.checkpoint import LocalTasks
-from swarmpy.agent.tasks.dependencies import HeldDependencies
+from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
+from swarmpy.agent.tasks.dependencies import DependencyCache
 from swarmpy.agent.tasks.live_files import LiveFiles
 from swarmpy.agent.tasks.pull_reports import PullReports
-from swarmpy.agent.tasks.task_runner import Bench
+from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
-from swarmpy.agent.volumes import Volumes
+from swarmpy.agent.volumes import VolumeSync
 from swarmpy.core.dns.zone import DOMAIN
-from swarmpy.core.network.gossip_endpoints import itself
+from swarmpy.core.network.gossip_endpoints import node_announcement
 from swarmpy.errors import NotLeader, SwarmPyError
 from swarmpy.interfaces import (
-    Asking,
     Clock,
+    ConnectivityProber,
     DataPlane,
     Disk,
+    GossipMembership,
     Ingress,
     NameServer,
-    Neighbours,
     Overlay,
+    PathProber,
     Runtime,
     Transport,
-    Ways,
 )
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.pb.types_pb2 import NodeRole
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
@@ -73,12 +73,12 @@ class Agent:
     data_plane: DataPlane
     """Started and closed by `run`."""
     overlay: Overlay
-    neighbours: Neighbours
+    membership: GossipMembership
     transport: Transport
     disk: Disk
     directory: Path
     """The directory for task checkpoints; created if it is missing."""
-    seal: Seal
+    seal: FileCipher
     """Encrypts the checkpoints."""
     clock: Clock
     rng: random.Random
@@ -102,14 +102,14 @@ class Agent:
     """Called with the gossip keys and the addresses to join."""
     on_ca: Callable[[CaUpdate], None] = lambda _update: None
     """Called for each phase of a CA rotation."""
-    name_server: NameServer | None = None
+    dns_server: NameServer | None = None
     """None if the runtime has no containers that could query it."""
     ingress: Ingress | None = None
     """None disables HTTP ingress. `run` starts and closes it as routes are added and removed."""
     cluster_domain: str = DOMAIN
-    ways: Ways | None = None
+    path_prober: PathProber | None = None
     """If None, network diagnostics test only gossip connectivity to other nodes."""
-    asking: Asking | None = None
+    connectivity_prober: ConnectivityProber | None = None
     """If None, network diagnostics skip the checks from containers and to published ports."""
     published_address: str = ""
     """The address that published ports listen on; empty for all addresses."""
@@ -124,42 +124,51 @@ class Agent:
         Raises:
             OSError: the disk fails; calling again is safe.
         """
-        local = LocalTasks(self.disk, self.directory / "tasks", self.seal)
-        fail_tasks_on_old_address(local, int(self.clock.now() * 1000))
+        checkpoints = TaskCheckpoints(self.disk, self.directory / "tasks", self.seal)
+        fail_tasks_on_old_address(checkpoints, int(self.clock.now() * 1000))
 
     async def run(self) -> None:
         """Run tasks, maintain routes, and keep a session with the leader."""
-        reporter, time, needs = Reporter(), SwarmTime(self.clock), HeldDependencies(self.address)
-        data_address = self.data_address or self.address
-        overlays = Overlays(
-            self.overlay, needs.networks, self.node_id, data_address, self.clock, self._hosts
+        reporter, time, dependencies = (
+            Reporter(),
+            SwarmTime(self.clock),
+            DependencyCache(self.address),
         )
-        bench = Bench(
+        data_address = self.data_address or self.address
+        overlays = OverlaySync(
+            self.overlay, dependencies.networks, self.node_id, data_address, self.clock, self._hosts
+        )
+        context = RunnerContext(
             runtime=self.runtime,
-            local=LocalTasks(self.disk, self.directory / "tasks", self.seal),
+            checkpoints=TaskCheckpoints(self.disk, self.directory / "tasks", self.seal),
             reporter=reporter,
-            needs=needs,
+            dependencies=dependencies,
             overlays=overlays,
             clock=self.clock,
             time=time,
             host=self.address,
         )
-        names, http = self._names(needs), HttpRoutes(self.ingress, self.node_id)
+        dns, http = self._create_dns_sync(dependencies), HttpRoutes(self.ingress, self.node_id)
         task_ports = TaskPortRoutes(
-            self.overlay, needs.networks, self.node_id, self.address, data_address, self.clock
+            self.overlay,
+            dependencies.networks,
+            self.node_id,
+            self.address,
+            data_address,
+            self.clock,
         )
-        routes = Routes(
+        routes = RouteSync(
             self.data_plane,
             self.node_id,
-            needs.networks,
-            names,
+            dependencies.networks,
+            dns,
             http,
-            makes_overlays=not self.overlay.unable,
+            supports_overlays=not self.overlay.unable,
         )
         routes.task_ports = task_ports
-        volumes = Volumes(bench.needs, self.runtime, self.clock)
-        worker = Worker(bench, routes, volumes)
-        parts = Parts(
+        volumes = VolumeSync(context.dependencies, self.runtime, self.clock)
+        worker = Worker(context, routes, volumes)
+        components = SessionComponents(
             worker=worker,
             reporter=reporter,
             routes=routes,
@@ -167,7 +176,7 @@ class Agent:
             volumes=volumes,
             disk=DiskWatch(self.runtime, self.clock),
             engine=EngineWatch(self.runtime, self.clock),
-            description=Description(
+            description=NodeDescriber(
                 self.runtime,
                 self.clock,
                 self.hostname,
@@ -177,23 +186,23 @@ class Agent:
                 missing_addresses=self.missing_addresses,
             ),
             runtime=self.runtime,
-            neighbours=self.neighbours,
+            membership=self.membership,
             clock=self.clock,
             time=time,
             on_managers=self.on_managers,
             on_role=self.on_role,
             on_gossip=self.on_gossip,
             on_ca=self.on_ca,
-            ways=self.ways,
-            trials=self._trials(routes, names, needs),
+            path_prober=self.path_prober,
+            connectivity_checker=self._create_connectivity_checker(routes, dns, dependencies),
         )
-        live_files, pull_reports = LiveFiles(bench, worker), PullReports(bench, worker)
+        live_files, pull_reports = LiveFiles(context, worker), PullReports(context, worker)
         await task_ports.start()
         await self.data_plane.start()
-        if names is not None:
-            names.has_virtual_addresses = self.data_plane.carries_virtual_addresses
-            names.has_virtual_ports = self.data_plane.carries_virtual_ports
-            names.makes_overlays = not self.overlay.unable
+        if dns is not None:
+            dns.has_virtual_addresses = self.data_plane.carries_virtual_addresses
+            dns.has_virtual_ports = self.data_plane.carries_virtual_ports
+            dns.supports_overlays = not self.overlay.unable
         try:
             async with TaskGroup() as group:
                 group.create_task(worker.run(), name="worker")
@@ -205,13 +214,13 @@ class Agent:
                 group.create_task(http.run(), name="http routes")
                 group.create_task(self.data_plane.keep(), name="data plane")
                 group.create_task(volumes.run(), name="volumes")
-                neighbourhood = Neighbourhood(
-                    self.neighbours, worker, routes, overlays, names, self._itself()
+                gossip_sync = GossipSync(
+                    self.membership, worker, routes, overlays, dns, self._node_endpoints()
                 )
-                group.create_task(neighbourhood.run(), name="gossip sync")
-                if names is not None:
-                    group.create_task(names.run(), name="dns")
-                group.create_task(self._keep_session(parts, needs), name="session")
+                group.create_task(gossip_sync.run(), name="gossip sync")
+                if dns is not None:
+                    group.create_task(dns.run(), name="dns")
+                group.create_task(self._maintain_session(components, dependencies), name="session")
         finally:
             await self.data_plane.close()
 
@@ -220,36 +229,42 @@ class Agent:
         managers = (address.rpartition(":")[0] for address in self.managers())
         return [self.address, self.data_address, *managers]
 
-    def _itself(self) -> list[GossipEndpoint]:
+    def _node_endpoints(self) -> list[GossipEndpoint]:
         """Return the gossip endpoints that describe the node itself."""
-        return [itself(self.node_id, self.address)] if self.data_plane.keeps_clients else []
+        return (
+            [node_announcement(self.node_id, self.address)] if self.data_plane.keeps_clients else []
+        )
 
-    def _names(self, needs: HeldDependencies) -> Names | None:
-        if self.name_server is None:
+    def _create_dns_sync(self, dependencies: DependencyCache) -> DnsSync | None:
+        if self.dns_server is None:
             return None
-        return Names(
-            self.name_server,
+        return DnsSync(
+            self.dns_server,
             self.node_id,
             self.address,
-            needs.networks,
+            dependencies.networks,
             domain=self.cluster_domain,
         )
 
-    def _trials(
-        self, routes: Routes, names: Names | None, needs: HeldDependencies
-    ) -> Trials | None:
-        if self.asking is None:
+    def _create_connectivity_checker(
+        self, routes: RouteSync, dns: DnsSync | None, dependencies: DependencyCache
+    ) -> ConnectivityChecker | None:
+        if self.connectivity_prober is None:
             return None
         host = self.published_address or self.address
-        return Trials(self.asking, self.runtime, routes, names, needs.networks, host)
+        return ConnectivityChecker(
+            self.connectivity_prober, self.runtime, routes, dns, dependencies.networks, host
+        )
 
-    async def _keep_session(self, parts: Parts, needs: HeldDependencies) -> None:
+    async def _maintain_session(
+        self, components: SessionComponents, dependencies: DependencyCache
+    ) -> None:
         """Connect to each manager in turn, following redirects to the leader."""
         leader, address, turn, failures = "", "", 0, 0
         while True:
-            needs.node = await parts.description.first()
+            dependencies.node = await components.description.first()
             hello = Hello(
-                description=needs.node,
+                description=dependencies.node,
                 address=self.address,
                 manager=self.manager_status(),
                 gossip_address=self.gossip_address,
@@ -259,34 +274,36 @@ class Agent:
                 if addresses[turn % len(addresses)] == last:  # that manager may be hung
                     turn += 1
                 address, turn = addresses[turn % len(addresses)], turn + 1
-            was_welcome = False
+            was_accepted = False
             if address:
-                leader, was_welcome = await self._speak(address, hello, parts)
-            failures = 0 if was_welcome else failures + 1
+                leader, was_accepted = await self._run_session(address, hello, components)
+            failures = 0 if was_accepted else failures + 1
             # Follow the first redirect without back-off. Later ones back off, as they may loop.
-            await self.clock.sleep(self._pause_s(failures - 1 if leader else failures))
+            await self.clock.sleep(self._reconnect_delay_s(failures - 1 if leader else failures))
 
-    def _pause_s(self, failures: int) -> float:
+    def _reconnect_delay_s(self, failures: int) -> float:
         """Return a jittered back-off, so that agents do not all reconnect to a new leader
         at once.
         """
         longest_s = min(RECONNECT_MAX_S, RECONNECT_MIN_S * 2.0 ** min(max(failures, 0) + 1, 10))
         return self.rng.uniform(RECONNECT_MIN_S, longest_s)
 
-    async def _speak(self, address: str, hello: Hello, parts: Parts) -> tuple[str, bool]:
+    async def _run_session(
+        self, address: str, hello: Hello, components: SessionComponents
+    ) -> tuple[str, bool]:
         """Run one session. Return the leader's address if redirected, and whether it was
         accepted.
         """
         channel = self.transport.channel(address)
-        session = Session(DispatcherStub(channel), parts)
+        session = Session(DispatcherStub(channel), components)
         try:
             with self.session_state.tracking(session, address):
                 await session.run(hello)
         except NotLeader as error:
-            return error.leader, session.was_welcome
+            return error.leader, session.was_accepted
         except SwarmPyError as error:
             log.info("session_ended", manager=address, reason=error.message)
-            return "", session.was_welcome
+            return "", session.was_accepted
         finally:
             await channel.close(None)
         raise AssertionError("a session ends with an error")

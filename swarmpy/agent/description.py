@@ -19,7 +19,7 @@ REFRESH_S = 30.0
 """How often the engine's description is checked for changes."""
 
 
-class Description:
+class NodeDescriber:
     """Queries the engine for the node description.
 
     Until the engine has responded once, the node opens no session and so receives no tasks.
@@ -46,34 +46,34 @@ class Description:
         self._overlay = overlay
         self._has_ingress = has_ingress
         self._missing_addresses = missing_addresses
-        self._known: NodeDescription | None = None
+        self._current: NodeDescription | None = None
 
     async def first(self) -> NodeDescription:
         """Return the description, waiting indefinitely for the engine's first response."""
-        said = ""
-        while self._known is None:
+        last_error = ""
+        while self._current is None:
             try:
-                return await self._ask()
+                return await self._query()
             except EngineUnavailable as error:
-                if error.message != said:
-                    said = error.message
-                    log.warning("engine_unavailable", error=said, remedy=error.remedy)
+                if error.message != last_error:
+                    last_error = error.message
+                    log.warning("engine_unavailable", error=last_error, remedy=error.remedy)
                 await self._clock.sleep(RETRY_S)
-        return self._known
+        return self._current
 
     async def changed(self) -> NodeDescription:
         """Wait until the description differs from the last one returned, and return it."""
         while True:
             await self._clock.sleep(REFRESH_S)
-            before = self._known
+            before = self._current
             try:
-                now = await self._ask()
+                now = await self._query()
             except EngineUnavailable:
                 continue
             if now != before:
                 return now
 
-    async def _ask(self) -> NodeDescription:
+    async def _query(self) -> NodeDescription:
         description = NodeDescription()
         description.CopyFrom(await self._runtime.describe())
         if self._hostname:
@@ -86,5 +86,5 @@ class Description:
         description.has_ingress = self._has_ingress
         description.missing_addresses.extend(self._missing_addresses())
         description.subnets.extend(await self._overlay.subnets())
-        self._known = description
+        self._current = description
         return description

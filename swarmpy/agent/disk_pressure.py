@@ -13,7 +13,7 @@ from typing import Final
 GIB: Final = 1 << 30
 MIN_RATIO: Final = 0.10
 MIN_BYTES: Final = GIB
-RELIEF: Final = 1.2
+RECOVERY_FACTOR: Final = 1.2
 """Pressure ends when free space reaches this multiple of the threshold. A higher value keeps a
 recovered node unschedulable for longer.
 """
@@ -24,8 +24,8 @@ def disk_pressure(free_bytes: int, total_bytes: int, path: str, before: str) -> 
 
     `before` is the previous result. It is returned unchanged for as long as the pressure lasts.
     """
-    factor = RELIEF if before else 1.0
-    least = factor * max(MIN_RATIO * total_bytes, MIN_BYTES)
-    if free_bytes >= least:
+    factor = RECOVERY_FACTOR if before else 1.0
+    threshold = factor * max(MIN_RATIO * total_bytes, MIN_BYTES)
+    if free_bytes >= threshold:
         return ""
     return before or f"{free_bytes / GIB:.1f} GiB of {total_bytes / GIB:.1f} GiB are free at {path}"

@@ -11,7 +11,7 @@ from swarmpy.pb.dispatcher_pb2 import DiskReport
 
 log = structlog.get_logger()
 
-EVERY_S = 10.0
+INTERVAL_S = 10.0
 """With a longer interval, more tasks are scheduled on a node whose disk has just filled up."""
 
 
@@ -21,15 +21,15 @@ class DiskWatch:
         self._clock = clock
         self._pressure = ""
 
-    async def report(self, told: DiskReport | None) -> DiskReport:
+    async def report(self, last_sent: DiskReport | None) -> DiskReport:
         """Wait until the report differs from `last_sent`, and return it."""
         while True:
-            now = DiskReport(pressure=await self._look())
-            if now != told:
+            now = DiskReport(pressure=await self._check())
+            if now != last_sent:
                 return now
-            await self._clock.sleep(EVERY_S)
+            await self._clock.sleep(INTERVAL_S)
 
-    async def _look(self) -> str:
+    async def _check(self) -> str:
         try:
             space = await self._runtime.disk()
         except (SwarmPyError, OSError) as error:

@@ -10,7 +10,7 @@ from swarmpy.pb.dispatcher_pb2 import EngineReport
 
 log = structlog.get_logger()
 
-EVERY_S = 2.0
+INTERVAL_S = 2.0
 """With a longer interval, more tasks are scheduled on a node whose engine has just failed."""
 
 
@@ -18,24 +18,24 @@ class EngineWatch:
     def __init__(self, runtime: Runtime, clock: Clock) -> None:
         self._runtime = runtime
         self._clock = clock
-        self._silence = ""
+        self._error = ""
 
-    async def report(self, told: EngineReport | None) -> EngineReport:
+    async def report(self, last_sent: EngineReport | None) -> EngineReport:
         """Wait until the report differs from `last_sent`, and return it."""
         while True:
-            now = EngineReport(silence=await self._look())
-            if now != told:
+            now = EngineReport(silence=await self._check())
+            if now != last_sent:
                 return now
-            await self._clock.sleep(EVERY_S)
+            await self._clock.sleep(INTERVAL_S)
 
-    async def _look(self) -> str:
+    async def _check(self) -> str:
         """Return the first error of the current outage, or "" if the engine responds."""
-        before = self._silence
+        before = self._error
         try:
             await self._runtime.check()
-            self._silence = ""
+            self._error = ""
         except SwarmPyError as error:
-            self._silence = before or error.message
-        if bool(self._silence) != bool(before):
-            log.warning("engine_status_changed", status=self._silence or "responding again")
-        return self._silence
+            self._error = before or error.message
+        if bool(self._error) != bool(before):
+            log.warning("engine_status_changed", status=self._error or "responding again")
+        return self._error

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger()
 
-FRAMES_WAITING = 16
+INPUT_QUEUE_SIZE = 16
 """The number of input frames buffered for a slow command."""
 
 Input = asyncio.Queue[ExecInput]
@@ -33,11 +33,11 @@ Call = Stream[ExecOutput, ExecInput]
 async def attach_exec(stub: DispatcherAsyncStub, runtime: Runtime, request: ExecRequest) -> None:
     """Run the command until it exits or the call is closed. The last frame has the result."""
     call: Call = Stream(stub.AttachExec())  # type: ignore[call-arg]  # the stubs want an iterator
-    stdin: Input = asyncio.Queue(FRAMES_WAITING)
+    stdin: Input = asyncio.Queue(INPUT_QUEUE_SIZE)
     try:
         async with TaskGroup() as group:
             running = group.create_task(_run(call, runtime, request, stdin))
-            await _take_input(call, stdin if request.stdin else None)
+            await _forward_input(call, stdin if request.stdin else None)
             running.cancel()
     except* SwarmPyError as errors:
         log.debug("exec_ended", request=request.id, reason=str(errors.exceptions[0]))
@@ -47,10 +47,10 @@ async def attach_exec(stub: DispatcherAsyncStub, runtime: Runtime, request: Exec
 
 async def _run(call: Call, runtime: Runtime, request: ExecRequest, stdin: Input) -> None:
     await call.send(ExecOutput(request_id=request.id))
-    given = _until_end(stdin) if request.stdin else None
+    frames = _until_end(stdin) if request.stdin else None
     try:
         running = runtime.exec(
-            request.task_id, list(request.argv), given, request.tty, request.container
+            request.task_id, list(request.argv), frames, request.tty, request.container
         )
         async with aclosing(running) as outputs:
             async for output in outputs:
@@ -60,20 +60,20 @@ async def _run(call: Call, runtime: Runtime, request: ExecRequest, stdin: Input)
     await call.finish()
 
 
-async def _take_input(call: Call, stdin: Input | None) -> None:
+async def _forward_input(call: Call, stdin: Input | None) -> None:
     """Forward input until the manager closes the call.
 
     This must be the only reader: gRPC cancels a call when its reader is cancelled, and a command
     may exit before its input ends.
     """
-    while (given := await call.read()) is not None:
+    while (frame := await call.read()) is not None:
         if stdin is not None:
-            await stdin.put(given)
+            await stdin.put(frame)
 
 
 async def _until_end(stdin: Input) -> AsyncIterator[ExecInput]:
     while True:
-        given = await stdin.get()
-        yield given
-        if given.end:
+        frame = await stdin.get()
+        yield frame
+        if frame.end:
             return

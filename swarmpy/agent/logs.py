@@ -22,7 +22,7 @@ from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine, LogOptions, LogRequest
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ log = structlog.get_logger()
 LINES_PER_CHUNK = 200
 POLL_S = 0.5
 """Time between two checks of a followed container that is not running."""
-LINES_WAITING = 1000
+LINE_QUEUE_SIZE = 1000
 """The number of lines buffered for a slow client before reading pauses."""
 
 Lines = asyncio.Queue[LogLine | str | None]
@@ -41,7 +41,7 @@ Lines = asyncio.Queue[LogLine | str | None]
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class LogSource:
     """The dependencies for reading logs."""
 
     runtime: Runtime
@@ -50,13 +50,13 @@ class Source:
     """Returns the status of a task on this node, by id."""
 
 
-async def publish_logs(stub: DispatcherAsyncStub, source: Source, request: LogRequest) -> None:
+async def publish_logs(stub: DispatcherAsyncStub, source: LogSource, request: LogRequest) -> None:
     """Send log lines until they end or the call is closed."""
-    lines: Lines = asyncio.Queue(LINES_WAITING)
+    lines: Lines = asyncio.Queue(LINE_QUEUE_SIZE)
     async with TaskGroup() as group:
         reading = group.create_task(_read_all(source, request, lines))
         try:
-            with errors_from_the_wire():
+            with convert_grpc_errors():
                 await stub.PublishLogs(_chunks(request.id, lines))
         except SwarmPyError as error:
             log.debug("logs_ended", request=request.id, reason=error.message)
@@ -65,13 +65,13 @@ async def publish_logs(stub: DispatcherAsyncStub, source: Source, request: LogRe
 
 async def _chunks(request_id: str, lines: Lines) -> AsyncIterator[LogChunk]:
     """Yield an empty chunk to acknowledge the request, then the lines."""
-    chunk, over = LogChunk(request_id=request_id), False
+    chunk, done = LogChunk(request_id=request_id), False
     yield chunk
-    while not over:
+    while not done:
         batch: list[LogLine | str | None] = [await lines.get()]
         while len(batch) < LINES_PER_CHUNK and not lines.empty():
             batch.append(lines.get_nowait())
-        over = None in batch
+        done = None in batch
         yield LogChunk(
             request_id=request_id,
             lines=[line for line in batch if isinstance(line, LogLine)],
@@ -79,7 +79,7 @@ async def _chunks(request_id: str, lines: Lines) -> AsyncIterator[LogChunk]:
         )
 
 
-async def _read_all(source: Source, request: LogRequest, lines: Lines) -> None:
+async def _read_all(source: LogSource, request: LogRequest, lines: Lines) -> None:
     """Put every task's lines into the queue, each task's in order, then None."""
     async with TaskGroup() as group:
         for task_id in request.task_ids:
@@ -87,13 +87,13 @@ async def _read_all(source: Source, request: LogRequest, lines: Lines) -> None:
     await lines.put(None)
 
 
-async def _read(source: Source, task_id: str, request: LogRequest, lines: Lines) -> None:
+async def _read(source: LogSource, task_id: str, request: LogRequest, lines: Lines) -> None:
     """Queue the lines of the requested container, or of all containers of the task."""
-    asked_for = request.options.container
+    requested = request.options.container
     starts_later = request.options.follow and _is_being_created(source.status(task_id))
     async with TaskGroup() as group:
         for name in await _container_names(source, task_id, follow=request.options.follow):
-            if not asked_for or not name or name == asked_for:
+            if not requested or not name or name == requested:
                 options = LogOptions()
                 options.CopyFrom(request.options)
                 options.container = name
@@ -102,7 +102,7 @@ async def _read(source: Source, task_id: str, request: LogRequest, lines: Lines)
                 group.create_task(_read_one(source, task_id, options, lines))
 
 
-async def _container_names(source: Source, task_id: str, *, follow: bool) -> list[str]:
+async def _container_names(source: LogSource, task_id: str, *, follow: bool) -> list[str]:
     """Return the names of a pod's containers, [""] for a plain task. When following, wait until
     all of them are created.
     """
@@ -119,7 +119,7 @@ async def _container_names(source: Source, task_id: str, *, follow: bool) -> lis
         await source.clock.sleep(POLL_S)
 
 
-async def _read_one(source: Source, task_id: str, options: LogOptions, lines: Lines) -> None:
+async def _read_one(source: LogSource, task_id: str, options: LogOptions, lines: Lines) -> None:
     """Put the lines of one container, or a warning if its log driver cannot be read."""
     try:
         if options.follow:
@@ -132,7 +132,7 @@ async def _read_one(source: Source, task_id: str, options: LogOptions, lines: Li
         log.warning("logs_not_read", task=task_id, error=str(error))
 
 
-async def _follow(source: Source, task_id: str, options: LogOptions, lines: Lines) -> None:
+async def _follow(source: LogSource, task_id: str, options: LogOptions, lines: Lines) -> None:
     """Put the lines of every run of a container, until its task has ended."""
     cursor = LogCursor(options, int(source.clock.now() * 1000))
     finished_run: str | None = None
@@ -162,7 +162,7 @@ async def _follow(source: Source, task_id: str, options: LogOptions, lines: Line
 
 
 async def _copy(
-    source: Source,
+    source: LogSource,
     task_id: str,
     options: LogOptions,
     lines: Lines,
@@ -174,7 +174,7 @@ async def _copy(
                 await lines.put(line)
 
 
-async def _inspect(source: Source, task_id: str, name: str) -> Container | None:
+async def _inspect(source: LogSource, task_id: str, name: str) -> Container | None:
     if name:
         return (await source.runtime.inspect_pod(task_id)).get(name)
     return await source.runtime.inspect(task_id)

@@ -10,20 +10,20 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import structlog
 
-from swarmpy.agent.description import Description
+from swarmpy.agent.description import NodeDescriber
 from swarmpy.agent.disk_watch import DiskWatch
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.exec import attach_exec
-from swarmpy.agent.logs import Source, publish_logs
-from swarmpy.agent.network.diagnostics import Trials, probe_all
-from swarmpy.agent.network.overlays import Overlays
-from swarmpy.agent.network.routes import Routes
+from swarmpy.agent.logs import LogSource, publish_logs
+from swarmpy.agent.network.diagnostics import ConnectivityChecker, probe_all
+from swarmpy.agent.network.overlays import OverlaySync
+from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.stream import Stream
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.worker import Worker
-from swarmpy.agent.usage import measure
-from swarmpy.agent.volumes import Volumes
+from swarmpy.agent.usage import measure_usage
+from swarmpy.agent.volumes import VolumeSync
 from swarmpy.core.cluster.protocol_versions import (
     DISPATCHER,
     SUPPORTED,
@@ -42,7 +42,7 @@ from swarmpy.errors import (
     Unavailable,
     WrongState,
 )
-from swarmpy.interfaces import Clock, Neighbours, Runtime, Ways
+from swarmpy.interfaces import Clock, GossipMembership, PathProber, Runtime
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
     CaUpdate,
@@ -62,7 +62,7 @@ REFUSALS = (PermissionDenied, WrongState, InvalidInput, StorageFull, StorageCorr
 
 
 class Attempt(Protocol):
-    was_welcome: bool
+    was_accepted: bool
 
 
 class SessionState:
@@ -77,13 +77,13 @@ class SessionState:
 
     @property
     def is_connected(self) -> bool:
-        return self._current is not None and self._current.was_welcome
+        return self._current is not None and self._current.was_accepted
 
     @property
     def has_no_leader(self) -> bool:
         """Whether managers respond, but none of them knows a leader."""
-        answers = [error for error in self.failures.values() if isinstance(error, NotLeader)]
-        return bool(answers) and not any(error.leader for error in answers)
+        responses = [error for error in self.failures.values() if isinstance(error, NotLeader)]
+        return bool(responses) and not any(error.leader for error in responses)
 
     @contextmanager
     def tracking(self, attempt: Attempt, address: str) -> Iterator[None]:
@@ -92,7 +92,7 @@ class SessionState:
         try:
             yield
         except SwarmPyError as error:
-            if attempt.was_welcome:
+            if attempt.was_accepted:
                 self.refusal, self.failures = None, {}
             elif isinstance(error, REFUSALS):
                 self.refusal = error
@@ -111,48 +111,48 @@ log = structlog.get_logger()
 WELCOME_TIMEOUT_S = 10.0
 VOLUME_INVENTORY_SINCE = 2
 """A leader with an older dispatcher protocol version ends the session on that message."""
-REQUESTS_AT_ONCE = 64
+MAX_CONCURRENT_REQUESTS = 64
 """The limit on concurrent requests, such as logs and exec, per session. Others are dropped."""
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
+class SessionComponents:
     """The agent components that a session uses."""
 
     worker: Worker
     reporter: Reporter
-    routes: Routes
-    overlays: Overlays
-    volumes: Volumes
+    routes: RouteSync
+    overlays: OverlaySync
+    volumes: VolumeSync
     disk: DiskWatch
     engine: EngineWatch
-    description: Description
+    description: NodeDescriber
     runtime: Runtime
-    neighbours: Neighbours
+    membership: GossipMembership
     clock: Clock
     time: SwarmTime
     on_managers: Callable[[Sequence[str]], Awaitable[None]]
     on_role: Callable[[NodeRole.ValueType], Awaitable[None]]
     on_gossip: Callable[[GossipAccess], None]
     on_ca: Callable[[CaUpdate], None] = lambda _update: None
-    ways: Ways | None = None
-    trials: Trials | None = None
+    path_prober: PathProber | None = None
+    connectivity_checker: ConnectivityChecker | None = None
 
 
 class Session:
     """One session, from Hello until either side closes it. Not reusable."""
 
-    def __init__(self, stub: DispatcherAsyncStub, parts: Parts) -> None:
-        self.was_welcome = False
+    def __init__(self, stub: DispatcherAsyncStub, components: SessionComponents) -> None:
+        self.was_accepted = False
         self._node_id = ""
         self._version = 1
         """The dispatcher protocol version that was agreed with the leader."""
         self._stub = stub
-        self._parts = parts
+        self._components = components
         self._call: Stream[AgentMessage, ManagerMessage] = Stream(
             stub.Session()  # type: ignore[call-arg]  # the stubs want an iterator
         )
-        self._requests = asyncio.Semaphore(REQUESTS_AT_ONCE)
+        self._requests = asyncio.Semaphore(MAX_CONCURRENT_REQUESTS)
 
     async def run(self, hello: Hello) -> None:
         """Run the session until it fails.
@@ -165,19 +165,27 @@ class Session:
         try:
             heartbeat_s = await self._open(hello)
             async with TaskGroup() as group:
-                group.create_task(self._listen(group))
-                group.create_task(self._beat(heartbeat_s))
-                group.create_task(self._parts.reporter.run(self._call.send))
-                group.create_task(self._describe())
-                group.create_task(self._tell("closed_ports", self._parts.routes.closed_ports))
-                group.create_task(self._tell("routes_index", self._parts.routes.followed, 0))
-                group.create_task(self._tell("volumes_removed", self._parts.volumes.removed))
-                group.create_task(self._tell("disk", self._parts.disk.report))
-                group.create_task(self._tell("engine", self._parts.engine.report))
+                group.create_task(self._receive(group))
+                group.create_task(self._send_heartbeats(heartbeat_s))
+                group.create_task(self._components.reporter.run(self._call.send))
+                group.create_task(self._send_descriptions())
+                group.create_task(
+                    self._send_changes("closed_ports", self._components.routes.closed_ports)
+                )
+                group.create_task(
+                    self._send_changes("routes_index", self._components.routes.installed_index, 0)
+                )
+                group.create_task(
+                    self._send_changes("volumes_removed", self._components.volumes.removed)
+                )
+                group.create_task(self._send_changes("disk", self._components.disk.report))
+                group.create_task(self._send_changes("engine", self._components.engine.report))
                 if self._version >= VOLUME_INVENTORY_SINCE:
-                    group.create_task(self._tell("volume_inventory", self._parts.volumes.inventory))
+                    group.create_task(
+                        self._send_changes("volume_inventory", self._components.volumes.inventory)
+                    )
         except* SwarmPyError as group_of_errors:
-            failures = _leaves(group_of_errors)
+            failures = _flatten_errors(group_of_errors)
         finally:
             self._call.cancel()
         raise next((error for error in failures if isinstance(error, NotLeader)), failures[0])
@@ -194,8 +202,8 @@ class Session:
         leader = from_wire(welcome.protocols)
         protocols = protocols_with_leader(is_manager=hello.HasField("manager"))
         require_compatible(protocols, ("this node", SUPPORTED), ("the leader", leader))
-        self._parts.time.heard(welcome.now_ms)
-        self.was_welcome = True
+        self._components.time.synchronize(welcome.now_ms)
+        self.was_accepted = True
         self._node_id = welcome.node_id
         self._version = min(SUPPORTED[DISPATCHER].newest, leader[DISPATCHER].newest)
         log.info("session_opened", node=welcome.node_id)
@@ -207,23 +215,23 @@ class Session:
             raise Unavailable("the manager ended the session")
         return message
 
-    async def _listen(self, group: TaskGroup) -> None:
-        parts = self._parts
+    async def _receive(self, group: TaskGroup) -> None:
+        components = self._components
         while True:
             message = await self._read()
             match message.WhichOneof("message"):
                 case "assignments" | "diff" | "left":
-                    self._hold(message)
+                    self._apply_assignments(message)
                 case "acknowledged":
-                    parts.reporter.acknowledged(message.acknowledged.sequence)
+                    components.reporter.acknowledged(message.acknowledged.sequence)
                 case "managers":
-                    await parts.on_managers(message.managers.api_addresses)
+                    await components.on_managers(message.managers.api_addresses)
                 case "role":
-                    group.create_task(self._play(message.role))
+                    group.create_task(self._change_role(message.role))
                 case "gossip":
-                    parts.on_gossip(message.gossip)
+                    components.on_gossip(message.gossip)
                 case "ca":
-                    parts.on_ca(message.ca)
+                    components.on_ca(message.ca)
                 case "probe" | "usage" | "ingress":
                     group.create_task(self._report(message))
                 case "logs" | "exec":
@@ -231,92 +239,99 @@ class Session:
                 case unknown:
                     log.warning("unknown_message", message=unknown)
 
-    def _hold(self, message: ManagerMessage) -> None:
-        worker = self._parts.worker
+    def _apply_assignments(self, message: ManagerMessage) -> None:
+        worker = self._components.worker
         if message.HasField("assignments"):
-            worker.take_set(message.assignments)
+            worker.apply_set(message.assignments)
         elif message.HasField("diff"):
-            worker.take_diff(message.diff)
+            worker.apply_diff(message.diff)
         else:
-            worker.take_left(message.left.ids)
+            worker.mark_unrouted(message.left.ids)
 
-    async def _play(self, role: NodeRole.ValueType) -> None:
+    async def _change_role(self, role: NodeRole.ValueType) -> None:
         """Change the node's role without interrupting the session."""
         try:
-            await self._parts.on_role(role)
+            await self._components.on_role(role)
         except SwarmPyError as error:
             log.warning("role_change_failed", role=NodeRole.Name(role), error=error.message)
 
     async def _serve(self, message: ManagerMessage) -> None:
         if self._requests.locked():
-            log.warning("request_dropped", limit=REQUESTS_AT_ONCE)
+            log.warning("request_dropped", limit=MAX_CONCURRENT_REQUESTS)
             return
         async with self._requests:
             if message.HasField("logs"):
-                source = Source(self._parts.runtime, self._parts.clock, self._parts.worker.status)
+                source = LogSource(
+                    self._components.runtime, self._components.clock, self._components.worker.status
+                )
                 await publish_logs(self._stub, source, message.logs)
             else:
-                await attach_exec(self._stub, self._parts.runtime, message.exec)
+                await attach_exec(self._stub, self._components.runtime, message.exec)
 
-    async def _beat(self, heartbeat_s: float) -> None:
+    async def _send_heartbeats(self, heartbeat_s: float) -> None:
         while True:
-            now_ms = int(self._parts.clock.now() * 1000)
-            table_hash = self._parts.neighbours.picture.table_hash
+            now_ms = int(self._components.clock.now() * 1000)
+            table_hash = self._components.membership.picture.table_hash
             beat = Heartbeat(sent_at_ms=now_ms, table_hash=table_hash)
             await self._call.send(AgentMessage(heartbeat=beat))
-            await self._parts.clock.sleep(heartbeat_s)
+            await self._components.clock.sleep(heartbeat_s)
 
     async def _report(self, message: ManagerMessage) -> None:
         """Respond to a probe, ingress or usage request."""
         if self._requests.locked():
-            log.warning("request_dropped", limit=REQUESTS_AT_ONCE)
+            log.warning("request_dropped", limit=MAX_CONCURRENT_REQUESTS)
             return
-        parts = self._parts
+        components = self._components
         async with self._requests:
             if message.HasField("probe"):
                 report = AgentMessage(probes=await self._probe(message.probe))
             elif message.HasField("ingress"):
-                said = await parts.routes.http.report()
-                answer = IngressAnswer(question_id=message.ingress.id, report=said)
+                ingress_report = await components.routes.http.report()
+                answer = IngressAnswer(question_id=message.ingress.id, report=ingress_report)
                 report = AgentMessage(ingress=answer)
             else:
                 report = AgentMessage(
-                    usage=await measure(parts.runtime, parts.clock, message.usage)
+                    usage=await measure_usage(components.runtime, components.clock, message.usage)
                 )
             await self._call.send(report)
 
     async def _probe(self, request: ProbeRequest) -> ProbeReport:
         """Probe the other nodes and run the local connectivity checks, concurrently."""
-        parts = self._parts
+        components = self._components
         async with TaskGroup() as group:
-            trials = [parts.trials] if parts.trials else []
-            own = [group.create_task(one.run(request, self._node_id)) for one in trials]
-            found = await probe_all(parts.neighbours, parts.ways, request, self._node_id)
-            for tunnel in (await parts.overlays.try_tunnel(), await parts.routes.try_nodes()):
+            checkers = [components.connectivity_checker] if components.connectivity_checker else []
+            own = [group.create_task(checker.run(request, self._node_id)) for checker in checkers]
+            found = await probe_all(
+                components.membership, components.path_prober, request, self._node_id
+            )
+            for tunnel in (
+                await components.overlays.probe_tunnel(),
+                await components.routes.probe_nodes(),
+            ):
                 for probed in found.probes:
                     if probed.to_id in tunnel:
                         probed.ports.append(tunnel[probed.to_id])
-        found.probes.extend(each.result() for each in own)
+        found.probes.extend(check.result() for check in own)
         return found
 
-    async def _describe(self) -> None:
+    async def _send_descriptions(self) -> None:
         while True:
-            description = await self._parts.description.changed()
+            description = await self._components.description.changed()
             await self._call.send(AgentMessage(description=description))
 
-    async def _tell(
-        self, field: str, news: Callable[[Any], Awaitable[Any]], told: Any = None
+    async def _send_changes(
+        self, field: str, next_change: Callable[[Any], Awaitable[Any]], last_sent: Any = None
     ) -> None:
         """Send each result of `next_change`, which waits for a value that differs from its
         argument.
         """
         while True:
-            told = await news(told)
-            await self._call.send(AgentMessage(**{field: told}))
+            last_sent = await next_change(last_sent)
+            await self._call.send(AgentMessage(**{field: last_sent}))
 
 
-def _leaves(group: BaseExceptionGroup[SwarmPyError]) -> list[SwarmPyError]:
+def _flatten_errors(group: BaseExceptionGroup[SwarmPyError]) -> list[SwarmPyError]:
     errors: list[SwarmPyError] = []
     for error in group.exceptions:
-        errors.extend(_leaves(error) if isinstance(error, BaseExceptionGroup) else [error])
+        errors.extend(_flatten_errors(error) if isinstance(error, BaseExceptionGroup) else [error])
     return errors

@@ -7,7 +7,7 @@ from typing import Any, Generic, TypeVar
 
 import grpc
 
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 
 Sent = TypeVar("Sent")
 Received = TypeVar("Received")
@@ -26,7 +26,7 @@ class Stream(Generic[Sent, Received]):
     async def send(self, message: Sent) -> None:
         """Send a message, waiting for flow control. Raises the call's error if it has failed."""
         async with self._writing:
-            with errors_from_the_wire():
+            with convert_grpc_errors():
                 try:
                     await self._call.write(message)
                 except asyncio.InvalidStateError:
@@ -34,13 +34,13 @@ class Stream(Generic[Sent, Received]):
 
     async def read(self) -> Received | None:
         """Return the next message, or None at the end. Raises the call's error if it has failed."""
-        with errors_from_the_wire():
+        with convert_grpc_errors():
             message: Any = await self._call.read()
         return None if message is grpc.aio.EOF else message  # type: ignore[attr-defined]  # stubs
 
     async def finish(self) -> None:
         """Close the sending side."""
-        with errors_from_the_wire():
+        with convert_grpc_errors():
             await self._call.done_writing()
 
     def cancel(self) -> None:

@@ -17,7 +17,7 @@ class SwarmTime:
         self._base_ms = clock.now() * 1000
         self._base_s = clock.monotonic()
 
-    def heard(self, now_ms: int) -> None:
+    def synchronize(self, now_ms: int) -> None:
         """Adopt the time that a manager sent."""
         self._base_ms = now_ms
         self._base_s = self._clock.monotonic()

@@ -9,16 +9,16 @@ from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport, UsageRequest
 from swarmpy.task_group import TaskGroup
 
-AT_ONCE = 16
+MAX_CONCURRENT_SAMPLES = 16
 """The engine takes up to a second per sample."""
 
 
-async def measure(runtime: Runtime, clock: Clock, request: UsageRequest) -> UsageReport:
+async def measure_usage(runtime: Runtime, clock: Clock, request: UsageRequest) -> UsageReport:
     """Return the tasks' usage, omitting those that are not running or cannot be measured."""
-    places = asyncio.Semaphore(AT_ONCE)
+    semaphore = asyncio.Semaphore(MAX_CONCURRENT_SAMPLES)
 
     async def sample(task_id: str) -> TaskUsage | None:
-        async with places:
+        async with semaphore:
             try:
                 usage = await runtime.usage(task_id)
             except (SwarmPyError, OSError):
@@ -34,5 +34,5 @@ async def measure(runtime: Runtime, clock: Clock, request: UsageRequest) -> Usag
 
     async with TaskGroup() as group:
         samples = [group.create_task(sample(task_id)) for task_id in request.task_ids]
-    usages = [usage for one in samples if (usage := one.result()) is not None]
+    usages = [usage for sampled in samples if (usage := sampled.result()) is not None]
     return UsageReport(request_id=request.id, usages=usages)

@@ -6,7 +6,7 @@ import asyncio
 
 import structlog
 
-from swarmpy.agent.tasks.dependencies import HeldDependencies
+from swarmpy.agent.tasks.dependencies import DependencyCache
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory, VolumesRemoved
@@ -23,15 +23,15 @@ INVENTORY_S = 10.0
 """Interval between listings of the volumes; a new session lists them at once."""
 
 
-class Volumes:
+class VolumeSync:
     """The volumes of this node."""
 
-    def __init__(self, needs: HeldDependencies, runtime: Runtime, clock: Clock) -> None:
-        self._needs = needs
+    def __init__(self, dependencies: DependencyCache, runtime: Runtime, clock: Clock) -> None:
+        self._dependencies = dependencies
         self._runtime = runtime
         self._clock = clock
         self._due = asyncio.Event()
-        self._gone: set[str] = set()
+        self._removed_ids: set[str] = set()
         self._progress = asyncio.Condition()
 
     def refresh(self) -> None:
@@ -43,18 +43,20 @@ class Volumes:
         while True:
             await self._due.wait()
             self._due.clear()
-            left = [one for one in self._leaving() if not await self._remove(one)]
+            remaining = [
+                volume for volume in self._marked_for_removal() if not await self._remove(volume)
+            ]
             async with self._progress:
                 self._progress.notify_all()
-            if left:
+            if remaining:
                 await self._clock.sleep(RETRY_S)
                 self._due.set()
 
-    async def removed(self, told: VolumesRemoved | None) -> VolumesRemoved:
+    async def removed(self, last_sent: VolumesRemoved | None) -> VolumesRemoved:
         """Return the removed volumes that are still assigned, once they differ from `last_sent`."""
         async with self._progress:
-            await self._progress.wait_for(lambda: self._in_words() not in (None, told))
-        return self._in_words() or VolumesRemoved()
+            await self._progress.wait_for(lambda: self._removal_report() not in (None, last_sent))
+        return self._removal_report() or VolumesRemoved()
 
     async def inventory(self, sent: VolumeInventory | None) -> VolumeInventory:
         """Return the volumes whose data this node holds, once they differ from `sent`."""
@@ -68,16 +70,16 @@ class Volumes:
                     return held
             await self._clock.sleep(INVENTORY_S)
 
-    def _in_words(self) -> VolumesRemoved | None:
-        ids = sorted(one.id for one in self._leaving(gone=True))
+    def _removal_report(self) -> VolumesRemoved | None:
+        ids = sorted(volume.id for volume in self._marked_for_removal(removed=True))
         return VolumesRemoved(volume_ids=ids) if ids else None
 
-    def _leaving(self, *, gone: bool = False) -> list[Volume]:
-        self._gone &= self._needs.volumes.keys()
+    def _marked_for_removal(self, *, removed: bool = False) -> list[Volume]:
+        self._removed_ids &= self._dependencies.volumes.keys()
         return [
-            one
-            for one in self._needs.volumes.values()
-            if one.removing and (one.id in self._gone) is gone
+            volume
+            for volume in self._dependencies.volumes.values()
+            if volume.removing and (volume.id in self._removed_ids) is removed
         ]
 
     async def _remove(self, volume: Volume) -> bool:
@@ -87,5 +89,5 @@ class Volumes:
             log.info("volume_not_removed", volume=volume.spec.name, reason=error.message)
             return False
         log.info("volume_removed", volume=volume.spec.name, id=volume.id)
-        self._gone.add(volume.id)
+        self._removed_ids.add(volume.id)
         return True

@@ -18,13 +18,13 @@ from swarmpy.cli.flags.files import (
     FromLiteralOption,
     LabelOption,
     TemplateOption,
-    given_content,
+    read_content,
 )
 from swarmpy.cli.flags.parse import pairs
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.model.file_versions import family_of, number_of
+from swarmpy.core.model.file_versions import family_of, version_number
 from swarmpy.pb.objects_pb2 import Config, Secret
 
 T = TypeVar("T", Config, Secret)
@@ -73,7 +73,7 @@ def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
     columns: Columns[T] = {
         "ID": lambda row: row.id,
         "NAME": family_of,
-        "VERSION": lambda row: str(number_of(row)),
+        "VERSION": lambda row: str(version_number(row)),
         "KEYS": lambda row: str(len([key for key in resource.key_sizes(row) if key]) or ""),
         "SIZE": lambda row: f"{sum(resource.key_sizes(row).values())} B",
         "AGE": lambda row: time.age(row.created_at_ms),
@@ -90,7 +90,7 @@ def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
     )
     app.command("update", help=update_help)(
         _write_command(
-            resource.update, lambda name, updated: f"{name} is at version {number_of(updated)}"
+            resource.update, lambda name, updated: f"{name} is at version {version_number(updated)}"
         )
     )
 
@@ -120,7 +120,7 @@ def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
         with SyncClient.connect() as client:
             for reference in references:
                 resource.remove(client, reference)
-                render.say(reference)
+                render.echo(reference)
 
 
 def _write_command(
@@ -138,7 +138,7 @@ def _write_command(
         template_driver: DriverOption = "",
         label: LabelOption = None,
     ) -> None:
-        content = given_content(file, from_file, from_literal, from_env_file)
+        content = read_content(file, from_file, from_literal, from_env_file)
         with SyncClient.connect() as client:
             result = write(
                 client,
@@ -148,6 +148,6 @@ def _write_command(
                 template=template or template_driver == "golang",
                 labels=pairs(label or []),
             )
-        render.say(format_result(name, result))
+        render.echo(format_result(name, result))
 
     return command

@@ -16,10 +16,10 @@ import typer.main
 from typer.core import TyperGroup
 
 
-def noun(about: str) -> typer.Typer:
+def group_app(help_text: str) -> typer.Typer:
     """Return a Typer app for a command that has subcommands."""
     app = typer.Typer(
-        help=about,
+        help=help_text,
         no_args_is_help=True,
         rich_markup_mode=None,
         pretty_exceptions_enable=False,
@@ -27,13 +27,13 @@ def noun(about: str) -> typer.Typer:
     )
 
     @app.callback()
-    def nothing_in_common() -> None:
+    def no_group_options() -> None:
         pass
 
     return app
 
 
-def verb() -> typer.Typer:
+def command_app() -> typer.Typer:
     """Return a Typer app for a single command."""
     return typer.Typer(rich_markup_mode=None, pretty_exceptions_enable=False, add_completion=False)
 
@@ -45,44 +45,44 @@ class LazyGroup(TyperGroup):
     """A command group that lists its commands by name and imports only the one that is run."""
 
     packages: ClassVar[tuple[str, ...]] = COMMAND_PACKAGES
-    about: ClassVar[Mapping[str, str]]
+    summaries: ClassVar[Mapping[str, str]]
     """Command name -> one-line help.
 
     The command's module has the same name, with "_" for "-", and defines a Typer app `app`.
     """
 
-    elsewhere: ClassVar[Mapping[str, str]] = {}
+    equivalents: ClassVar[Mapping[str, str]] = {}
     """Another tool's name for a command -> the equivalent swarmpy command."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Resolve the command, or fail with a suggestion if it does not exist."""
-        asked = args[0]
-        if self.get_command(ctx, asked) is None and not asked.startswith("-"):
-            if there := self.elsewhere.get(asked):
-                ctx.fail(f"No such command {asked!r}. Use: {there}")
-            if near := get_close_matches(asked, self.known(), n=1):
-                ctx.fail(f"No such command {asked!r}. Did you mean {near[0]}?")
+        name = args[0]
+        if self.get_command(ctx, name) is None and not name.startswith("-"):
+            if equivalent := self.equivalents.get(name):
+                ctx.fail(f"No such command {name!r}. Use: {equivalent}")
+            if matches := get_close_matches(name, self.known(), n=1):
+                ctx.fail(f"No such command {name!r}. Did you mean {matches[0]}?")
         return super().resolve_command(ctx, args)
 
     def known(self) -> list[str]:
         """Return every accepted command name."""
-        return list(self.about)
+        return list(self.summaries)
 
     def list_commands(self, ctx: Any) -> list[str]:
-        return list(self.about)
+        return list(self.summaries)
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        if cmd_name not in self.about:
+        if cmd_name not in self.summaries:
             return None
-        return load(self.packages, cmd_name)
+        return load_command(self.packages, cmd_name)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """List the commands without importing them."""
         with formatter.section("Commands"):
-            formatter.write_dl(list(self.about.items()))
+            formatter.write_dl(list(self.summaries.items()))
 
 
-def load(packages: tuple[str, ...], name: str) -> Any:
+def load_command(packages: tuple[str, ...], name: str) -> Any:
     """Import the command's module from the first package that has it, and return the command."""
     candidates = (f"{package}.{name.replace('-', '_')}" for package in packages)
     module = importlib.import_module(next(filter(find_spec, candidates)))

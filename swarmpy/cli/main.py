@@ -9,8 +9,8 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import __version__
-from swarmpy.cli.kubectl import VERBS, Verbs
-from swarmpy.cli.lazy import LazyGroup, load
+from swarmpy.cli.kubectl import VERBS, KubectlGroup
+from swarmpy.cli.lazy import LazyGroup, load_command
 from swarmpy.errors import SwarmPyError
 from swarmpy.rpc import call_warnings
 
@@ -52,14 +52,14 @@ COMMANDS = {
 }
 
 
-SLIPS = frozenset({"kubctl", "kubect1"})
+KUBECTL_MISSPELLINGS = frozenset({"kubctl", "kubect1"})
 """Misspellings of kubectl that occur in documents that users copy commands from."""
 
-SHORT = {"net": "network"}
+ALIASES = {"net": "network"}
 """Short name -> command."""
 
 
-DOCKERS = {
+DOCKER_EQUIVALENTS = {
     "join-token": "swarmpy swarm join-token worker|manager",
     "info": "swarmpy node ls, swarmpy cluster inspect, swarmpy doctor",
     "ps": "swarmpy task ls",
@@ -74,22 +74,22 @@ DOCKERS = {
 """A command of Docker or another tool -> the equivalent swarmpy command."""
 
 
-class Nouns(LazyGroup):
+class RootGroup(LazyGroup):
     """The root command group. It also accepts the kubectl commands."""
 
-    about = COMMANDS
-    elsewhere = DOCKERS
+    summaries = COMMANDS
+    equivalents = DOCKER_EQUIVALENTS
 
     def known(self) -> list[str]:
         return [*COMMANDS, *VERBS]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        if cmd_name in SLIPS:
+        if cmd_name in KUBECTL_MISSPELLINGS:
             typer.echo(f"interpreting {cmd_name} as kubectl", err=True)
             return super().get_command(ctx, "kubectl")
         if cmd_name in VERBS and cmd_name not in COMMANDS:
-            return load(Verbs.packages, cmd_name)
-        return super().get_command(ctx, SHORT.get(cmd_name, cmd_name))
+            return load_command(KubectlGroup.packages, cmd_name)
+        return super().get_command(ctx, ALIASES.get(cmd_name, cmd_name))
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         super().format_commands(ctx, formatter)
@@ -117,7 +117,7 @@ def _warn(text: str) -> None:
 
 app = typer.Typer(
     name="swarmpy",
-    cls=Nouns,
+    cls=RootGroup,
     no_args_is_help=True,
     rich_markup_mode=None,
     pretty_exceptions_enable=False,
@@ -125,18 +125,18 @@ app = typer.Typer(
 )
 
 
-def _say_version(wanted: bool) -> None:
-    if wanted:
+def _print_version(requested: bool) -> None:
+    if requested:
         typer.echo(__version__)
         raise typer.Exit
 
 
 @app.callback()
-def top(
+def root(
     version: Annotated[
         bool,
         typer.Option(
-            "--version", callback=_say_version, is_eager=True, help="Show the version and exit."
+            "--version", callback=_print_version, is_eager=True, help="Show the version and exit."
         ),
     ] = False,
 ) -> None:

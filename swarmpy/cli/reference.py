@@ -52,8 +52,8 @@ def _commands(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str]]
     if parent is not None:
         depth = "#" * context.command_path.count(" ")
         yield f"#{depth} {context.command_path}\n", f"```\n{command.get_help(context)}\n```\n"
-    for below in command.list_commands(context) if hasattr(command, "list_commands") else ():
-        yield from _commands(command.get_command(context, below), context, below)
+    for subcommand in command.list_commands(context) if hasattr(command, "list_commands") else ():
+        yield from _commands(command.get_command(context, subcommand), context, subcommand)
 
 
 if __name__ == "__main__":

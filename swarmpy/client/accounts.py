@@ -39,8 +39,8 @@ class AccountCalls(Calls):
 
         key_pem, csr_pem = new_key_and_csr()
         request = CertifyAccountRequest(account=account, csr_pem=csr_pem, ttl_s=ttl_s)
-        answer = await self._connection.read(lambda c: c.CertifyAccount, request)
-        return NodeIdentity.read(answer.certificate_pem, key_pem, answer.ca_certificate_pem)
+        response = await self._connection.read(lambda c: c.CertifyAccount, request)
+        return NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
 
     async def check_access(
         self, question: AccessQuestion | None = None, *, account: str = "", enforce: bool = False

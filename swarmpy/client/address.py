@@ -57,7 +57,7 @@ def resolve(address: str | None) -> LocalSocket | Managers:
     if text.startswith(UNIX):
         path = Path(text.removeprefix(UNIX))
         if not path.is_absolute():
-            raise _refused(text)
+            raise _invalid_address(text)
         return LocalSocket(path)
     targets = tuple(_target(part.strip(), text) for part in text.split(","))
     if len(targets) > ADDRESSES_LIMIT:
@@ -65,20 +65,20 @@ def resolve(address: str | None) -> LocalSocket | Managers:
     return Managers(targets)
 
 
-def _target(part: str, whole: str) -> str:
+def _target(part: str, text: str) -> str:
     if not part or "/" in part or " " in part:
-        raise _refused(whole)
+        raise _invalid_address(text)
     address = part if ":" in part.rpartition("]")[2] else f"{part}:{API_PORT}"
     try:
         host, port = split_address(address)
     except InvalidInput as error:
-        raise _refused(whole) from error
+        raise _invalid_address(text) from error
     if not port:
-        raise _refused(whole)
+        raise _invalid_address(text)
     return join_address(host, port)
 
 
-def _refused(text: str) -> InvalidInput:
+def _invalid_address(text: str) -> InvalidInput:
     return InvalidInput(
         f"invalid swarm address {text!r}",
         remedy=f"use an address such as {UNIX}{SYSTEM_SOCKET} or manager.example:{API_PORT}",

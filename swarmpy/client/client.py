@@ -68,14 +68,16 @@ class Client(
             DaemonUnreachable: no daemon responds at the address.
             PermissionDenied: this user may not open the socket.
         """
-        where = resolve(address)
-        if isinstance(where, LocalSocket):
-            connection = Connection([where.target], dial_local)
+        target = resolve(address)
+        if isinstance(target, LocalSocket):
+            connection = Connection([target.target], dial_local)
         else:
-            shown = await asyncio.to_thread(_identity, identity)
-            connection = Connection(where.targets, lambda address: channel_to(address, shown))
+            credentials = await asyncio.to_thread(_identity, identity)
+            connection = Connection(
+                target.targets, lambda address: channel_to(address, credentials)
+            )
         await connection.open()
-        if not isinstance(where, LocalSocket):
+        if not isinstance(target, LocalSocket):
             await connection.discover()
         return cls(connection)
 

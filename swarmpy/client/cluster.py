@@ -36,8 +36,8 @@ class ClusterCalls(Calls):
 
     async def unlock_key(self) -> str:
         """Return the key that unlocks managers; "" while autolock is off."""
-        answer = await self._connection.read(lambda c: c.GetUnlockKey, GetUnlockKeyRequest())
-        return answer.key
+        response = await self._connection.read(lambda c: c.GetUnlockKey, GetUnlockKeyRequest())
+        return response.key
 
     async def rotate_unlock_key(self, key: str = "") -> str:
         """Replace the unlock key with `key`, or with a generated one, and return the new key.

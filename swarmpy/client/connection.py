@@ -31,7 +31,7 @@ from swarmpy.errors import (
 from swarmpy.pb.control_pb2 import ListNodesRequest
 from swarmpy.pb.control_pb2_grpc import ControlStub
 from swarmpy.rpc import call_metadata, call_warnings
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire, leaves_outcome_open
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors, is_outcome_unknown
 
 if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub
@@ -87,7 +87,7 @@ class Connection:
         assert addresses, "a connection needs at least one address"
         self._addresses = tuple(addresses)
         self._dial = dial
-        self._patience_s = patience_s
+        self._retry_timeout_s = patience_s
         self._fixed_metadata = tuple(metadata)
         self._address = addresses[0]
         self._link: Link | None = None
@@ -104,11 +104,11 @@ class Connection:
     async def open(self) -> None:
         """Connect to the first address that responds. Raises DaemonUnreachable."""
 
-        async def once() -> None:
+        async def attempt_once() -> None:
             async with self._connected():
                 pass
 
-        await self._persist(once, nothing_was_written)
+        await self._retry(attempt_once, nothing_was_written)
 
     async def discover(self) -> None:
         """Add the swarm's other managers to the addresses to fail over to, if they can be listed.
@@ -117,7 +117,7 @@ class Connection:
         """
         with suppress(SwarmPyError):
             async with self._connected() as link:
-                with errors_from_the_wire():
+                with convert_grpc_errors():
                     listed = await ControlStub(link.channel).ListNodes(
                         ListNodesRequest(), timeout=DISCOVER_S, metadata=self._metadata
                     )
@@ -129,14 +129,14 @@ class Connection:
         time out.
         """
 
-        async def once() -> A:
+        async def attempt_once() -> A:
             async with self._connected() as link:
                 call = pick(ControlStub(link.channel))
-                with errors_from_the_wire():
+                with convert_grpc_errors():
                     sent = call(request, timeout=CALL_S, metadata=self._metadata)
                     return await link.receive(call_warnings.received(sent))
 
-        return await self._persist(once, may_pass)
+        return await self._retry(attempt_once, may_pass)
 
     async def write(self, pick: Unary[Q, A], request: Q) -> A:
         """Make a mutating call, which is applied at most once.
@@ -146,14 +146,14 @@ class Connection:
             TimedOut: no response arrived in time; the write may be applied.
         """
 
-        async def once() -> A:
+        async def attempt_once() -> A:
             async with self._connected(verified=True) as link:
                 call = pick(ControlStub(link.channel))
                 with _errors_after_sending():
                     sent = call(request, timeout=CALL_S, metadata=self._metadata)
                     return await link.receive(call_warnings.received(sent))
 
-        return await self._persist(once, nothing_was_written)
+        return await self._retry(attempt_once, nothing_was_written)
 
     async def stream(self, pick: Streaming[Q, A], request: Q) -> AsyncGenerator[A, None]:
         """Make a server-streaming call. It is retried only until the first item arrives."""
@@ -193,41 +193,43 @@ class Connection:
                 call = begin(ControlStub(link.channel))
                 items = aiter(call)
                 try:
-                    with errors_from_the_wire() if repeatable else _errors_after_sending():
+                    with convert_grpc_errors() if repeatable else _errors_after_sending():
                         item = await link.receive(anext(items, None))
                     while item is not None:
                         yield item
-                        with errors_from_the_wire():
+                        with convert_grpc_errors():
                             item = await link.receive(anext(items, None))
                 finally:
                     call.cancel()
 
-        async def once() -> tuple[AsyncGenerator[A, None], A | None]:
+        async def attempt_once() -> tuple[AsyncGenerator[A, None], A | None]:
             items = attempt()
             return items, await anext(items, None)
 
-        items, first = await self._persist(once, may_pass if repeatable else nothing_was_written)
+        items, first = await self._retry(
+            attempt_once, may_pass if repeatable else nothing_was_written
+        )
         async with aclosing(items):
             if first is not None:
                 yield first
                 async for item in items:
                     yield item
 
-    async def _persist(
-        self, once: Callable[[], Awaitable[R]], again: Callable[[SwarmPyError], bool]
+    async def _retry(
+        self, attempt_once: Callable[[], Awaitable[R]], is_retryable: Callable[[SwarmPyError], bool]
     ) -> R:
         """Return the result of `attempt_once`, retrying while `is_retryable` and time remains."""
         loop = asyncio.get_running_loop()
-        give_up_at = loop.time() + self._patience_s
+        give_up_at = loop.time() + self._retry_timeout_s
         for tries, delay_s in enumerate(delays(), start=1):
             address = self._address
             try:
-                return await once()
+                return await attempt_once()
             except SwarmPyError as error:
                 if address == self._address:  # otherwise a concurrent call has moved on already
                     self._address = self._next_address(error)
-                pointless = not self._reached and tries >= len(self._addresses)
-                if not again(error) or pointless or loop.time() + delay_s > give_up_at:
+                none_reachable = not self._reached and tries >= len(self._addresses)
+                if not is_retryable(error) or none_reachable or loop.time() + delay_s > give_up_at:
                     raise
             await asyncio.sleep(delay_s)
         raise AssertionError("delays() is infinite")
@@ -278,14 +280,14 @@ class Connection:
 
 @contextmanager
 def _errors_after_sending() -> Iterator[None]:
-    """Like `errors_from_the_wire`, for a request that changes something and may have arrived."""
+    """Like `convert_grpc_errors`, for a request that changes something and may have arrived."""
     try:
-        with errors_from_the_wire():
+        with convert_grpc_errors():
             yield
     except SwarmPyError as error:
         cause = error.__cause__
-        is_open = isinstance(cause, grpc.aio.AioRpcError) and leaves_outcome_open(cause)
-        if is_open or type(error) in {Unavailable, DaemonUnreachable}:
+        is_unknown = isinstance(cause, grpc.aio.AioRpcError) and is_outcome_unknown(cause)
+        if is_unknown or type(error) in {Unavailable, DaemonUnreachable}:
             # A deadline stays a TimedOut: programs rely on that class and on exit code 5.
             raised = TimedOut if isinstance(error, TimedOut) else OutcomeUnknown
             raise raised(

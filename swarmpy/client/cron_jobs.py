@@ -30,8 +30,8 @@ class CronJobCalls(Calls):
     async def cron_jobs(self, *, stack: str = "") -> list[CronJobSummary]:
         """List all cron jobs, or those of one stack, with their next time and active run count."""
         request = ListCronJobsRequest(stack=stack)
-        answer = await self._connection.read(lambda c: c.ListCronJobs, request)
-        return list(answer.cron_jobs)
+        response = await self._connection.read(lambda c: c.ListCronJobs, request)
+        return list(response.cron_jobs)
 
     async def cron_job(self, ref: str) -> GetCronJobResponse:
         """Return one cron job and its runs, oldest first. Raises NotFound or Ambiguous."""

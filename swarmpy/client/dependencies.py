@@ -91,8 +91,8 @@ class DependencyCalls(Calls):
 
     async def configs(self) -> list[Config]:
         """Return every version of every config, with its data."""
-        answer = await self._connection.read(lambda c: c.ListConfigs, ListConfigsRequest())
-        return list(answer.configs)
+        response = await self._connection.read(lambda c: c.ListConfigs, ListConfigsRequest())
+        return list(response.configs)
 
     async def remove_config(self, ref: str) -> None:
         """Remove a config with all its versions. Raises InUse."""
@@ -159,8 +159,8 @@ class DependencyCalls(Calls):
 
     async def secrets(self) -> list[Secret]:
         """Return every version of every secret, without its data."""
-        answer = await self._connection.read(lambda c: c.ListSecrets, ListSecretsRequest())
-        return list(answer.secrets)
+        response = await self._connection.read(lambda c: c.ListSecrets, ListSecretsRequest())
+        return list(response.secrets)
 
     async def remove_secret(self, ref: str) -> None:
         """Remove a secret with all its versions. Raises InUse."""
@@ -174,8 +174,8 @@ class DependencyCalls(Calls):
 
     async def networks(self) -> list[Network]:
         """Return every network."""
-        answer = await self._connection.read(lambda c: c.ListNetworks, ListNetworksRequest())
-        return list(answer.networks)
+        response = await self._connection.read(lambda c: c.ListNetworks, ListNetworksRequest())
+        return list(response.networks)
 
     async def remove_network(self, ref: str) -> None:
         """Remove a network. Raises InUse."""

@@ -11,7 +11,7 @@ from typing import TypeAlias
 import grpc
 
 from swarmpy.errors import DaemonUnreachable, PermissionDenied
-from swarmpy.rpc.grpc_channel import ANSWER_MAX_BYTES, METADATA_MAX_BYTES
+from swarmpy.rpc.grpc_channel import METADATA_MAX_BYTES, RESPONSE_MAX_BYTES
 
 Dial: TypeAlias = Callable[[str], grpc.aio.Channel]
 """Creates a channel to an address. May raise DaemonUnreachable or PermissionDenied."""
@@ -19,7 +19,7 @@ Dial: TypeAlias = Callable[[str], grpc.aio.Channel]
 CONNECT_S = 5.0
 """Timeout for connecting to one manager."""
 OPTIONS = (
-    ("grpc.max_receive_message_length", ANSWER_MAX_BYTES),
+    ("grpc.max_receive_message_length", RESPONSE_MAX_BYTES),
     ("grpc.max_metadata_size", METADATA_MAX_BYTES),
     ("grpc.absolute_max_metadata_size", METADATA_MAX_BYTES),
     ("grpc.use_local_subchannel_pool", 1),  # do not inherit an earlier channel's backoff

@@ -58,7 +58,7 @@ class Link:
         self._on_lost = on_lost
         self._loop = asyncio.get_running_loop()
         self._calls = 0
-        self._heard_at = self._loop.time()
+        self._last_response_at = self._loop.time()
         self._checking = asyncio.Lock()
         self._monitor: asyncio.Task[None] | None = None
 
@@ -112,7 +112,7 @@ class Link:
             if self.is_lost and error.code() == grpc.StatusCode.CANCELLED:
                 raise Unavailable(self._lost_message()) from None
             raise
-        self._heard_at = self._loop.time()
+        self._last_response_at = self._loop.time()
         return result
 
     async def close(self) -> None:
@@ -135,18 +135,18 @@ class Link:
 
     async def _watch(self) -> None:
         while self._calls:
-            await asyncio.sleep(max(STEP_S, self._heard_at + QUIET_S - self._loop.time()))
+            await asyncio.sleep(max(STEP_S, self._last_response_at + QUIET_S - self._loop.time()))
             if self._calls:
                 await self._check()
 
     async def _check(self) -> None:
         """Check a manager that has been quiet, and fail over if it does not respond."""
         async with self._checking:
-            is_quiet = self._loop.time() - self._heard_at >= QUIET_S
+            is_quiet = self._loop.time() - self._last_response_at >= QUIET_S
             if self.is_lost or not is_quiet or not self._is_monitored:
                 return
             replacement = await self._find_replacement()
-            self._heard_at = self._loop.time()
+            self._last_response_at = self._loop.time()
             if replacement is not None:
                 self.is_lost = True
                 self._on_lost(self, replacement)
@@ -154,7 +154,7 @@ class Link:
 
     async def _find_replacement(self) -> str | None:
         """Return another manager's address if that one responds and this one does not."""
-        alive, responding, heard_at = asyncio.Event(), set[str](), self._heard_at
+        alive, responding, last_response_at = asyncio.Event(), set[str](), self._last_response_at
 
         async def check_health() -> None:
             # An error is a response too, or it means that the calls have failed by themselves.
@@ -174,11 +174,11 @@ class Link:
             probes = [group.create_task(check_health())]
             if not await _is_set_within(alive, SUSPECT_S):
                 addresses = (self.address, *self._others())
-                probes += [group.create_task(try_to_connect(one)) for one in addresses]
+                probes += [group.create_task(try_to_connect(address)) for address in addresses]
                 await _is_set_within(alive, CONFIRM_S)
             for probe in probes:
                 probe.cancel()
-        if alive.is_set() or self._heard_at != heard_at:
+        if alive.is_set() or self._last_response_at != last_response_at:
             return None
         return next((address for address in self._others() if address in responding), None)
 

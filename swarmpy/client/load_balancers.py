@@ -44,8 +44,8 @@ class LoadBalancerCalls(Calls):
     async def load_balancers(self) -> list[LoadBalancerSummary]:
         """List load balancers, each with its ready task count or the reason why it has none."""
         request = ListLoadBalancersRequest()
-        answer = await self._connection.read(lambda c: c.ListLoadBalancers, request)
-        return list(answer.load_balancers)
+        response = await self._connection.read(lambda c: c.ListLoadBalancers, request)
+        return list(response.load_balancers)
 
     async def load_balancer(self, ref: str) -> LoadBalancerSummary:
         """Return one load balancer. Raises NotFound."""

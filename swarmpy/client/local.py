@@ -18,7 +18,7 @@ from swarmpy.pb.local_pb2 import (
     UnlockRequest,
 )
 from swarmpy.pb.local_pb2_grpc import LocalStub
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 
 if TYPE_CHECKING:
     from swarmpy.pb.local_pb2_grpc import LocalAsyncStub
@@ -72,8 +72,8 @@ class LocalClient:
 
     async def _lock(self) -> LockKind.ValueType:
         request = GetLockRequest()
-        answer = await self._call(lambda stub: stub.GetLock(request, timeout=CALL_TIMEOUT_S))
-        return answer.kind
+        response = await self._call(lambda stub: stub.GetLock(request, timeout=CALL_TIMEOUT_S))
+        return response.kind
 
     async def _next_lock(self, opened: LockKind.ValueType) -> LockKind.ValueType:
         give_up_at = time.monotonic() + OPEN_TIMEOUT_S
@@ -90,11 +90,11 @@ class LocalClient:
             remedy="check its log; swarmpy doctor shows the location",
         )
 
-    async def _call(self, ask: Callable[[LocalAsyncStub], Awaitable[T]]) -> T:
+    async def _call(self, rpc: Callable[[LocalAsyncStub], Awaitable[T]]) -> T:
         channel = dial_local(self._address)
         try:
             await reachable(channel, self._address)
-            with errors_from_the_wire():
-                return await ask(LocalStub(channel))
+            with convert_grpc_errors():
+                return await rpc(LocalStub(channel))
         finally:
             await channel.close(None)

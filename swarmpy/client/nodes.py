@@ -94,8 +94,8 @@ class NodeCalls(Calls):
         Tasks move as fast as their services' disruption budgets allow. A dry run moves none.
         """
         request = RebalanceRequest(dry_run=dry_run, most=most)
-        answer = await self._connection.write(lambda c: c.Rebalance, request)
-        return list(answer.moves)
+        response = await self._connection.write(lambda c: c.Rebalance, request)
+        return list(response.moves)
 
     async def remove_node(self, ref: str, *, force: bool = False) -> None:
         """Remove a node. Without `force`, the node must be down."""
@@ -120,19 +120,19 @@ class NodeCalls(Calls):
             WrongState: the leader runs a version that does not support `node`.
         """
         request = CreateTokenRequest(role=role, ttl_s=ttl_s, uses=uses, node=node)
-        answer = await self._connection.write(lambda c: c.CreateToken, request)
-        if node and not answer.token.node_id:  # an older manager made an ordinary join token
-            await self.revoke_token(answer.token.id)
+        response = await self._connection.write(lambda c: c.CreateToken, request)
+        if node and not response.token.node_id:  # an older manager made an ordinary join token
+            await self.revoke_token(response.token.id)
             raise WrongState(
                 "the leader runs an older version that cannot create a token for an existing node",
                 remedy="upgrade and restart the managers, then repeat the command",
             )
-        return answer
+        return response
 
     async def tokens(self) -> list[JoinToken]:
         """List join tokens, without their secrets."""
-        answer = await self._connection.read(lambda c: c.ListTokens, ListTokensRequest())
-        return list(answer.tokens)
+        response = await self._connection.read(lambda c: c.ListTokens, ListTokensRequest())
+        return list(response.tokens)
 
     async def revoke_token(self, token_id: str) -> None:
         """Revoke a join token. Raises NotFound."""

@@ -32,5 +32,5 @@ class ObjectCalls(Calls):
         Raises InUse, and removes nothing, if a remaining object depends on one of them.
         """
         request = DeleteObjectsRequest(objects=objects, dry_run=dry_run)
-        answer = await self._connection.write(lambda c: c.DeleteObjects, request)
-        return list(answer.changes)
+        response = await self._connection.write(lambda c: c.DeleteObjects, request)
+        return list(response.changes)

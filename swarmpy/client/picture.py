@@ -38,10 +38,10 @@ class Picture:
         self.index = max(self.index, changes.index)
         for row in changes.rows:
             self.tables[TABLE_OF[type(row)]][row.id] = row
-        for gone in changes.removed:
-            self.tables[gone.table].pop(gone.id, None)
+        for removed in changes.removed:
+            self.tables[removed.table].pop(removed.id, None)
 
     def tasks_of(self, service_id: str) -> list[Task]:
         """Return a service's tasks, sorted by slot, then node, then oldest first."""
-        mine = [task for task in self.tasks.values() if task.service_id == service_id]
-        return sorted(mine, key=lambda task: (task.slot, task.node_id, oldest_first(task)))
+        tasks = [task for task in self.tasks.values() if task.service_id == service_id]
+        return sorted(tasks, key=lambda task: (task.slot, task.node_id, oldest_first(task)))

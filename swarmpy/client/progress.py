@@ -6,18 +6,18 @@ from dataclasses import dataclass
 
 from swarmpy.client.picture import Picture
 from swarmpy.client.slots import Slot, is_left_over, slots_of
-from swarmpy.core.model.events import task_name, why_ended
+from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.service import (
     GLOBAL,
     GLOBAL_JOB,
     REPLICATED_JOB,
+    desired_replicas,
     is_job,
     mode_of,
-    recorded,
-    size_of,
+    recorded_job_status,
 )
-from swarmpy.core.model.task import has_node, is_ended
-from swarmpy.core.update.status import why_halted
+from swarmpy.core.model.task import has_node, is_terminated
+from swarmpy.core.update.status import update_pause_reason
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
     ROLLOUT_STATE_COMPLETED,
@@ -35,8 +35,8 @@ from swarmpy.pb.types_pb2 import TaskState
 BEFORE = "before: "
 """Prefix of a task's reason when it is the failure of the task's predecessor."""
 _SETTLED = {ROLLOUT_STATE_NONE, ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK}
-_UNDER_WAY = {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_ROLLING_BACK}
-_COUNTED = {
+_IN_PROGRESS = {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_ROLLING_BACK}
+_COUNT_LABELS = {
     ROLLOUT_STATE_UPDATING: "updated",
     ROLLOUT_STATE_PAUSED: "updated",
     ROLLOUT_STATE_ROLLING_BACK: "rolled back",
@@ -86,7 +86,7 @@ class ServiceProgress:
         """The label for the `running` count. During an update, old tasks may be running too."""
         if self.is_job:
             return "completed"
-        return _COUNTED.get(self.rollout, "running")
+        return _COUNT_LABELS.get(self.rollout, "running")
 
     @property
     def unplaced(self) -> str:
@@ -137,29 +137,29 @@ def service_progress(
     """
     tasks = picture.tasks_of(service.id)
     slots = slots_of(service, tasks)
-    counting = [slot for slot in slots if slot.is_wanted]
-    running = sum(slot.is_served for slot in counting)
-    wanted = _wanted(service, counting)
+    wanted_slots = [slot for slot in slots if slot.is_wanted]
+    running = sum(slot.is_served for slot in wanted_slots)
+    wanted = _wanted(service, wanted_slots)
     rollout = service.rollout
     undone = (
         rollout.state == ROLLOUT_STATE_ROLLED_BACK and service.spec_version != asked_spec_version
     )
     has_left_over = not _is_updated(service) and any(is_left_over(service, task) for task in tasks)
-    held_up = service.paused and has_left_over
+    is_paused = service.paused and has_left_over
     ports_ready = service.ports_allocated or not service.spec.endpoint.ports
     return ServiceProgress(
         service_id=service.id,
         name=service.spec.name,
         running=running,
         wanted=wanted,
-        tasks=tuple(_task_progress(slot) for slot in counting),
-        rollout=ROLLOUT_STATE_PAUSED if held_up else rollout.state,
-        rollout_message=why_halted(service) if held_up else rollout.message,
+        tasks=tuple(_task_progress(slot) for slot in wanted_slots),
+        rollout=ROLLOUT_STATE_PAUSED if is_paused else rollout.state,
+        rollout_message=update_pause_reason(service) if is_paused else rollout.message,
         undone=undone,
         blocked=_blocked(service, slots),
         failing=_failing(service, slots, since_version),
         done=(
-            running == wanted == len(counting)
+            running == wanted == len(wanted_slots)
             and not has_left_over
             and ports_ready
             and rollout.state in _SETTLED
@@ -178,19 +178,19 @@ def _is_updated(service: Service) -> bool:
 def _failing(service: Service, slots: list[Slot], since_version: int) -> str:
     """Return why the service is unhealthy. A job retries, so only its final failure counts."""
     if is_job(service):
-        is_failed = recorded(service).state == JOB_STATE_FAILED
+        is_failed = recorded_job_status(service).state == JOB_STATE_FAILED
         return service.job.message if is_failed else ""
-    failures = (why for slot in slots if (why := slot.unhealthy(since_version)))
-    return "" if service.rollout.state in _UNDER_WAY else next(failures, "")
+    failures = (reason for slot in slots if (reason := slot.unhealthy(since_version)))
+    return "" if service.rollout.state in _IN_PROGRESS else next(failures, "")
 
 
-def _wanted(service: Service, counting: list[Slot]) -> int:
+def _wanted(service: Service, wanted_slots: list[Slot]) -> int:
     mode = mode_of(service)
-    if (size := size_of(service)) is not None:
+    if (size := desired_replicas(service)) is not None:
         return size
     if mode == REPLICATED_JOB:
         return service.spec.replicated_job.completions
-    return max(1, len(counting))
+    return max(1, len(wanted_slots))
 
 
 def _blocked(service: Service, slots: list[Slot]) -> str:
@@ -216,12 +216,12 @@ def _task_progress(slot: Slot) -> TaskProgress:
 def _reason(task: Task, last_failure: str) -> str:
     if task.pending_reason and not has_node(task):
         return task.pending_reason
-    if is_ended(task):
-        return why_ended(task)
+    if is_terminated(task):
+        return termination_reason(task)
     return task.status.error or last_failure or task.status.message
 
 
 def _last_failure(slot: Slot) -> str:
     """Return the failure of the previous task, which explains why this one is starting."""
     failures = [task for task in slot.failures() if task != slot.newest]
-    return BEFORE + why_ended(failures[-1]) if failures else ""
+    return BEFORE + termination_reason(failures[-1]) if failures else ""

@@ -28,8 +28,8 @@ class RegistryCalls(Calls):
 
     async def registries(self) -> list[RegistryCredential]:
         """List registry credentials, without passwords."""
-        answer = await self._connection.read(lambda c: c.ListRegistries, ListRegistriesRequest())
-        return list(answer.registries)
+        response = await self._connection.read(lambda c: c.ListRegistries, ListRegistriesRequest())
+        return list(response.registries)
 
     async def logout_registry(self, registry: str) -> None:
         """Remove the credentials of a registry. Raises NotFound."""

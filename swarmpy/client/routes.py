@@ -22,8 +22,10 @@ class RouteCalls(Calls):
 
     async def routes(self, *, stack: str = "") -> list[RouteSummary]:
         """List all routes, or those of one stack, in the order in which they are matched."""
-        answer = await self._connection.read(lambda c: c.ListRoutes, ListRoutesRequest(stack=stack))
-        return list(answer.routes)
+        response = await self._connection.read(
+            lambda c: c.ListRoutes, ListRoutesRequest(stack=stack)
+        )
+        return list(response.routes)
 
     async def route(self, ref: str) -> RouteSummary:
         """Return one route by ID, unique ID prefix or name. Raises NotFound."""

@@ -56,8 +56,8 @@ class StackCalls(Calls):
     async def stack_revisions(self, name: str) -> list[StackRevision]:
         """List the revisions of a stack, oldest first."""
         request = ListStackRevisionsRequest(stack=name)
-        answer = await self._connection.read(lambda c: c.ListStackRevisions, request)
-        return list(answer.revisions)
+        response = await self._connection.read(lambda c: c.ListStackRevisions, request)
+        return list(response.revisions)
 
     async def last_good_revision(self, name: str) -> StackRevision:
         """Return the newest earlier revision that succeeded, or whose outcome was not recorded.
@@ -88,8 +88,8 @@ class StackCalls(Calls):
 
     async def stacks(self) -> list[StackSummary]:
         """List all stacks with their service and task counts."""
-        answer = await self._connection.read(lambda c: c.ListStacks, ListStacksRequest())
-        return list(answer.stacks)
+        response = await self._connection.read(lambda c: c.ListStacks, ListStacksRequest())
+        return list(response.stacks)
 
     async def stack(self, name: str) -> GetStackResponse:
         """Return one stack with its services and tasks. Raises NotFound."""

@@ -106,22 +106,22 @@ class StreamCalls(Calls):
             Unavailable: no manager responds any longer.
         """
         request = WatchRequest(tables=tables, service=service, stack=stack, reads=reads)
-        pauses = delays()
+        backoff = delays()
         reopenings = 0
         while True:
             try:
                 opened = self._connection.stream(lambda c: c.Watch, request)
                 async with aclosing(opened) as batches:
                     async for batch in batches:
-                        pauses, reopenings = delays(), 0
-                        yield _typed(batch)
+                        backoff, reopenings = delays(), 0
+                        yield _to_changes(batch)
             except Unavailable:
                 if reopenings:
                     raise
             reopenings += 1
             if reopenings > QUIET_REOPENINGS:
                 raise Unavailable("the managers repeatedly closed the watch without sending data")
-            await asyncio.sleep(next(pauses))
+            await asyncio.sleep(next(backoff))
 
     async def logs(  # noqa: PLR0913  # one parameter per option of `docker logs`
         self,
@@ -156,37 +156,39 @@ class StreamCalls(Calls):
         opened = (
             self._follow(request) if follow else self._connection.stream(lambda c: c.Logs, request)
         )
-        async with aclosing(opened) as answers:
-            async for answer in answers:
-                yield answer
+        async with aclosing(opened) as responses:
+            async for response in responses:
+                yield response
 
     async def _follow(self, request: LogsRequest) -> AsyncGenerator[LogsResponse, None]:
         """Yield followed lines, each once, and resume when the stream breaks."""
         loop = asyncio.get_running_loop()
         cursor = LogCursor(request.options, time.time_ns() // 1_000_000)
-        pauses, failures, is_resumed = delays(), 0, False
+        backoff, failures, is_resumed = delays(), 0, False
         while True:
             opened_at = loop.time()
             try:
-                async with aclosing(self._connection.stream(lambda c: c.Logs, request)) as answers:
-                    async for answer in answers:
-                        pauses, failures = delays(), 0
-                        lines = [line for line in answer.lines if cursor.admits(line)]
-                        if lines or answer.warnings:
-                            yield LogsResponse(lines=lines, warnings=answer.warnings)
+                async with aclosing(
+                    self._connection.stream(lambda c: c.Logs, request)
+                ) as responses:
+                    async for response in responses:
+                        backoff, failures = delays(), 0
+                        lines = [line for line in response.lines if cursor.admits(line)]
+                        if lines or response.warnings:
+                            yield LogsResponse(lines=lines, warnings=response.warnings)
             except NotFound:
                 if not is_resumed:
                     raise
             except Unavailable as error:
                 if loop.time() - opened_at > ESTABLISHED_S:
-                    pauses, failures = delays(), 0
+                    backoff, failures = delays(), 0
                 failures += 1
                 has_no_manager = failures > 1 and isinstance(error, NoLeader | DaemonUnreachable)
                 if has_no_manager or failures > QUIET_REOPENINGS or not may_pass(error):
                     raise
                 request = LogsRequest(target=request.target, options=cursor.resume())
                 is_resumed = True
-                await asyncio.sleep(next(pauses))
+                await asyncio.sleep(next(backoff))
                 continue
             return
 
@@ -210,8 +212,8 @@ class StreamCalls(Calls):
         async def frames() -> AsyncIterator[ExecClientFrame]:
             yield ExecClientFrame(start=start)
             if stdin is not None:
-                async for piece in _pieces(stdin):
-                    yield ExecClientFrame(input=ExecInput(stdin=piece))
+                async for chunk in _chunks(stdin):
+                    yield ExecClientFrame(input=ExecInput(stdin=chunk))
                 yield ExecClientFrame(input=ExecInput(end=True))
 
         async with aclosing(self._connection.converse(lambda c: c.Exec, frames)) as outputs:
@@ -233,24 +235,24 @@ class StreamCalls(Calls):
 
         async def frames() -> AsyncIterator[PortForwardFrame]:
             yield PortForwardFrame(task=ref, port=port)
-            async for piece in data:
-                yield PortForwardFrame(data=piece)
+            async for chunk in data:
+                yield PortForwardFrame(data=chunk)
 
         async with aclosing(self._connection.converse(lambda c: c.PortForward, frames)) as returned:
             async for frame in returned:
                 yield frame
 
 
-async def _pieces(stdin: bytes | AsyncIterable[bytes]) -> AsyncIterator[bytes]:
+async def _chunks(stdin: bytes | AsyncIterable[bytes]) -> AsyncIterator[bytes]:
     if isinstance(stdin, bytes):
         for start in range(0, len(stdin), STDIN_BYTES):
             yield stdin[start : start + STDIN_BYTES]
     else:
-        async for piece in stdin:
-            yield piece
+        async for chunk in stdin:
+            yield chunk
 
 
-def _typed(batch: WatchBatch) -> Changes:
+def _to_changes(batch: WatchBatch) -> Changes:
     rows: list[Row] = []
     removed: list[RemovedRow] = []
     for change in batch.changes:

@@ -26,8 +26,8 @@ class TaskCalls(Calls):
     ) -> list[Task]:
         """List all tasks, or those of a service, node or stack. `ended` adds terminated tasks."""
         request = ListTasksRequest(service=service, node=node, stack=stack, all=ended)
-        answer = await self._connection.read(lambda c: c.ListTasks, request)
-        return list(answer.tasks)
+        response = await self._connection.read(lambda c: c.ListTasks, request)
+        return list(response.tasks)
 
     async def task(self, ref: str) -> Task:
         """Return one task. Raises NotFound or Ambiguous."""
@@ -57,5 +57,5 @@ class TaskCalls(Calls):
     async def events(self, ref: str = "") -> list[Event]:
         """List the events of one object, or of all objects, oldest first."""
         request = ListEventsRequest(object=ref)
-        answer = await self._connection.read(lambda c: c.ListEvents, request)
-        return list(answer.events)
+        response = await self._connection.read(lambda c: c.ListEvents, request)
+        return list(response.events)

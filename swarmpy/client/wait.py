@@ -82,11 +82,14 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
             )
         if asked is None:
             asked = await (self.service(service) if service else self.stack(stack))
-        subject = _Subject(asked)
-        watch = self.watch(("services", "tasks"), service=subject.service, stack=subject.stack)
+        target = _WaitTarget(asked)
+        watch = self.watch(("services", "tasks"), service=target.service, stack=target.stack)
         limits = Limits(timeout_s, unplaced_s, steady_s)
-        async with aclosing(watch) as changes, aclosing(_waiting(subject, changes, limits)) as all_:
-            async for progress in all_:
+        async with (
+            aclosing(watch) as changes,
+            aclosing(_watch_progress(target, changes, limits)) as updates,
+        ):
+            async for progress in updates:
                 yield progress
 
     async def wait_done(
@@ -127,8 +130,8 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         watch = self.watch(("services", "stacks"))
         try:
             async with asyncio.timeout(timeout_s), aclosing(watch) as changes:
-                async for one in changes:
-                    picture.take(one)
+                async for batch in changes:
+                    picture.take(batch)
                     rows = picture.services.values()
                     left = [row.spec.name for row in rows if waited & {row.id, row.spec.name}]
                     left += named & {row.name for row in picture.tables["stacks"].values()}
@@ -141,21 +144,21 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
             ) from None
 
 
-class _Subject:
+class _WaitTarget:
     """The services to wait for, as they were when the wait began."""
 
-    def __init__(self, asked: Asked) -> None:
-        alone = isinstance(asked, Service)
-        self.service = asked.id if isinstance(asked, Service) else ""
-        self.stack = "" if isinstance(asked, Service) else asked.stack.name
-        services = [asked] if isinstance(asked, Service) else asked.services
+    def __init__(self, requested: Asked) -> None:
+        is_service = isinstance(requested, Service)
+        self.service = requested.id if isinstance(requested, Service) else ""
+        self.stack = "" if isinstance(requested, Service) else requested.stack.name
+        services = [requested] if isinstance(requested, Service) else requested.services
         self._services = {service.id: service for service in services}
         self._version = max(
             [service.version for service in services]
-            + ([] if isinstance(asked, Service) else [asked.stack.version])
+            + ([] if isinstance(requested, Service) else [requested.stack.version])
             + [0]
         )
-        assert alone or self.stack, "a stack has a name"
+        assert is_service or self.stack, "a stack has a name"
 
     def caught_up(self, picture: Picture) -> bool:
         """Return whether the watch has reached the requested change; a follower may lag."""
@@ -163,22 +166,26 @@ class _Subject:
 
     def progress(self, picture: Picture) -> Progress:
         """Return the current progress. Raises NotFound if one of the services was removed."""
-        return Progress(tuple(self._one(asked, picture) for asked in self._services.values()))
+        return Progress(
+            tuple(
+                self._service_progress(requested, picture) for requested in self._services.values()
+            )
+        )
 
-    def _one(self, asked: Service, picture: Picture) -> ServiceProgress:
-        service = picture.services.get(asked.id)
+    def _service_progress(self, requested: Service, picture: Picture) -> ServiceProgress:
+        service = picture.services.get(requested.id)
         if service is None or service.removing:
-            raise NotFound(f"service {asked.spec.name!r} was removed during the wait")
+            raise NotFound(f"service {requested.spec.name!r} was removed during the wait")
         return service_progress(
             service,
             picture,
             since_version=self._version,
-            asked_spec_version=asked.spec_version,
+            asked_spec_version=requested.spec_version,
         )
 
 
-async def _waiting(
-    subject: _Subject, changes: AsyncIterator[Changes], limits: Limits
+async def _watch_progress(
+    target: _WaitTarget, changes: AsyncIterator[Changes], limits: Limits
 ) -> AsyncGenerator[Progress, None]:
     loop = asyncio.get_running_loop()
     give_up_at = loop.time() + limits.timeout_s
@@ -187,11 +194,11 @@ async def _waiting(
     picture = Picture()
     progress: Progress | None = None
     until = give_up_at
-    while (news := await _next(changes, until)) is not None:
-        picture.take(news)
-        if not subject.caught_up(picture):
+    while (batch := await _next(changes, until)) is not None:
+        picture.take(batch)
+        if not target.caught_up(picture):
             continue
-        before, progress = progress, subject.progress(picture)
+        before, progress = progress, target.progress(picture)
         if progress != before:
             yield progress
         _raise_if_failed(progress)
@@ -204,7 +211,7 @@ async def _waiting(
             give_up_at if unplaced_since is None else unplaced_since + limits.unplaced_s,
         )
     if progress is None or not progress.done:
-        raise _why_not(progress, limits)
+        raise _wait_error(progress, limits)
 
 
 async def _next(changes: AsyncIterator[Changes], until: float) -> Changes | None:
@@ -242,29 +249,29 @@ def _raise_if_failed(progress: Progress) -> None:
             )
 
 
-def _why_not(progress: Progress | None, limits: Limits) -> SwarmPyError:
+def _wait_error(progress: Progress | None, limits: Limits) -> SwarmPyError:
     if progress is None:
         return TimedOut(
             f"no manager reported the current state within {limits.timeout_s:g} s",
             remedy="check the managers with swarmpy doctor",
         )
-    behind = next(service for service in progress.services if not service.done)
+    lagging = next(service for service in progress.services if not service.done)
     if progress.unplaced:
         return CannotBePlaced(
             f"{progress.unplaced}",
-            remedy=f"swarmpy why {behind.name} shows why each node is unsuitable",
+            remedy=f"swarmpy why {lagging.name} shows why each node is unsuitable",
         )
     return TimedOut(
         f"timed out after {limits.timeout_s:g} s with {progress.running} of "
-        f"{progress.wanted} tasks running{_current(behind)}",
+        f"{progress.wanted} tasks running{_first_pending_task(lagging)}",
         remedy="the operation continues in the background; check with swarmpy service ps "
-        f"{behind.name}, or wait longer with --timeout",
+        f"{lagging.name}, or wait longer with --timeout",
     )
 
 
-def _current(behind: ServiceProgress) -> str:
-    for task in behind.tasks:
+def _first_pending_task(lagging: ServiceProgress) -> str:
+    for task in lagging.tasks:
         if not task.served:
             state = TaskState.Name(task.state).removeprefix("TASK_STATE_").lower()
             return f"; {task.name} is {state}" + (f": {task.reason}" if task.reason else "")
-    return f"; {behind.name} has not converged yet"
+    return f"; {lagging.name} has not converged yet"

@@ -9,8 +9,8 @@ import signal
 import sys
 from pathlib import Path
 
-from swarmpy.daemon.claim import claimed
-from swarmpy.daemon.gc_tuning import look_seldom
+from swarmpy.daemon.claim import lock_state_dir
+from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.daemon.node import Node
 from swarmpy.daemon.settings import load
 from swarmpy.errors import InvalidInput, SwarmPyError
@@ -18,14 +18,14 @@ from swarmpy.observe.logging import configure
 from swarmpy.raft.storage.disk import LocalDisk
 
 OPEN_FILES = 65_536
-SETTINGS_WRONG = 2
+EXIT_INVALID_SETTINGS = 2
 """The exit code for invalid settings. A supervisor must not restart the daemon after it."""
 
 
 async def run(state_dir: Path) -> None:
     """Run the node until SIGTERM or SIGINT."""
     settings = load(state_dir, LocalDisk())
-    with claimed(settings.state_dir):
+    with lock_state_dir(settings.state_dir):
         await _run(Node(settings))
 
 
@@ -34,8 +34,8 @@ async def _run(node: Node) -> None:
     running = asyncio.current_task()
     assert running is not None
 
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, running.cancel)
+    for signum in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signum, running.cancel)
     try:
         await node.run()
     except asyncio.CancelledError:
@@ -44,15 +44,15 @@ async def _run(node: Node) -> None:
         expected, others = failures.split(SwarmPyError)
         if others is not None or expected is None:
             raise
-        raise _first(expected) from failures
+        raise _first_error(expected) from failures
 
 
-def _first(failures: BaseExceptionGroup[SwarmPyError]) -> SwarmPyError:
+def _first_error(failures: BaseExceptionGroup[SwarmPyError]) -> SwarmPyError:
     failure = failures.exceptions[0]
-    return _first(failure) if isinstance(failure, BaseExceptionGroup) else failure
+    return _first_error(failure) if isinstance(failure, BaseExceptionGroup) else failure
 
 
-def _allow_many_files() -> None:
+def _raise_open_file_limit() -> None:
     """Raise the open file limit. The usual 1,024 is too low for the routers, which inherit it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_FILES)), hard))
@@ -60,13 +60,13 @@ def _allow_many_files() -> None:
 
 def main() -> int:
     configure(sys.stderr, os.environ)
-    look_seldom()
-    _allow_many_files()
+    tune_gc()
+    _raise_open_file_limit()
     try:
         asyncio.run(run(Path(sys.argv[1])))
     except SwarmPyError as error:
         sys.stderr.write(f"error: {error.message}\nhint: {error.remedy}\n")
-        return SETTINGS_WRONG if isinstance(error, InvalidInput) else 1
+        return EXIT_INVALID_SETTINGS if isinstance(error, InvalidInput) else 1
     return 0
 
 

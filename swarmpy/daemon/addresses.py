@@ -51,14 +51,20 @@ def is_on_host(address: str) -> bool:
 def with_local_addresses(settings: Settings) -> Settings:
     """Return the settings with a record of which of their addresses the host has, or had."""
     before = settings.local_addresses or []
-    local = [one for one in _configured(settings) if one in before or is_on_host(one)]
+    local = [
+        address for address in _configured(settings) if address in before or is_on_host(address)
+    ]
     return replace(settings, local_addresses=local)
 
 
 def missing_addresses(settings: Settings) -> list[str]:
     """Return the node's addresses that should be on this host and are not."""
     expected = {*_seen_before(settings), settings.listen_address, settings.published_address}
-    return [one for one in _configured(settings) if one in expected and not is_on_host(one)]
+    return [
+        address
+        for address in _configured(settings)
+        if address in expected and not is_on_host(address)
+    ]
 
 
 def address_conditions(settings: Settings) -> Iterator[NodeCondition]:
@@ -78,7 +84,9 @@ def address_conditions(settings: Settings) -> Iterator[NodeCondition]:
 
 def _configured(settings: Settings) -> list[str]:
     addresses = {getattr(settings, name) for name in FLAGS} - {""}
-    return sorted(one for one in addresses if not ipaddress.ip_address(one).is_unspecified)
+    return sorted(
+        address for address in addresses if not ipaddress.ip_address(address).is_unspecified
+    )
 
 
 def _seen_before(settings: Settings) -> list[str]:

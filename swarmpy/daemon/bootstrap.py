@@ -20,13 +20,13 @@ from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.daemon import systemd
 from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.first import Founding
+from swarmpy.daemon.first import BootstrapState
 from swarmpy.daemon.keys.data_key_file import KeyFiles
-from swarmpy.daemon.keys.key_choice import NO_WISH, KeyWish, chosen
+from swarmpy.daemon.keys.key_choice import DEFAULT_KEY_OPTIONS, KeyOptions, select_key_source
 from swarmpy.daemon.keys.key_source import AnySource
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.leave_marker import Farewell
-from swarmpy.daemon.new_node import all_or_nothing, check_place, first_identity, new_keys
+from swarmpy.daemon.leave_marker import LeaveMarker
+from swarmpy.daemon.new_node import check_preconditions, create_state_dir, first_identity, new_keys
 from swarmpy.daemon.settings import Settings, load, save
 from swarmpy.daemon.state_volumes import remove_state
 from swarmpy.daemon.supervise import log_file, pid_file
@@ -34,7 +34,7 @@ from swarmpy.errors import SwarmPyError, TimedOut
 from swarmpy.ids import IdSource
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.rpc.grpc_transport import answers
+from swarmpy.rpc.grpc_transport import is_listening
 from swarmpy.rpc.join_client import join
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
@@ -45,7 +45,7 @@ STOP_TIMEOUT_S = 20.0
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared:
+class PreparedNode:
     """A node whose state directory is ready, so that it can be started."""
 
     settings: Settings
@@ -55,11 +55,11 @@ class Prepared:
 
 def prepare_first(
     settings: Settings,
-    wish: KeyWish = NO_WISH,
+    key_options: KeyOptions = DEFAULT_KEY_OPTIONS,
     *,
     autolock: bool = False,
-    told: ClusterSpec | None = None,
-) -> Prepared:
+    cluster_spec: ClusterSpec | None = None,
+) -> PreparedNode:
     """Prepare this host as the first manager of a new swarm with the given cluster settings.
 
     Raises:
@@ -69,30 +69,32 @@ def prepare_first(
         InvalidInput: the key source or a setting is invalid.
     """
     settings = with_local_addresses(settings.checked())
-    told = told or ClusterSpec()
-    validate_cluster_settings(told)
-    _source(settings, wish, "placeholder")  # validate the key source before writing anything
+    cluster_spec = cluster_spec or ClusterSpec()
+    validate_cluster_settings(cluster_spec)
+    _key_source(
+        settings, key_options, "placeholder"
+    )  # validate the key source before writing anything
     disk = LocalDisk()
-    check_place(settings, disk)
+    check_preconditions(settings, disk)
     rng, clock = random.SystemRandom(), SystemClock()
     ids = IdSource(rng)
     cluster_id = ids.new_id()
     unlock_key = UNLOCK_KEY.create(rng) if autolock else b""
     authority = Authority.create(cluster_id, clock.now())
-    founding = Founding(cluster_id, authority, unlock_key, told)
-    identity = first_identity(founding.authority, cluster_id, ids.new_id(), clock.now())
-    source = _source(settings, wish, identity.node_id)
-    with all_or_nothing(settings, disk) as undo:
-        made = new_keys(settings, disk, identity, source, undo)
-        founding.save(disk, settings.state_dir, made.seal)
-        identity.save(disk, settings.state_dir, made.seal)
+    bootstrap_state = BootstrapState(cluster_id, authority, unlock_key, cluster_spec)
+    identity = first_identity(bootstrap_state.authority, cluster_id, ids.new_id(), clock.now())
+    source = _key_source(settings, key_options, identity.node_id)
+    with create_state_dir(settings, disk) as undo:
+        keys = new_keys(settings, disk, identity, source, undo)
+        bootstrap_state.save(disk, settings.state_dir, keys.seal)
+        identity.save(disk, settings.state_dir, keys.seal)
         save(settings, disk)
-    return Prepared(settings, made.to_keep)
+    return PreparedNode(settings, keys.to_keep)
 
 
 def prepare_joining(
-    settings: Settings, address: str, token: str, wish: KeyWish = NO_WISH
-) -> Prepared:
+    settings: Settings, address: str, token: str, key_options: KeyOptions = DEFAULT_KEY_OPTIONS
+) -> PreparedNode:
     """Get a certificate from the swarm at `address` and prepare the node, without starting it.
 
     Raises:
@@ -101,24 +103,26 @@ def prepare_joining(
         TokenRefused, Unavailable, InvalidInput: as `swarmpy.rpc.join_client.join`.
     """
     settings = with_local_addresses(settings.checked())
-    _source(settings, wish, "placeholder")  # validate the key source before using up the token
+    _key_source(
+        settings, key_options, "placeholder"
+    )  # validate the key source before using up the token
     disk = LocalDisk()
-    check_place(settings, disk)
+    check_preconditions(settings, disk)
     key_pem, csr_pem = new_key_and_csr()
-    with all_or_nothing(settings, disk) as undo:
+    with create_state_dir(settings, disk) as undo:
         response = asyncio.run(join(address, token, csr_pem, int(SystemClock().now() * 1000)))
         identity = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
-        source = _source(settings, wish, identity.node_id)
-        made = new_keys(settings, disk, identity, source, undo)
-        KnownManagers(disk, settings.state_dir).joined(address, response)
-        identity.save(disk, settings.state_dir, made.seal)
+        source = _key_source(settings, key_options, identity.node_id)
+        keys = new_keys(settings, disk, identity, source, undo)
+        KnownManagers(disk, settings.state_dir).record_join(address, response)
+        identity.save(disk, settings.state_dir, keys.seal)
         save(settings, disk)
-    return Prepared(settings, made.to_keep)
+    return PreparedNode(settings, keys.to_keep)
 
 
 def start(settings: Settings) -> None:
     """Start the daemon of a prepared node and wait until it responds. Raises TimedOut."""
-    if systemd.runs():
+    if systemd.is_available():
         systemd.install(settings)
     else:
         with log_file(settings.state_dir).open("ab") as log:
@@ -129,7 +133,7 @@ def start(settings: Settings) -> None:
                 stderr=log,
                 start_new_session=True,
             )
-    _wait_until_it_answers(settings)
+    _wait_for_socket(settings)
 
 
 def run_foreground(settings: Settings) -> None:
@@ -137,7 +141,7 @@ def run_foreground(settings: Settings) -> None:
     os.execv(sys.executable, [sys.executable, "-m", "swarmpy.daemon", str(settings.state_dir)])
 
 
-def settings_here(settings: Settings) -> Settings:
+def stored_settings(settings: Settings) -> Settings:
     """Return the stored settings of the node in `settings.state_dir`. Raises WrongState."""
     return load(settings.state_dir, LocalDisk())
 
@@ -151,17 +155,17 @@ def leave(settings: Settings) -> None:
     """
     settings = load(settings.state_dir, LocalDisk())
     with contextlib.suppress(OSError):  # if the disk is full, peers detect a failure instead
-        Farewell(LocalDisk(), settings.state_dir).want()
+        LeaveMarker(LocalDisk(), settings.state_dir).create()
     stop(settings)
     wipe = [sys.executable, "-m", "swarmpy.daemon.wipe", str(settings.state_dir)]
     subprocess.run(wipe, check=False)
-    _forget_key(settings)
+    _delete_node_key(settings)
     remove_state(settings.state_dir)
 
 
 def stop(settings: Settings) -> None:
     """Stop the daemon, and keep its tasks and state. Raises TimedOut."""
-    if systemd.runs():
+    if systemd.is_available():
         systemd.remove()
         return
     pid = running_pid(settings.state_dir)
@@ -194,11 +198,11 @@ def _alive(pid: int) -> bool:
     return status.rpartition(")")[2].split()[0] != "Z"
 
 
-def _source(settings: Settings, wish: KeyWish, node_id: str) -> AnySource:
-    return chosen(wish, node_id, settings.state_dir)
+def _key_source(settings: Settings, key_options: KeyOptions, node_id: str) -> AnySource:
+    return select_key_source(key_options, node_id, settings.state_dir)
 
 
-def _forget_key(settings: Settings) -> None:
+def _delete_node_key(settings: Settings) -> None:
     """Delete the node key from its key source."""
     disk = LocalDisk()
     try:
@@ -210,15 +214,15 @@ def _forget_key(settings: Settings) -> None:
                 identity.node_id,
                 identity.cluster_id,
                 random.SystemRandom(),
-            ).source().forget()
+            ).source().delete()
     except (SwarmPyError, OSError) as error:
         sys.stderr.write(f"warning: cannot remove the node key: {error}\n")
 
 
-def _wait_until_it_answers(settings: Settings) -> None:
+def _wait_for_socket(settings: Settings) -> None:
     deadline = time.monotonic() + START_TIMEOUT_S
     while time.monotonic() < deadline:
-        if answers(settings.socket_path):
+        if is_listening(settings.socket_path):
             return
         time.sleep(0.05)
     log = log_file(settings.state_dir)

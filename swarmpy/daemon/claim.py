@@ -12,7 +12,7 @@ from swarmpy.errors import WrongState
 
 
 @contextlib.contextmanager
-def claimed(state_dir: Path) -> Iterator[None]:
+def lock_state_dir(state_dir: Path) -> Iterator[None]:
     """Lock the directory for the block. The kernel releases the lock if the process exits.
 
     Raises:

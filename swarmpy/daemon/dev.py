@@ -23,13 +23,13 @@ from pathlib import Path
 
 from swarmpy.client.client import Client
 from swarmpy.daemon.bootstrap import prepare_first, prepare_joining
-from swarmpy.daemon.keys.key_choice import KeyWish
+from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, TimedOut, Unhealthy
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NODE_STATE_READY
-from swarmpy.runtime.docker.client import docker_answers
+from swarmpy.runtime.docker.client import is_docker_available
 
 NODES_MAX = 20
 HTTP_PORT, HTTPS_PORT = 8000, 8443
@@ -67,7 +67,7 @@ class DevSwarm:
         return self
 
 
-def run(wanted: DevSwarm, say: Callable[[str], None]) -> None:
+def run(options: DevSwarm, report: Callable[[str], None]) -> None:
     """Run the swarm until SIGINT or SIGTERM, or with `once` until the check has passed.
 
     Raises:
@@ -75,21 +75,21 @@ def run(wanted: DevSwarm, say: Callable[[str], None]) -> None:
         Unhealthy: a deployed service does not respond.
     """
     with contextlib.suppress(KeyboardInterrupt):
-        asyncio.run(_run(wanted.checked(), say))
+        asyncio.run(_run(options.checked(), report))
 
 
-async def _run(wanted: DevSwarm, say: Callable[[str], None]) -> None:
+async def _run(options: DevSwarm, report: Callable[[str], None]) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):  # shells make background jobs ignore SIGINT
         asyncio.get_running_loop().add_signal_handler(number, _interrupt)
-    began = time.monotonic()
-    async with _swarm(wanted, say) as client:
-        say(f"swarm     {wanted.managers} managers, {wanted.workers} workers ready after "
-            f"{time.monotonic() - began:.1f} s")  # fmt: skip
-        if wanted.deploy:
-            await _deploy(wanted, client, say)
-            say(f"total     {time.monotonic() - began:.1f} s")
-        if not wanted.once:
-            say("Press Ctrl-C to stop and remove the swarm")
+    started_at = time.monotonic()
+    async with _swarm(options, report) as client:
+        report(f"swarm     {options.managers} managers, {options.workers} workers ready after "
+            f"{time.monotonic() - started_at:.1f} s")  # fmt: skip
+        if options.deploy:
+            await _deploy(options, client, report)
+            report(f"total     {time.monotonic() - started_at:.1f} s")
+        if not options.once:
+            report("Press Ctrl-C to stop and remove the swarm")
             await asyncio.Event().wait()
 
 
@@ -98,33 +98,35 @@ def _interrupt() -> None:
 
 
 @contextlib.asynccontextmanager
-async def _swarm(wanted: DevSwarm, say: Callable[[str], None]) -> AsyncIterator[Client]:
+async def _swarm(options: DevSwarm, report: Callable[[str], None]) -> AsyncIterator[Client]:
     """Start the swarm and yield a client for its first manager. All nodes stop after the block."""
-    root = wanted.state_dir or Path(tempfile.mkdtemp(prefix="swarmpy-dev-"))
+    root = options.state_dir or Path(tempfile.mkdtemp(prefix="swarmpy-dev-"))
     root.mkdir(parents=True, exist_ok=True)
-    runtime = wanted.runtime
+    runtime = options.runtime
     if runtime == "auto":
-        runtime = "docker" if await asyncio.to_thread(docker_answers) else "process"
-    say(
+        runtime = "docker" if await asyncio.to_thread(is_docker_available) else "process"
+    report(
         f"runtime   {runtime}"
         + (" (no Docker Engine is reachable)" if runtime == "process" else "")
     )
     nodes: list[_NodeProcess] = []
     try:
         first = (
-            await asyncio.to_thread(prepare_first, _settings(root, 1, runtime), _wish(root, 1))
+            await asyncio.to_thread(
+                prepare_first, _settings(root, 1, runtime), _key_options(root, 1)
+            )
         ).settings
         nodes.append(_NodeProcess(first))
-        say(f"state     {root}")
-        say(f"socket    SWARMPY_HOST=unix://{first.socket_path}")
-        await nodes[0].answers()
+        report(f"state     {root}")
+        report(f"socket    SWARMPY_HOST=unix://{first.socket_path}")
+        await nodes[0].wait_for_socket()
         async with await Client.connect(f"unix://{first.socket_path}") as client:
-            await _join_others(wanted, client, nodes, root, runtime)
-            await _until_ready(client, wanted)
+            await _join_others(options, client, nodes, root, runtime)
+            await _wait_until_ready(client, options)
             yield client
     finally:
-        await asyncio.to_thread(_take_down, nodes)
-        if wanted.state_dir is None:
+        await asyncio.to_thread(_shut_down, nodes)
+        if options.state_dir is None:
             shutil.rmtree(root, ignore_errors=True)
 
 
@@ -145,58 +147,58 @@ def _settings(root: Path, number: int, runtime: str) -> Settings:
     )
 
 
-def _wish(root: Path, number: int) -> KeyWish:
+def _key_options(root: Path, number: int) -> KeyOptions:
     """Store the node's key in the swarm's directory, but outside all state directories."""
-    return KeyWish(f"file:{root / 'keys' / f'n{number}'}")
+    return KeyOptions(f"file:{root / 'keys' / f'n{number}'}")
 
 
 async def _join_others(
-    wanted: DevSwarm, client: Client, nodes: list[_NodeProcess], root: Path, runtime: str
+    options: DevSwarm, client: Client, nodes: list[_NodeProcess], root: Path, runtime: str
 ) -> None:
-    for number in range(2, wanted.managers + wanted.workers + 1):
-        role = NODE_ROLE_MANAGER if number <= wanted.managers else NODE_ROLE_WORKER
+    for number in range(2, options.managers + options.workers + 1):
+        role = NODE_ROLE_MANAGER if number <= options.managers else NODE_ROLE_WORKER
         token = await client.create_token(role=role)
         prepared = await asyncio.to_thread(
             prepare_joining,
             _settings(root, number, runtime),
             nodes[0].settings.raft_address,
             token.secret,
-            _wish(root, number),
+            _key_options(root, number),
         )
         nodes.append(_NodeProcess(prepared.settings))
 
 
-async def _until_ready(client: Client, wanted: DevSwarm) -> None:
+async def _wait_until_ready(client: Client, options: DevSwarm) -> None:
     deadline = time.monotonic() + READY_TIMEOUT_S
     while True:
         nodes = (await client.nodes()).nodes
         ready = sum(node.status.state == NODE_STATE_READY for node in nodes)
         managers = sum(node.HasField("manager") for node in nodes)
-        if ready == wanted.managers + wanted.workers and managers == wanted.managers:
+        if ready == options.managers + options.workers and managers == options.managers:
             return
         if time.monotonic() > deadline:
             raise TimedOut(
-                f"{ready} of {wanted.managers + wanted.workers} nodes are ready after "
+                f"{ready} of {options.managers + options.workers} nodes are ready after "
                 f"{READY_TIMEOUT_S:.0f} s",
                 remedy="check daemon.log in each node's state directory",
             )
         await asyncio.sleep(0.1)
 
 
-async def _deploy(wanted: DevSwarm, client: Client, say: Callable[[str], None]) -> None:
-    assert wanted.deploy is not None
-    began = time.monotonic()
-    variables = {"SWARMPY_PYTHON": sys.executable, **os.environ, **wanted.variables}
-    name = re.sub(r"[^a-zA-Z0-9]+", "-", wanted.deploy.stem)
-    loaded = load_stack([wanted.deploy], name=name, environment=variables)
+async def _deploy(options: DevSwarm, client: Client, report: Callable[[str], None]) -> None:
+    assert options.deploy is not None
+    started_at = time.monotonic()
+    variables = {"SWARMPY_PYTHON": sys.executable, **os.environ, **options.variables}
+    name = re.sub(r"[^a-zA-Z0-9]+", "-", options.deploy.stem)
+    loaded = load_stack([options.deploy], name=name, environment=variables)
     deployed = await client.deploy(loaded.spec)
     await client.wait_done(deployed, timeout_s=READY_TIMEOUT_S)
-    say(f"deployed  {wanted.deploy} after {time.monotonic() - began:.1f} s")
+    report(f"deployed  {options.deploy} after {time.monotonic() - started_at:.1f} s")
     for service in deployed.services:
         for url in await _urls(client, service):
             replicas = max(1, service.spec.replicated.replicas)
-            answers = await asyncio.to_thread(_answers, url, replicas)
-            say(f"serving   {url} from {answers} replicas")
+            responding = await asyncio.to_thread(_count_responding_replicas, url, replicas)
+            report(f"serving   {url} from {responding} replicas")
 
 
 async def _urls(client: Client, service: Service) -> list[str]:
@@ -204,7 +206,7 @@ async def _urls(client: Client, service: Service) -> list[str]:
     return [f"http://127.0.0.11:{port.published}/" for port in current.ports if port.published]
 
 
-def _answers(url: str, replicas: int) -> int:
+def _count_responding_replicas(url: str, replicas: int) -> int:
     """Return the number of distinct responses, each of which identifies a replica.
 
     Raises:
@@ -213,10 +215,10 @@ def _answers(url: str, replicas: int) -> int:
     pages: set[bytes] = set()
     deadline = time.monotonic() + READY_TIMEOUT_S
     while time.monotonic() < deadline:  # a running task may not listen yet
-        done = subprocess.run(
+        result = subprocess.run(
             ["curl", "-sf", "--max-time", "5", url], capture_output=True, check=False
         )
-        pages.add(done.stdout)
+        pages.add(result.stdout)
         pages.discard(b"")
         if len(pages) >= replicas:
             return len(pages)
@@ -238,7 +240,7 @@ class _NodeProcess:
                 start_new_session=True,  # so that Ctrl-C reaches only this process
             )
 
-    async def answers(self) -> None:
+    async def wait_for_socket(self) -> None:
         """Wait until the node's socket exists. Raises TimedOut."""
         deadline = time.monotonic() + READY_TIMEOUT_S
         while not self.settings.socket_path.exists():
@@ -264,7 +266,7 @@ class _NodeProcess:
         subprocess.run(argv, check=False, stdin=subprocess.DEVNULL)
 
 
-def _take_down(nodes: list[_NodeProcess]) -> None:
+def _shut_down(nodes: list[_NodeProcess]) -> None:
     for node in nodes:
         node.terminate()
     for node in nodes:

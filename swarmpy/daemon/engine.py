@@ -15,12 +15,12 @@ def check_engine(settings: Settings) -> None:
         engine_version(settings.docker_host)
 
 
-def make_runtime(
-    settings: Settings, node_id: str, clock: Clock, names: NameServer | None = None
+def create_runtime(
+    settings: Settings, node_id: str, clock: Clock, dns_server: NameServer | None = None
 ) -> DockerRuntime | ProcessRuntime:
     """Return the configured runtime. The Docker Engine does not have to be running yet."""
     directory = settings.state_dir / "runtime"
     address = settings.advertise_address
     if settings.runtime == "process":
         return ProcessRuntime(node_id, address, directory, clock)
-    return DockerRuntime(node_id, address, settings.docker_host, directory, clock, names)
+    return DockerRuntime(node_id, address, settings.docker_host, directory, clock, dns_server)

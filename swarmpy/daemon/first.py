@@ -12,13 +12,13 @@ from swarmpy.interfaces import Disk
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.security.certificates import Authority
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 
-NAME = "founding.pb"
+FILE_NAME = "founding.pb"
 
 
 @dataclass(frozen=True, slots=True)
-class Founding:
+class BootstrapState:
     """A new swarm's id, CA and settings."""
 
     cluster_id: str
@@ -28,18 +28,18 @@ class Founding:
     settings: ClusterSpec = field(default_factory=ClusterSpec)
     """The initial cluster settings."""
 
-    def save(self, disk: Disk, state_dir: Path, seal: Seal) -> None:
-        row = Cluster(
+    def save(self, disk: Disk, state_dir: Path, seal: FileCipher) -> None:
+        cluster = Cluster(
             id=self.cluster_id,
             ca_certificate_pem=self.authority.ca_certificate_pem,
             ca_key_pem=self.authority.ca_key_pem,
             unlock_key=self.unlock_key,
             spec=self.settings,
         )
-        disk.replace(_file(state_dir), seal.close(row.SerializeToString(), NAME))
+        disk.replace(_file(state_dir), seal.encrypt(cluster.SerializeToString(), FILE_NAME))
 
     @staticmethod
-    def load(disk: Disk, state_dir: Path, seal: Seal) -> Founding | None:
+    def load(disk: Disk, state_dir: Path, seal: FileCipher) -> BootstrapState | None:
         """Return the saved state, or None if it has already been moved to the store.
 
         Raises:
@@ -49,14 +49,14 @@ class Founding:
             data = disk.read(_file(state_dir))
         except FileNotFoundError:
             return None
-        row = Cluster.FromString(seal.open(data, NAME))
-        authority = Authority(row.ca_certificate_pem, row.ca_key_pem)
-        return Founding(row.id, authority, row.unlock_key, row.spec)
+        cluster = Cluster.FromString(seal.decrypt(data, FILE_NAME))
+        authority = Authority(cluster.ca_certificate_pem, cluster.ca_key_pem)
+        return BootstrapState(cluster.id, authority, cluster.unlock_key, cluster.spec)
 
     @staticmethod
-    def forget(disk: Disk, state_dir: Path) -> None:
+    def delete(disk: Disk, state_dir: Path) -> None:
         disk.remove(_file(state_dir))
 
 
 def _file(state_dir: Path) -> Path:
-    return state_dir / NAME
+    return state_dir / FILE_NAME

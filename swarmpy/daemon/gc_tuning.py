@@ -10,16 +10,16 @@ from __future__ import annotations
 import gc
 from typing import Final
 
-YOUNG_OBJECTS: Final = 20_000
+GEN0_THRESHOLD: Final = 20_000
 """Allocations between collections of generation 0. Higher: cyclic garbage lives longer."""
-YOUNG_LOOKS: Final = 50
+GEN1_THRESHOLD: Final = 50
 """Collections of generation 0 per collection of generation 1."""
-OLDER_LOOKS: Final = 100
+GEN2_THRESHOLD: Final = 100
 """Collections of generation 1 per full collection."""
 
 
-def look_seldom() -> None:
+def tune_gc() -> None:
     """Freeze the existing objects and set the thresholds. Call this after all imports."""
     gc.collect()
     gc.freeze()
-    gc.set_threshold(YOUNG_OBJECTS, YOUNG_LOOKS, OLDER_LOOKS)
+    gc.set_threshold(GEN0_THRESHOLD, GEN1_THRESHOLD, GEN2_THRESHOLD)

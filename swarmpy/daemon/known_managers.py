@@ -8,7 +8,7 @@ from pathlib import Path
 import structlog
 
 from swarmpy.daemon.settings import CLUSTER_PORT
-from swarmpy.interfaces import Disk, GossipPicture
+from swarmpy.interfaces import Disk, GossipSnapshot
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE
 from swarmpy.pb.join_pb2 import JoinResponse, QuorumMember
 from swarmpy.rpc.address import join_address
@@ -26,7 +26,7 @@ class KnownManagers:
         self._disk = disk
         self._path = state_dir / "managers.pb"
         self._leader: list[str] = []
-        self._met: list[str] = []
+        self._from_gossip: list[str] = []
 
     def api_addresses(self) -> list[str]:
         """Return the managers' API addresses, starting with the last known leader.
@@ -34,11 +34,11 @@ class KnownManagers:
         Gossip has the most recent information on the leader. Other managers seen by gossip come
         last, as a fallback in case all stored addresses are out of date.
         """
-        return list(dict.fromkeys([*self._leader, *self._read().api_addresses, *self._met]))
+        return list(dict.fromkeys([*self._leader, *self._read().api_addresses, *self._from_gossip]))
 
     def members(self) -> dict[str, str]:
         """Return node id -> Raft address, as of the time this node joined."""
-        return {one.node_id: one.raft_address for one in self._read().members}
+        return {member.node_id: member.raft_address for member in self._read().members}
 
     def hosts(self) -> list[str]:
         """Return the managers' IP addresses, in the order of `api_addresses`."""
@@ -54,9 +54,9 @@ class KnownManagers:
         ports = dict.fromkeys(seen or [own_port, CLUSTER_PORT])
         return [join_address(host, port) for port in ports for host in self.hosts()]
 
-    def joined(self, address: str, response: JoinResponse) -> None:
+    def record_join(self, address: str, response: JoinResponse) -> None:
         """Store the managers in the response to a join through the cluster port at `address`."""
-        members = {one.node_id: one.raft_address for one in response.members}
+        members = {member.node_id: member.raft_address for member in response.members}
         self.replace(response.api_addresses, {**members, JOINED_THROUGH: address})
 
     def replace(self, api_addresses: Sequence[str], members: Mapping[str, str]) -> None:
@@ -69,24 +69,24 @@ class KnownManagers:
         )
         self._disk.replace(self._path, record.SerializeToString(deterministic=True))
 
-    def met(self, picture: GossipPicture) -> None:
+    def update_from_gossip(self, snapshot: GossipSnapshot) -> None:
         """Record the managers that gossip reports as alive, in memory only."""
         alive = {
-            node_id: one.member
-            for node_id, one in picture.members.items()
-            if one.state == GOSSIP_STATE_ALIVE
+            node_id: member.member
+            for node_id, member in snapshot.members.items()
+            if member.state == GOSSIP_STATE_ALIVE
         }
-        term = max((one.term for one in alive.values()), default=0)
-        leaders = {one.leader_id for one in alive.values() if one.term == term}
-        managers = {node_id: one for node_id, one in alive.items() if one.api_address}
-        self._met = [one.api_address for one in managers.values()]
+        term = max((member.term for member in alive.values()), default=0)
+        leaders = {member.leader_id for member in alive.values() if member.term == term}
+        managers = {node_id: member for node_id, member in alive.items() if member.api_address}
+        self._from_gossip = [member.api_address for member in managers.values()]
         self._leader = [managers[key].api_address for key in leaders if key in managers][:1]
 
-    def heard(self, api_addresses: Sequence[str]) -> None:
+    def update_addresses(self, api_addresses: Sequence[str]) -> None:
         """Store new API addresses. Nothing is written if they are unchanged."""
         known = self._read()
         if api_addresses and list(known.api_addresses) != list(api_addresses):
-            members = {one.node_id: one.raft_address for one in known.members}
+            members = {member.node_id: member.raft_address for member in known.members}
             try:
                 self.replace(api_addresses, members)
             except OSError as error:  # the next session brings the list again

@@ -11,18 +11,18 @@ from typing import Final
 
 from swarmpy.interfaces import Disk
 
-NAME: Final = "leaving"
+FILE_NAME: Final = "leaving"
 
 
-class Farewell:
+class LeaveMarker:
     """A file in the state directory, which is removed along with the directory."""
 
     def __init__(self, disk: Disk, state_dir: Path) -> None:
         self._disk = disk
-        self._path = state_dir / NAME
+        self._path = state_dir / FILE_NAME
 
     @property
-    def is_wanted(self) -> bool:
+    def is_set(self) -> bool:
         """Whether the daemon should broadcast a leave message."""
         try:
             self._disk.read(self._path)
@@ -30,10 +30,10 @@ class Farewell:
             return False
         return True
 
-    def want(self) -> None:
+    def create(self) -> None:
         """Make the daemon broadcast a leave message when it stops. Raises OSError."""
         self._disk.replace(self._path, b"")
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Remove the marker. A starting daemon calls this, because the leave was abandoned."""
         self._disk.remove(self._path)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from swarmpy.daemon.engine import check_engine
 from swarmpy.daemon.keys.data_key_file import KeyFiles
 from swarmpy.daemon.keys.key_source import AnySource
-from swarmpy.daemon.roles.data_plane import choose
+from swarmpy.daemon.roles.data_plane import select_data_plane
 from swarmpy.daemon.settings import Settings, is_member
 from swarmpy.daemon.state_volumes import holds_only_volumes, remove_state
 from swarmpy.errors import StorageFull, WrongState
@@ -21,7 +21,7 @@ from swarmpy.observe.port_holder import port_holder
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 
 FIRST_CERTIFICATE_TTL_S = 90 * 86400.0
 
@@ -31,11 +31,11 @@ class NewKeys:
     """The keys that encrypt a new node's files."""
 
     key: bytes = field(repr=False)
-    seal: Seal
+    seal: FileCipher
     to_keep: str = field(repr=False)
 
 
-def check_place(settings: Settings, disk: Disk) -> None:
+def check_preconditions(settings: Settings, disk: Disk) -> None:
     """Check that a new node can be created here, without changing anything."""
     if is_member(settings.state_dir):
         raise WrongState(
@@ -56,18 +56,18 @@ def check_place(settings: Settings, disk: Disk) -> None:
             try:
                 probe.bind((settings.listen_address, port))
             except OSError as error:
-                why = error.strerror
+                reason = error.strerror
                 if error.errno == errno.EADDRINUSE:
                     holder = port_holder(port, "tcp" if kind == socket.SOCK_STREAM else "udp")
-                    why = f"it is in use by {holder}"
+                    reason = f"it is in use by {holder}"
                 raise WrongState(
-                    f"cannot listen on {settings.listen_address}:{port}: {why}",
+                    f"cannot listen on {settings.listen_address}:{port}: {reason}",
                     remedy="stop the program that uses the port, or change --cluster-port, "
                     "--api-port or --gossip-port",
                 ) from None
     check_engine(settings)
     if settings.data_plane != "auto":
-        choose(settings)
+        select_data_plane(settings)
 
 
 def first_identity(
@@ -95,15 +95,15 @@ def new_keys(
 ) -> NewKeys:
     """Create the node key and the key file."""
     rng = random.SystemRandom()
-    made = source.make(rng)
-    undo.callback(source.forget)
+    node_key = source.create(rng)
+    undo.callback(source.delete)
     files = KeyFiles(disk, settings.state_dir, identity.node_id, identity.cluster_id, rng)
-    seal = Seal(files.create(source, made), identity.node_id, rng)
-    return NewKeys(made.key, seal, made.to_keep)
+    seal = FileCipher(files.create(source, node_key), identity.node_id, rng)
+    return NewKeys(node_key.key, seal, node_key.to_keep)
 
 
 @contextlib.contextmanager
-def all_or_nothing(settings: Settings, disk: Disk) -> Iterator[contextlib.ExitStack]:
+def create_state_dir(settings: Settings, disk: Disk) -> Iterator[contextlib.ExitStack]:
     """Create the state directory. If the block fails, remove it and run the yielded undo stack."""
     with contextlib.ExitStack() as undo:
         undo.callback(remove_state, settings.state_dir)
@@ -119,7 +119,7 @@ def _writing(settings: Settings) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        words = f"cannot write {settings.state_dir}: {error.strerror}"
+        message = f"cannot write {settings.state_dir}: {error.strerror}"
         if error.errno in {errno.ENOSPC, errno.EDQUOT}:
-            raise StorageFull(words, remedy="free some disk space, then try again") from error
-        raise WrongState(words, remedy="use another --state-dir, or run as root") from error
+            raise StorageFull(message, remedy="free some disk space, then try again") from error
+        raise WrongState(message, remedy="use another --state-dir, or run as root") from error

@@ -14,19 +14,19 @@ from swarmpy.agent.agent import Agent
 from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.diagnostics.status import NodeStatus
-from swarmpy.daemon.engine import make_runtime
-from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, opener
+from swarmpy.daemon.engine import create_runtime
+from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, unlocker
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.roles.backends import make_ingress, make_overlay
+from swarmpy.daemon.roles.backends import create_ingress, create_overlay
 from swarmpy.daemon.roles.data_plane import open_data_plane
-from swarmpy.daemon.roles.gossip import GossipPart
-from swarmpy.daemon.roles.locked import LockedPart, NotLocked, refuse_control, serve_lock
+from swarmpy.daemon.roles.gossip import GossipComponent
+from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
 from swarmpy.daemon.roles.metrics_port import serve_metrics
-from swarmpy.daemon.roles.threads import NamesThread
-from swarmpy.daemon.roles.worker import WorkerPart
+from swarmpy.daemon.roles.threads import DnsThread
+from swarmpy.daemon.roles.worker import WorkerRole
 from swarmpy.daemon.settings import Settings
-from swarmpy.dataplane.asking import ContainersAsking
+from swarmpy.dataplane.asking import ContainerProber
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.errors import PermissionDenied, StorageCorrupt, WrongState
 from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY
@@ -34,9 +34,9 @@ from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NodeRole
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
-from swarmpy.rpc.path_probe import MachineWays
+from swarmpy.rpc.path_probe import SocketPathProber
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
@@ -59,7 +59,7 @@ class Node:
         """Set once the TLS key has been decrypted."""
         self._status = NodeStatus(self._clock, [])
         self._role_changed = asyncio.Event()
-        self._gossip: GossipPart | None = None
+        self._gossip: GossipComponent | None = None
         """Set once the node is unlocked."""
         self._key_files = KeyFiles(
             self._disk,
@@ -93,27 +93,29 @@ class Node:
                 )
                 with self._status.including(self._renewal.conditions):
                     group.create_task(self._renewal.run(), name="renewal")
-                    await self._run_parts(addresses, node_key, seal)
+                    await self._run_components(addresses, node_key, seal)
 
-    async def _run_parts(self, addresses: AddressWatch, node_key: bytes, seal: Seal) -> None:
+    async def _run_components(
+        self, addresses: AddressWatch, node_key: bytes, seal: FileCipher
+    ) -> None:
         settings, rng, node_id = self._settings, random.SystemRandom(), self._identity.node_id
-        names = self._name_server()
-        runtime = make_runtime(settings, node_id, self._clock, names)
+        dns_server = self._dns_server()
+        runtime = create_runtime(settings, node_id, self._clock, dns_server)
         data_plane, choice = await asyncio.to_thread(
             open_data_plane, settings, self._disk, self._clock, rng
         )
-        log.info("data_plane_selected", data_plane=choice.name, reason=choice.why)
-        overlay = await asyncio.to_thread(make_overlay, settings, node_id, self._clock)
-        self._gossip = gossip = GossipPart(
+        log.info("data_plane_selected", data_plane=choice.name, reason=choice.reason)
+        overlay = await asyncio.to_thread(create_overlay, settings, node_id, self._clock)
+        self._gossip = gossip = GossipComponent(
             settings, lambda: self._identity, self._disk, self._clock, self._known, seal
         )
-        ingress = make_ingress(settings, self._clock)
+        ingress = create_ingress(settings, self._clock)
         agent = Agent(
             node_id=node_id,
             runtime=runtime,
             data_plane=data_plane,
             overlay=overlay,
-            neighbours=gossip.neighbours,
+            membership=gossip.neighbours,
             transport=self._transport,
             disk=self._disk,
             directory=settings.state_dir / "agent",
@@ -129,13 +131,13 @@ class Node:
             on_managers=self._on_managers,
             on_role=self._on_role,
             gossip_address=settings.gossip_address,
-            on_gossip=gossip.heard,
+            on_gossip=gossip.configure,
             on_ca=self._renewal.on_ca_update,
-            name_server=names,
+            dns_server=dns_server,
             ingress=ingress,
             cluster_domain=settings.cluster_domain,
-            ways=MachineWays(),
-            asking=ContainersAsking(),
+            path_prober=SocketPathProber(),
+            connectivity_prober=ContainerProber(),
             published_address=settings.published_on,
             missing_addresses=addresses.missing,
         )
@@ -145,22 +147,22 @@ class Node:
         self._status.watch_agent(agent.session_state, runtime)
         log.info("node_started", node=node_id, role=self._role_name())
         try:
-            async with TaskGroup() as parts:
-                if names is not None:
-                    parts.create_task(names.run(), name="names")
-                parts.create_task(agent.run(), name="agent")
-                parts.create_task(gossip.run(), name="gossip")
-                parts.create_task(serve_metrics(settings.metrics_port, ingress), name="metrics")
-                parts.create_task(self._play_roles(node_key, seal, gossip), name="role")
+            async with TaskGroup() as group:
+                if dns_server is not None:
+                    group.create_task(dns_server.run(), name="names")
+                group.create_task(agent.run(), name="agent")
+                group.create_task(gossip.run(), name="gossip")
+                group.create_task(serve_metrics(settings.metrics_port, ingress), name="metrics")
+                group.create_task(self._run_roles(node_key, seal, gossip), name="role")
         finally:
             self._status.forget_agent()
             await runtime.close()
 
-    def _name_server(self) -> NamesThread | None:
+    def _dns_server(self) -> DnsThread | None:
         """Return the DNS server for containers. Plain processes use the host's resolver instead."""
         if self._settings.runtime == "process":
             return None
-        return NamesThread(DnsServer(self._identity.cluster_id, self._clock, random.SystemRandom()))
+        return DnsThread(DnsServer(self._identity.cluster_id, self._clock, random.SystemRandom()))
 
     # Callbacks for the agent
 
@@ -176,7 +178,7 @@ class Node:
         )
 
     async def _on_managers(self, api_addresses: Sequence[str]) -> None:
-        self._known.heard(api_addresses)
+        self._known.update_addresses(api_addresses)
 
     async def _on_role(self, role: NodeRole.ValueType) -> None:
         """Renew the certificate if the assigned role has changed, which switches the role."""
@@ -185,14 +187,14 @@ class Node:
 
     def _on_new_certificate(self, previous: NodeIdentity) -> None:
         if self._gossip is not None:
-            self._gossip.papers_changed()
+            self._gossip.reload_credentials()
         if previous.role != self._identity.role:
             log.info("role_changed", role=self._role_name())
             self._role_changed.set()
 
     # Keys
 
-    async def _open_node(self) -> tuple[bytes, Seal]:
+    async def _open_node(self) -> tuple[bytes, FileCipher]:
         """Return the node key and the cipher for the node's files. Wait for an unlock if needed.
 
         Raises:
@@ -201,28 +203,28 @@ class Node:
         files = self._key_files
         ring, source = files.node_ring(), files.source()
 
-        def open_with(key: bytes) -> tuple[bytes, Seal]:
+        def open_with(key: bytes) -> tuple[bytes, FileCipher]:
             try:
-                return key, Seal(ring.open(key), ring.label.node_id, files.rng)
+                return key, FileCipher(ring.open(key), ring.label.node_id, files.rng)
             except PermissionDenied as error:
                 raise PermissionDenied(
                     f"wrong key for this node (key source: {source.name})",
                     remedy="use the key or passphrase that the node was created with",
                 ) from error
 
-        def open_typed(text: str) -> tuple[bytes, Seal]:
-            opened = open_with(source.typed(text))
-            source.keep(opened[0])
+        def open_with_input(text: str) -> tuple[bytes, FileCipher]:
+            opened = open_with(source.from_input(text))
+            source.store(opened[0])
             return opened
 
         key = await asyncio.to_thread(source.find)
         if key is not None:
             return open_with(key)
-        return await LockedPart(
-            self._settings.socket_path, source.lock_kind, open_typed, self._status
+        return await LockedRole(
+            self._settings.socket_path, source.lock_kind, open_with_input, self._status
         ).run()
 
-    def _open_identity(self, seal: Seal) -> NodeIdentity:
+    def _open_identity(self, seal: FileCipher) -> NodeIdentity:
         """Return the node's identity, and seal a key that an older version stored unencrypted.
 
         The file is read again because `swarmpy rejoin` may have replaced it meanwhile.
@@ -263,36 +265,38 @@ class Node:
             return files.create_raft(node_key)
         if not ring.label.is_autolocked:
             return files.open_raft(node_key, ring, node_key)
-        return await LockedPart(
+        return await LockedRole(
             self._settings.socket_path,
             LOCK_KIND_UNLOCK_KEY,
-            opener(files, node_key, ring),
+            unlocker(files, node_key, ring),
             self._status,
         ).run()
 
     # Roles
 
-    async def _play_roles(self, node_key: bytes, seal: Seal, gossip: GossipPart) -> None:
+    async def _run_roles(self, node_key: bytes, seal: FileCipher, gossip: GossipComponent) -> None:
         """Run the role named in the certificate, and switch whenever that changes."""
         while True:
             self._role_changed.clear()
-            part = (
-                self._manage(node_key, seal, gossip)
+            role = (
+                self._run_manager(node_key, seal, gossip)
                 if self._is_manager()
-                else self._worker_part().run()
+                else self._worker_role().run()
             )
             async with TaskGroup() as group:
-                playing = group.create_task(part)
+                role_task = group.create_task(role)
                 await self._role_changed.wait()
-                playing.cancel()
+                role_task.cancel()
 
-    async def _manage(self, node_key: bytes, seal: Seal, gossip: GossipPart) -> None:
+    async def _run_manager(
+        self, node_key: bytes, seal: FileCipher, gossip: GossipComponent
+    ) -> None:
         """Wait for the Raft keys, then run the manager until cancelled."""
-        from swarmpy.daemon.roles.manager import ManagerPart  # noqa: PLC0415  managers only
+        from swarmpy.daemon.roles.manager import ManagerRole  # noqa: PLC0415  managers only
 
         keys = await self._open_raft(node_key)
         await self._wait_for_listen_address()
-        manager = ManagerPart(
+        manager = ManagerRole(
             self._settings,
             lambda: self._identity,
             self._transport,
@@ -334,11 +338,11 @@ class Node:
         finally:
             await local.stop(STOP_GRACE_S)
 
-    def _worker_part(self) -> WorkerPart:
+    def _worker_role(self) -> WorkerRole:
         # A Raft log left over from an earlier time as a manager must never be used to vote again.
         shutil.rmtree(self._settings.raft_dir, ignore_errors=True)
-        self._key_files.forget_raft()
-        return WorkerPart(self._settings.socket_path, self._known, self._status)
+        self._key_files.delete_raft()
+        return WorkerRole(self._settings.socket_path, self._known, self._status)
 
     def _is_manager(self) -> bool:
         return self._identity.role == NODE_ROLE_MANAGER

@@ -13,21 +13,23 @@ import time
 from collections.abc import Iterator, Sequence
 
 from swarmpy.daemon import bootstrap, systemd
-from swarmpy.daemon.claim import claimed
-from swarmpy.daemon.keys.data_key_file import Ask, KeyFiles
+from swarmpy.daemon.claim import lock_state_dir
+from swarmpy.daemon.keys.data_key_file import KeyFiles, KeyPrompt
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.errors import InvalidInput, StorageFull, WrongState
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc import join_client
 from swarmpy.rpc.address import join_address, split_address
-from swarmpy.rpc.grpc_transport import answers
+from swarmpy.rpc.grpc_transport import is_listening
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 
 
 def is_running(settings: Settings) -> bool:
     """Return whether the daemon runs, however it was started."""
-    return answers(settings.socket_path) or bootstrap.running_pid(settings.state_dir) is not None
+    return (
+        is_listening(settings.socket_path) or bootstrap.running_pid(settings.state_dir) is not None
+    )
 
 
 def stop_daemon(settings: Settings) -> None:
@@ -36,7 +38,7 @@ def stop_daemon(settings: Settings) -> None:
     Raises:
         TimedOut, WrongState: it does not stop.
     """
-    if systemd.runs():
+    if systemd.is_available():
         systemd.stop()
     else:
         bootstrap.stop(settings)
@@ -62,11 +64,11 @@ def reconfigure(before: Settings, after: Settings, managers: Sequence[str]) -> N
         StorageFull: the state directory cannot be written.
     """
     disk = LocalDisk()
-    with claimed(before.state_dir), _writing(before):
+    with lock_state_dir(before.state_dir), _writing(before):
         known = KnownManagers(disk, before.state_dir)
         moved = {before.api_address: after.api_address}
-        addresses = [*managers, *(moved.get(one, one) for one in known.api_addresses())]
-        known.heard(list(dict.fromkeys(addresses)))
+        addresses = [*managers, *(moved.get(address, address) for address in known.api_addresses())]
+        known.update_addresses(list(dict.fromkeys(addresses)))
         save(after, disk)
 
 
@@ -85,7 +87,7 @@ def _identity_of(settings: Settings) -> StoredIdentity:
     return identity
 
 
-def rejoin(settings: Settings, address: str, token: str, ask: Ask) -> NodeIdentity:
+def rejoin(settings: Settings, address: str, token: str, prompt: KeyPrompt) -> NodeIdentity:
     """`swarmpy rejoin`: store a new certificate from the manager at `address`, and return it.
 
     A running daemon whose certificate is invalid picks up the new one by itself. `prompt` is called
@@ -100,11 +102,11 @@ def rejoin(settings: Settings, address: str, token: str, ask: Ask) -> NodeIdenti
     if stored.is_sealed:
         rng = random.SystemRandom()
         files = KeyFiles(disk, settings.state_dir, stored.node_id, stored.cluster_id, rng)
-        _, seal = files.open_node(ask)
+        _, seal = files.open_node(prompt)
     now_ms = int(time.time() * 1000)
     renewed, response = asyncio.run(join_client.rejoin(address, stored.open(seal), now_ms, token))
     with _writing(settings):
-        KnownManagers(disk, settings.state_dir).joined(address, response)
+        KnownManagers(disk, settings.state_dir).record_join(address, response)
         renewed.save(disk, settings.state_dir, seal)
     return renewed
 

@@ -15,17 +15,17 @@ from dataclasses import replace
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.daemon.addresses import with_local_addresses
-from swarmpy.daemon.bootstrap import Prepared
-from swarmpy.daemon.claim import claimed
+from swarmpy.daemon.bootstrap import PreparedNode
+from swarmpy.daemon.claim import lock_state_dir
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.keys.at_rest import ManagerAtRest, new_store
+from swarmpy.daemon.keys.at_rest import OfflineManager, new_store
 from swarmpy.daemon.keys.data_key_file import KeyFiles
-from swarmpy.daemon.keys.key_choice import NO_WISH, KeyWish, chosen
-from swarmpy.daemon.new_node import all_or_nothing, check_place, first_identity, new_keys
+from swarmpy.daemon.keys.key_choice import DEFAULT_KEY_OPTIONS, KeyOptions, select_key_source
+from swarmpy.daemon.new_node import check_preconditions, create_state_dir, first_identity, new_keys
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.errors import WrongState
 from swarmpy.ids import IdSource
-from swarmpy.manager.removal import remember_removed
+from swarmpy.manager.removal import record_node_removal
 from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.objects_pb2 import ManagerStatus, Node, NodeStatus
 from swarmpy.pb.specs_pb2 import NodeSpec
@@ -36,15 +36,15 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.raft.storage.commands import Voter
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.raft.storage.offline import Offline
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.offline import OfflineStorage
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.security.certificates import Authority
 from swarmpy.store.store import Store
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 
 
-def go_on_alone(manager: ManagerAtRest) -> list[str]:
+def force_new_cluster(manager: OfflineManager) -> list[str]:
     """`swarmpy init --force-new-cluster`: return the ids of the managers that were removed.
 
     Raises:
@@ -52,11 +52,11 @@ def go_on_alone(manager: ManagerAtRest) -> list[str]:
         StorageCorrupt: the log is damaged.
         OSError: a disk operation failed.
     """
-    with claimed(manager.settings.state_dir):
-        return _go_on_alone(manager)
+    with lock_state_dir(manager.settings.state_dir):
+        return _force_new_cluster(manager)
 
 
-def _go_on_alone(manager: ManagerAtRest) -> list[str]:
+def _force_new_cluster(manager: OfflineManager) -> list[str]:
     store, _, members = manager.read()
     node_id, address = manager.identity.node_id, manager.settings.raft_address
     if node_id not in members:
@@ -65,25 +65,27 @@ def _go_on_alone(manager: ManagerAtRest) -> list[str]:
             remedy="run --force-new-cluster on a manager that was a member of the quorum",
         )
     lost = sorted(set(members) - {node_id})
-    tx = Editor(store.view)
-    _forget(tx, lost)
+    tx = Transaction(store.view)
+    _remove_nodes(tx, lost)
     entry = _entry(tx)
-    manager.offline.go_on_alone(node_id, address, entry)
+    manager.offline.force_new_cluster(node_id, address, entry)
     return lost
 
 
 def prepare_restored(
-    settings: Settings, content: BackupContent, wish: KeyWish = NO_WISH
-) -> Prepared:
+    settings: Settings, content: BackupContent, key_options: KeyOptions = DEFAULT_KEY_OPTIONS
+) -> PreparedNode:
     """`swarmpy restore`: prepare this host as the only manager of the swarm in a backup.
 
     Raises:
         WrongState, EngineUnavailable, InvalidInput: as `bootstrap.prepare_first`.
     """
     settings = with_local_addresses(settings.checked())
-    chosen(wish, "placeholder", settings.state_dir)  # validate it before writing anything
+    select_key_source(
+        key_options, "placeholder", settings.state_dir
+    )  # validate it before writing anything
     disk = LocalDisk()
-    check_place(settings, disk)
+    check_preconditions(settings, disk)
     rng, clock = random.SystemRandom(), SystemClock()
     store = new_store()
     store.restore([content.state])
@@ -91,28 +93,30 @@ def prepare_restored(
     authority = Authority(cluster.ca_certificate_pem, cluster.ca_key_pem)
     identity = first_identity(authority, cluster.id, IdSource(rng).new_id(), clock.now())
     identity = replace(identity, ca_certificate_pem=trusted_roots(cluster))
-    source = chosen(wish, identity.node_id, settings.state_dir)
-    snapshot = _begun_by(settings, identity.node_id, store, content)
-    with all_or_nothing(settings, disk) as undo:
-        made = new_keys(settings, disk, identity, source, undo)
+    source = select_key_source(key_options, identity.node_id, settings.state_dir)
+    snapshot = _initial_snapshot(settings, identity.node_id, store, content)
+    with create_state_dir(settings, disk) as undo:
+        keys = new_keys(settings, disk, identity, source, undo)
         files = KeyFiles(disk, settings.state_dir, identity.node_id, cluster.id, rng)
-        sealing = Sealing(cluster.id, files.create_raft(made.key).keys, rng)
-        offline = Offline(disk, settings.raft_dir, clock, sealing)
-        asyncio.run(offline.begin_with(snapshot))
-        identity.save(disk, settings.state_dir, made.seal)
+        encryption = Encryption(cluster.id, files.create_raft(keys.key).keys, rng)
+        offline = OfflineStorage(disk, settings.raft_dir, clock, encryption)
+        asyncio.run(offline.init_from_snapshot(snapshot))
+        identity.save(disk, settings.state_dir, keys.seal)
         save(settings, disk)
-    return Prepared(settings, made.to_keep)
+    return PreparedNode(settings, keys.to_keep)
 
 
-def _begun_by(settings: Settings, node_id: str, store: Store, content: BackupContent) -> Snapshot:
+def _initial_snapshot(
+    settings: Settings, node_id: str, store: Store, content: BackupContent
+) -> Snapshot:
     """Return the first snapshot of the restored swarm, with this node as its only manager."""
-    tx = Editor(store.view)
+    tx = Transaction(store.view)
     managers = [
         node.id
         for node in store.view.nodes
         if NODE_ROLE_MANAGER in {node.role, node.spec.role} or node.HasField("manager")
     ]
-    _forget(tx, managers)
+    _remove_nodes(tx, managers)
     for node in store.view.nodes:
         if node.id not in managers:
             with tx.nodes.edit(node.id) as kept:
@@ -139,15 +143,15 @@ def _this_node(settings: Settings, node_id: str) -> Node:
     )
 
 
-def _forget(tx: Editor, node_ids: Iterable[str]) -> None:
+def _remove_nodes(tx: Transaction, node_ids: Iterable[str]) -> None:
     """Delete nodes and record them as removed."""
     with tx.clusters.edit(tx.view.cluster.id) as cluster:
         for node_id in node_ids:
             if tx.nodes.find(node_id) is not None:
                 tx.nodes.delete(node_id)
-            remember_removed(cluster, node_id)
+            record_node_removal(cluster, node_id)
 
 
-def _entry(tx: Editor) -> bytes:
+def _entry(tx: Transaction) -> bytes:
     ids = IdSource(random.SystemRandom())
     return tx.entry(ids.new_id(), int(SystemClock().now() * 1000))

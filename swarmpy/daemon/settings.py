@@ -12,7 +12,7 @@ from pathlib import Path
 
 from swarmpy.client.address import API_PORT, default_socket
 from swarmpy.core.dns.zone import DOMAIN
-from swarmpy.core.routes.ranges import Ranges
+from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.core.validation.errors import NAME
 from swarmpy.core.validation.task import GENERIC_MAX
 from swarmpy.errors import InvalidInput, StorageCorrupt, WrongState
@@ -27,8 +27,8 @@ DOMAIN_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
                          r"(\.[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?)*")  # fmt: skip
 DOMAIN_MAX = 128
 """The maximum length, which leaves room for service and task names in front of the domain."""
-NEEDED_PORTS = ("cluster_port", "api_port", "gossip_port")
-OTHER_PORTS = ("http_port", "https_port", "metrics_port", "kubernetes_port")
+REQUIRED_PORTS = ("cluster_port", "api_port", "gossip_port")
+OPTIONAL_PORTS = ("http_port", "https_port", "metrics_port", "kubernetes_port")
 RUNTIMES = ("auto", "docker", "process")
 DATA_PLANES = ("auto", "nftables", "ipvs", "mesh")
 IPVS_SCHEDULERS = ("wrr", "rr", "wlc", "lc", "sh", "mh")
@@ -153,7 +153,7 @@ class Settings:
         ):
             if (value := getattr(self, name)) not in known:
                 raise InvalidInput(f"invalid {name} {value!r}: expected one of {', '.join(known)}")
-        Ranges(self.proxy_protocol_from)  # raises for an invalid range
+        AddressRanges(self.proxy_protocol_from)  # raises for an invalid range
         _check_generic(self.generic_resources)
         _check_domain(self.cluster_domain)
         socket_path = self.socket_path.absolute()
@@ -168,11 +168,11 @@ class Settings:
 
 def _check_ports(settings: Settings) -> None:
     used: dict[int, str] = {}
-    for name in (*NEEDED_PORTS, *OTHER_PORTS):
+    for name in (*REQUIRED_PORTS, *OPTIONAL_PORTS):
         port: int = getattr(settings, name)
-        least = 1 if name in NEEDED_PORTS else 0
-        if not least <= port <= 65535:
-            raise InvalidInput(f"invalid {name} {port}: expected a number from {least} to 65535")
+        minimum = 1 if name in REQUIRED_PORTS else 0
+        if not minimum <= port <= 65535:
+            raise InvalidInput(f"invalid {name} {port}: expected a number from {minimum} to 65535")
         if port and port in used:
             raise InvalidInput(
                 f"{used[port]} and {name} are both {port}", remedy="use a different port for each"

@@ -15,9 +15,9 @@ import time
 from pathlib import Path
 from types import FrameType
 
-FIRST_DELAY_S = 0.2
-LONGEST_DELAY_S = 10.0
-STEADY_S = 60.0
+BACKOFF_MIN_S = 0.2
+BACKOFF_MAX_S = 10.0
+BACKOFF_RESET_S = 60.0
 """After the daemon has run this long, the restart backoff is reset."""
 FINAL_CODES = (0, 2)
 
@@ -40,24 +40,24 @@ class Supervisor:
 
     def run(self) -> int:
         """Return the child's last exit code."""
-        for number in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, self._stop)
-        delay_s = FIRST_DELAY_S
+        for signum in (signal.SIGTERM, signal.SIGINT):
+            signal.signal(signum, self._stop)
+        delay_s = BACKOFF_MIN_S
         while True:
             started = time.monotonic()
             self._child = subprocess.Popen(self._argv)
             code = self._child.wait()
             if self._stopping or code in FINAL_CODES:
                 return code
-            if time.monotonic() - started > STEADY_S:
-                delay_s = FIRST_DELAY_S
+            if time.monotonic() - started > BACKOFF_RESET_S:
+                delay_s = BACKOFF_MIN_S
             time.sleep(delay_s)
-            delay_s = min(delay_s * 2, LONGEST_DELAY_S)
+            delay_s = min(delay_s * 2, BACKOFF_MAX_S)
 
-    def _stop(self, number: int, _: FrameType | None) -> None:
+    def _stop(self, signum: int, _: FrameType | None) -> None:
         self._stopping = True
         if self._child is not None and self._child.poll() is None:
-            self._child.send_signal(number)
+            self._child.send_signal(signum)
         else:
             sys.exit(0)
 

@@ -14,7 +14,7 @@ from swarmpy.security import systemd_credential
 UNIT = Path("/etc/systemd/system/swarmpy.service")
 
 
-def runs() -> bool:
+def is_available() -> bool:
     """Return whether this host runs systemd and this process may install a unit."""
     return Path("/run/systemd/system").is_dir() and os.geteuid() == 0
 
@@ -22,7 +22,7 @@ def runs() -> bool:
 def unit(settings: Settings) -> str:
     """Return the unit file. KillMode=process keeps containers running when the daemon stops."""
     credential = ""
-    if systemd_credential.was_made():
+    if systemd_credential.exists():
         credential = (
             f"LoadCredentialEncrypted={systemd_credential.NAME}:{systemd_credential.STORE}\n"
         )
@@ -68,8 +68,8 @@ def remove() -> None:
 
 
 def _systemctl(*argv: str) -> None:
-    done = subprocess.run(["systemctl", *argv], capture_output=True, text=True, check=False)
-    if done.returncode:
+    result = subprocess.run(["systemctl", *argv], capture_output=True, text=True, check=False)
+    if result.returncode:
         raise WrongState(
-            f"systemctl {' '.join(argv)}: {done.stderr.strip()}", remedy="journalctl -u swarmpy"
+            f"systemctl {' '.join(argv)}: {result.stderr.strip()}", remedy="journalctl -u swarmpy"
         )

@@ -9,11 +9,11 @@ import asyncio
 import sys
 from pathlib import Path
 
-from swarmpy.agent.tasks.checkpoint import LocalTasks
+from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.tasks.stopping import by_task, stop_task
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.engine import make_runtime
-from swarmpy.daemon.roles.backends import make_overlay
+from swarmpy.daemon.engine import create_runtime
+from swarmpy.daemon.roles.backends import create_overlay
 from swarmpy.daemon.roles.data_plane import remove_rules
 from swarmpy.daemon.settings import Settings, load
 from swarmpy.errors import SwarmPyError
@@ -31,12 +31,12 @@ async def wipe(state_dir: Path) -> None:
     identity = StoredIdentity.load(disk, state_dir)
     if identity is None:
         return
-    runtime = make_runtime(settings, identity.node_id, SystemClock())
+    runtime = create_runtime(settings, identity.node_id, SystemClock())
     try:
         await _stop_tasks(runtime, settings, identity)
         await runtime.remove_all()
         clock = SystemClock()
-        overlay = await asyncio.to_thread(make_overlay, settings, identity.node_id, clock)
+        overlay = await asyncio.to_thread(create_overlay, settings, identity.node_id, clock)
         await overlay.install([])
     finally:
         await runtime.close()
@@ -45,7 +45,7 @@ async def wipe(state_dir: Path) -> None:
 
 async def _stop_tasks(runtime: Runtime, settings: Settings, identity: StoredIdentity) -> None:
     """Stop all tasks concurrently. One that cannot be stopped is left to the forced removal."""
-    tasks = by_task([one for one in await runtime.containers() if one.running])
+    tasks = by_task([container for container in await runtime.containers() if container.running])
     if not tasks:
         return
     sys.stderr.write(f"stopping {len(tasks)} task(s), each within its grace period\n")
@@ -67,7 +67,7 @@ def _stored_specs(state_dir: Path, identity: StoredIdentity) -> dict[str, TaskSp
         seal = find_seal(state_dir, identity.node_id)
         if seal is None:
             return {}
-        tasks = LocalTasks(LocalDisk(), state_dir / "agent" / "tasks", seal).load()
+        tasks = TaskCheckpoints(LocalDisk(), state_dir / "agent" / "tasks", seal).load()
     except (SwarmPyError, OSError) as error:
         sys.stderr.write(f"warning: task specs are unreadable, so no pre-stop hook runs: {error}\n")
         return {}

@@ -14,20 +14,20 @@ import dns.rdatatype
 from swarmpy.core.network.ports import NO_ANSWER, REFUSED
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.errors import NotFound, Unavailable
-from swarmpy.interfaces import Place
+from swarmpy.interfaces import ProbeOrigin
 
 TIMEOUT_S: Final = 2.0
 RETRANSMIT_S: Final = 1.0
 """A DNS query is retransmitted after this long, as the kernel does with a SYN."""
-HANG_UP_S: Final = 0.2
+CLOSE_WAIT_S: Final = 0.2
 """A router or an engine's proxy that has no backend closes the connection within this time."""
 SIZE_MAX_BYTES: Final = 4096
 
 
-class ContainersAsking:
+class ContainerProber:
     """Sends checks from a container's network namespace. Without root, only from the host's."""
 
-    async def call(self, place: Place, host: str, port: int) -> str:
+    async def call(self, place: ProbeOrigin, host: str, port: int) -> str:
         loop = asyncio.get_running_loop()
         with await asyncio.to_thread(_socket, place, socket.SOCK_STREAM) as sock:
             try:
@@ -40,59 +40,61 @@ class ContainersAsking:
             except OSError as error:
                 return error.strerror or str(error)
             try:
-                async with asyncio.timeout(HANG_UP_S):
+                async with asyncio.timeout(CLOSE_WAIT_S):
                     return "" if await loop.sock_recv(sock, 1) else REFUSED
             except TimeoutError:
                 return ""
             except OSError:
                 return REFUSED
 
-    async def look_up(self, place: Place, server: str, port: int, name: str) -> frozenset[str]:
+    async def look_up(
+        self, place: ProbeOrigin, server: str, port: int, name: str
+    ) -> frozenset[str]:
         query = dns.message.make_query(name, dns.rdatatype.A)
         with await asyncio.to_thread(_socket, place, socket.SOCK_DGRAM) as sock:
             try:
                 async with asyncio.timeout(TIMEOUT_S):
-                    said = await _answer(sock, (server, port), query)
+                    response = await _exchange(sock, (server, port), query)
             except TimeoutError:
                 raise NotFound(NO_ANSWER) from None
             except ConnectionRefusedError:
                 raise NotFound(REFUSED) from None
             except OSError as error:
                 raise NotFound(error.strerror or str(error)) from error
-        if said.rcode() != dns.rcode.NOERROR:
-            raise NotFound(f"the server returned {dns.rcode.to_text(said.rcode())} for {name}")
+        if response.rcode() != dns.rcode.NOERROR:
+            raise NotFound(f"the server returned {dns.rcode.to_text(response.rcode())} for {name}")
         return frozenset(
             rdata.to_text()
-            for rrset in said.answer
+            for rrset in response.answer
             if rrset.rdtype == dns.rdatatype.A
             for rdata in rrset
         )
 
 
-def _socket(place: Place, kind: socket.SocketKind) -> socket.socket:
+def _socket(source: ProbeOrigin, kind: socket.SocketKind) -> socket.socket:
     """Return a socket bound to the source address, in the source's network namespace.
 
     Raises:
         Unavailable: the namespace or address does not exist, or permission is denied.
     """
-    family = socket.AF_INET6 if ":" in place.address else socket.AF_INET
+    family = socket.AF_INET6 if ":" in source.address else socket.AF_INET
     try:
-        with inside(f"/proc/{place.pid}/ns/net" if place.pid else None):
+        with inside(f"/proc/{source.pid}/ns/net" if source.pid else None):
             sock = socket.socket(family, kind)
     except PermissionError as error:
         raise Unavailable("checks from a container's network require root") from error
     except OSError as error:
-        raise Unavailable(f"the container at {place.address} is not on this host") from error
+        raise Unavailable(f"the container at {source.address} is not on this host") from error
     sock.setblocking(False)
     try:
-        sock.bind((place.address, 0))
+        sock.bind((source.address, 0))
     except OSError as error:
         sock.close()
-        raise Unavailable(f"{place.address} is not an address of this host") from error
+        raise Unavailable(f"{source.address} is not an address of this host") from error
     return sock
 
 
-async def _answer(
+async def _exchange(
     sock: socket.socket, server: tuple[str, int], query: dns.message.Message
 ) -> dns.message.Message:
     """Return the server's response, retransmitting indefinitely. Raises OSError."""
@@ -103,14 +105,14 @@ async def _answer(
         try:
             async with asyncio.timeout(RETRANSMIT_S):
                 while True:
-                    said = _read(await loop.sock_recv(sock, SIZE_MAX_BYTES))
-                    if said is not None and query.is_response(said):
-                        return said
+                    response = _parse(await loop.sock_recv(sock, SIZE_MAX_BYTES))
+                    if response is not None and query.is_response(response):
+                        return response
         except TimeoutError:
             continue
 
 
-def _read(data: bytes) -> dns.message.Message | None:
+def _parse(data: bytes) -> dns.message.Message | None:
     try:
         return dns.message.from_wire(data)
     except (dns.exception.DNSException, ValueError):

@@ -12,38 +12,40 @@ from typing import Final, TypeAlias
 
 import structlog
 
-from swarmpy.core.model.diff import Derived, patched
+from swarmpy.core.model.diff import DerivedMapping, patched
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 
 log = structlog.get_logger()
 
 TIMEOUT_S: Final = 2.0
-Behind: TypeAlias = tuple[Endpoint, ...]
+Endpoints: TypeAlias = tuple[Endpoint, ...]
 
 
-class Resolver:
+class EndpointResolver:
     """Resolves names again for each table. Nearly all hosts are IP addresses already."""
 
     def __init__(self) -> None:
-        self._named = Derived[Listener, Behind, set[str]](_names)
+        self._named = DerivedMapping[Listener, Endpoints, set[str]](_names)
 
-    async def resolved(self, table: RoutingTable) -> RoutingTable:
+    async def resolve(self, table: RoutingTable) -> RoutingTable:
         """Return the table with only IP addresses. Endpoints that do not resolve are omitted."""
-        named = self._named.of(table.endpoints)
+        named = self._named.update(table.endpoints)
         found = {host: await _address_of(host) for host in set[str]().union(*named.values())}
-        news = ((listener, _at(table.endpoints[listener], found)) for listener in named)
-        return replace(table, endpoints=patched(table.endpoints, news))
+        updates = (
+            (listener, _with_addresses(table.endpoints[listener], found)) for listener in named
+        )
+        return replace(table, endpoints=patched(table.endpoints, updates))
 
 
-def _names(_listener: Listener, behind: Behind) -> set[str] | None:
-    return {endpoint.host for endpoint in behind if not _is_address(endpoint.host)} or None
+def _names(_listener: Listener, endpoints: Endpoints) -> set[str] | None:
+    return {endpoint.host for endpoint in endpoints if not _is_address(endpoint.host)} or None
 
 
-def _at(behind: Behind, found: Mapping[str, str | None]) -> Behind:
+def _with_addresses(endpoints: Endpoints, found: Mapping[str, str | None]) -> Endpoints:
     return tuple(
-        replace(endpoint, host=at)
-        for endpoint in behind
-        if (at := found.get(endpoint.host, endpoint.host))
+        replace(endpoint, host=address)
+        for endpoint in endpoints
+        if (address := found.get(endpoint.host, endpoint.host))
     )
 
 

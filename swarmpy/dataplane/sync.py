@@ -14,21 +14,21 @@ Ports: TypeAlias = Mapping[Listener, tuple[Endpoint, ...]]
 
 
 @dataclass(frozen=True, slots=True)
-class Difference:
+class ListenerDiff:
     """Listeners that are in neither field are unchanged."""
 
-    due: Ports
+    updated: Ports
     """Listeners to open, or whose endpoints have changed."""
     closed: frozenset[Listener]
 
 
-def difference(old: Ports, new: Ports) -> Difference:
+def diff_listeners(old: Ports, new: Ports) -> ListenerDiff:
     """Return the changes from `old` to `new`, ignoring the order of endpoints."""
     changed = changed_keys(old, new)
-    due = {
+    updated = {
         listener: new[listener]
         for listener in changed
         if listener in new
         and (listener not in old or Counter(old[listener]) != Counter(new[listener]))
     }
-    return Difference(due, frozenset(listener for listener in changed if listener not in new))
+    return ListenerDiff(updated, frozenset(listener for listener in changed if listener not in new))

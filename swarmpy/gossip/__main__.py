@@ -14,12 +14,12 @@ from swarmpy.linux import drop_privileges
 
 def main() -> None:
     # Ctrl-C and `systemctl stop` may signal this process too, but only the daemon should stop it.
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, signal.SIG_IGN)
-    end = socket.socket(fileno=int(sys.argv[1]))
-    end.setblocking(False)
+    for signum in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(signum, signal.SIG_IGN)
+    sock = socket.socket(fileno=int(sys.argv[1]))
+    sock.setblocking(False)
     gc.freeze()  # imported objects live forever, so exclude them from garbage collection
-    asyncio.run(run(end, on_bound=drop_privileges))
+    asyncio.run(run(sock, on_bound=drop_privileges))
 
 
 if __name__ == "__main__":

@@ -11,11 +11,11 @@ from swarmpy.gossip import pipe
 from swarmpy.pb.gossip_local_pb2 import GossipOrder, GossipReport
 from swarmpy.rpc.child_process import child_process
 
-ORDERS_MAX_BYTES: Final = 16 << 20
+SEND_BUFFER_MAX_BYTES: Final = 16 << 20
 """Limit on unsent commands. A process that falls further behind is considered hung."""
 
 
-class Child:
+class ProcessHandle:
     """Sends commands to a gossip process and reads its reports."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -26,12 +26,12 @@ class Child:
         """Queue a command. If the process has stopped reading, it is terminated and
         `read` raises.
         """
-        if self._writer.transport.get_write_buffer_size() > ORDERS_MAX_BYTES:
-            self.end()
+        if self._writer.transport.get_write_buffer_size() > SEND_BUFFER_MAX_BYTES:
+            self.terminate()
         if not self._writer.is_closing():
             pipe.put(self._writer, order)
 
-    def end(self) -> None:
+    def terminate(self) -> None:
         """Close the pipe, which makes the process exit and `read` raise."""
         self._writer.transport.abort()
 
@@ -41,7 +41,7 @@ class Child:
 
 
 @asynccontextmanager
-async def child() -> AsyncIterator[Child]:
+async def spawn_gossip_process() -> AsyncIterator[ProcessHandle]:
     """Run a gossip process for the duration of the block. If it exits early, its pipe closes."""
     async with child_process("swarmpy.gossip") as (_, reader, writer):
-        yield Child(reader, writer)
+        yield ProcessHandle(reader, writer)

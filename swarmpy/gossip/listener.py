@@ -10,13 +10,13 @@ from typing import Final, TypeAlias
 
 from swarmpy.errors import WrongState
 from swarmpy.rpc.address import split_address
-from swarmpy.rpc.dial import HANG_UP_TIMEOUT_S, hang_up
+from swarmpy.rpc.dial import CLOSE_TIMEOUT_S, close_connection
 from swarmpy.task_group import TaskGroup
 
-SERVED_MAX: Final = 64
+MAX_CONNECTIONS: Final = 64
 """Limit on concurrent streams. Further connections are closed before the TLS handshake."""
-HANDSHAKE_S: Final = 3.0
-ACCEPT_PAUSE_S: Final = 0.1
+HANDSHAKE_TIMEOUT_S: Final = 3.0
+ACCEPT_RETRY_S: Final = 0.1
 
 Handler: TypeAlias = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
@@ -38,77 +38,77 @@ class Listener:
                 remedy="stop the program that uses the port, or choose another --gossip-port",
             ) from error
         self._socket.setblocking(False)
-        self._served = 0
+        self._active = 0
 
     async def run(self, handler: Handler, context: Callable[[], ssl.SSLContext | None]) -> None:
         """Serve until cancelled. `context` is called for each stream; None disables TLS.
 
         `handler` must not raise. Its stream is closed when it returns.
         """
-        untaken: set[socket.socket] = set()
+        pending: set[socket.socket] = set()
         try:
             async with TaskGroup() as streams:
-                await self._accept_all(streams, handler, context, untaken)
+                await self._accept_loop(streams, handler, context, pending)
         finally:
-            for sock in untaken:  # accepted, but their tasks were cancelled before they started
+            for sock in pending:  # accepted, but their tasks were cancelled before they started
                 sock.close()
 
-    async def _accept_all(
+    async def _accept_loop(
         self,
         streams: TaskGroup,
         handler: Handler,
         context: Callable[[], ssl.SSLContext | None],
-        untaken: set[socket.socket],
+        pending: set[socket.socket],
     ) -> None:
         loop = asyncio.get_running_loop()
         while True:
             try:
                 sock, _ = await loop.sock_accept(self._socket)
             except OSError:  # out of file descriptors, most likely
-                await asyncio.sleep(ACCEPT_PAUSE_S)
+                await asyncio.sleep(ACCEPT_RETRY_S)
                 continue
-            if self._served >= SERVED_MAX:
+            if self._active >= MAX_CONNECTIONS:
                 sock.close()
                 continue
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._served += 1
-            untaken.add(sock)
-            streams.create_task(self._serve(sock, handler, context(), untaken))
+            self._active += 1
+            pending.add(sock)
+            streams.create_task(self._serve(sock, handler, context(), pending))
 
     async def _serve(
         self,
         sock: socket.socket,
         handler: Handler,
         context: ssl.SSLContext | None,
-        untaken: set[socket.socket],
+        pending: set[socket.socket],
     ) -> None:
-        untaken.discard(sock)
+        pending.discard(sock)
         try:
-            await self._shake_hands(sock, handler, context)
+            await self._handshake_and_handle(sock, handler, context)
         finally:
-            self._served -= 1
+            self._active -= 1
 
-    async def _shake_hands(
+    async def _handshake_and_handle(
         self, sock: socket.socket, handler: Handler, context: ssl.SSLContext | None
     ) -> None:
         loop = asyncio.get_running_loop()
         reader = asyncio.StreamReader(loop=loop)
-        lines = asyncio.StreamReaderProtocol(reader, loop=loop)
+        protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
         try:
             transport, _ = await loop.connect_accepted_socket(
-                lambda: lines,
+                lambda: protocol,
                 sock,
                 ssl=context,
-                ssl_handshake_timeout=None if context is None else HANDSHAKE_S,
-                ssl_shutdown_timeout=None if context is None else HANG_UP_TIMEOUT_S,
+                ssl_handshake_timeout=None if context is None else HANDSHAKE_TIMEOUT_S,
+                ssl_shutdown_timeout=None if context is None else CLOSE_TIMEOUT_S,
             )
         except OSError:
             return
-        writer = asyncio.StreamWriter(transport, lines, reader, loop)
+        writer = asyncio.StreamWriter(transport, protocol, reader, loop)
         try:
             await handler(reader, writer)
         finally:
-            await hang_up(writer)
+            await close_connection(writer)
 
     def close(self) -> None:
         self._socket.close()

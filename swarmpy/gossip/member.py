@@ -17,34 +17,34 @@ from typing import Final
 from google.protobuf.message import DecodeError
 
 from swarmpy.gossip.listener import Listener
-from swarmpy.gossip.streams import Ending, Streams
+from swarmpy.gossip.streams import StreamResult, StreamTransport
 from swarmpy.gossip.swim import fingerprint
 from swarmpy.gossip.swim.events import Event
 from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.gossip.udp import UdpSocket
-from swarmpy.gossip.wire import Refusal, Wire
+from swarmpy.gossip.wire import DropReason, PacketCodec
 from swarmpy.pb.gossip_pb2 import GossipFrame, GossipMember, GossipPacket, GossipPing
-from swarmpy.security.tls_context import Papers
+from swarmpy.security.tls_context import TlsCredentials
 from swarmpy.task_group import TaskGroup
 
-DIALLED_MAX: Final = 16
+MAX_OUTGOING_STREAMS: Final = 16
 """Limit on concurrent outgoing streams. Further requests are dropped; the state machine retries."""
-PROBE_S: Final = 2.0
-PROBES_FROM: Final = 1 << 31
+PROBE_TIMEOUT_S: Final = 2.0
+DIAGNOSTIC_PING_BASE: Final = 1 << 31
 """Diagnostic pings use sequence numbers from here on, apart from the state machine's own."""
 TICK_MIN_S: Final = 0.001
 
 
-class Member:
+class GossipNode:
     """One gossip member on real sockets. It binds when created; `run` lasts until cancelled."""
 
     def __init__(
         self,
         address: str,
-        wire: Wire,
-        papers: Papers | None,
+        codec: PacketCodec,
+        credentials: TlsCredentials | None,
         cluster_id: str,
-        make_core: Callable[[str, float], Gossip],
+        create_core: Callable[[str, float], Gossip],
     ) -> None:
         """`create_core` is called with the bound address and the current time.
 
@@ -60,15 +60,15 @@ class Member:
         except BaseException:
             self._udp.close()
             raise
-        self.wire: Final = wire
-        self.streams: Final = Streams(cluster_id, papers, self._receive_stream)
-        self.core: Final = make_core(self._udp.address, self.now())
+        self.codec: Final = codec
+        self.streams: Final = StreamTransport(cluster_id, credentials, self._receive_stream)
+        self.core: Final = create_core(self._udp.address, self.now())
         self.on_events: Callable[[tuple[Event, ...]], None] = lambda _events: None
         self._timer: asyncio.TimerHandle | None = None
-        self._dialled: set[asyncio.Task[None]] = set()
+        self._outgoing: set[asyncio.Task[None]] = set()
         self._tasks: TaskGroup | None = None
         self._probes: dict[int, asyncio.Future[None]] = {}
-        self._probe_numbers = itertools.count(PROBES_FROM)
+        self._probe_numbers = itertools.count(DIAGNOSTIC_PING_BASE)
 
     @property
     def address(self) -> str:
@@ -103,26 +103,26 @@ class Member:
 
     def _on_datagram(self, data: bytes, source: tuple[str, int]) -> int:
         now = self.now()
-        plain = self.wire.open(data, source, now)
+        plain = self.codec.decrypt(data, source, now)
         if plain is None:
             return 1
         try:
             packet = GossipPacket.FromString(plain)
         except DecodeError:
-            self.wire.refuse(Refusal.MEANINGLESS)
+            self.codec.count_drop(DropReason.MEANINGLESS)
             return 1
-        if not self._answers_probe(packet):
+        if not self._handle_diagnostic_ack(packet):
             self.core.receive(packet, now)
             self.flush()
         return 1 + len(packet.rumours) + len(packet.endpoints)
 
     def _receive_stream(self, frame: GossipFrame) -> Iterator[GossipFrame]:
-        answers = self.core.receive_stream(frame, self.now())
-        first = next(answers, None)
+        responses = self.core.receive_stream(frame, self.now())
+        first = next(responses, None)
         self.flush()
         if first is not None:
             yield first
-            yield from answers
+            yield from responses
 
     def _tick(self) -> None:
         self._timer = None
@@ -146,21 +146,25 @@ class Member:
         self._set_timer()
 
     def _send(self, address: str, packet: GossipPacket) -> None:
-        data = self.wire.seal(packet.SerializeToString())
+        data = self.codec.encrypt(packet.SerializeToString())
         if data is not None and not self._udp.send(address, data):
-            self.wire.refuse(Refusal.UNSENT)
+            self.codec.count_drop(DropReason.UNSENT)
 
     def _dial(self, address: str, frame: GossipFrame) -> None:
         # A node that has no gossip key yet must not fetch cluster state.
-        if self._tasks is None or not self.wire.has_key or len(self._dialled) >= DIALLED_MAX:
-            self.wire.refuse(Refusal.UNSENT)
+        if (
+            self._tasks is None
+            or not self.codec.has_key
+            or len(self._outgoing) >= MAX_OUTGOING_STREAMS
+        ):
+            self.codec.count_drop(DropReason.UNSENT)
             return
-        task = self._tasks.create_task(self._converse(address, frame))
-        self._dialled.add(task)
-        task.add_done_callback(self._dialled.discard)
+        task = self._tasks.create_task(self._exchange(address, frame))
+        self._outgoing.add(task)
+        task.add_done_callback(self._outgoing.discard)
 
-    async def _converse(self, address: str, frame: GossipFrame) -> None:
-        if await self.streams.ask(address, frame) is Ending.REFUSED:
+    async def _exchange(self, address: str, frame: GossipFrame) -> None:
+        if await self.streams.exchange(address, frame) is StreamResult.REFUSED:
             self.core.refused(frame, self.now())
             self.flush()
 
@@ -179,7 +183,7 @@ class Member:
 
     async def probe(self, member: GossipMember) -> tuple[float | None, float | None]:
         """Return the UDP and the TCP round-trip time in seconds; None means no response."""
-        number = next(self._probe_numbers) % (1 << 32) | PROBES_FROM
+        number = next(self._probe_numbers) % (1 << 32) | DIAGNOSTIC_PING_BASE
         ping = GossipPing(number=number, target=fingerprint.of_node(member.node_id))
         return (
             await self._probe_by_datagram(member.address, ping),
@@ -187,38 +191,38 @@ class Member:
         )
 
     async def _probe_by_datagram(self, address: str, ping: GossipPing) -> float | None:
-        answered = self._probes[ping.number] = self._loop.create_future()
-        began = self.now()
+        acked = self._probes[ping.number] = self._loop.create_future()
+        start = self.now()
         self._send(address, GossipPacket(sender_id=self.core.me.node_id, ping=ping))
         try:
-            async with asyncio.timeout(PROBE_S / 2):
-                await answered
+            async with asyncio.timeout(PROBE_TIMEOUT_S / 2):
+                await acked
         except TimeoutError:
             return None
         finally:
             del self._probes[ping.number]
-        return self.now() - began
+        return self.now() - start
 
     async def _probe_by_stream(self, address: str, ping: GossipPing) -> float | None:
-        began = self.now()
+        start = self.now()
         try:
-            async with asyncio.timeout(PROBE_S / 2):
-                question = GossipFrame(sender=self.core.me, ping=ping)
-                answer = await self.streams.ask_once(address, question)
+            async with asyncio.timeout(PROBE_TIMEOUT_S / 2):
+                request = GossipFrame(sender=self.core.me, ping=ping)
+                response = await self.streams.request_once(address, request)
         except TimeoutError:
             return None
-        is_right = answer is not None and answer.ack.number == ping.number
-        return self.now() - began if is_right else None
+        is_acked = response is not None and response.ack.number == ping.number
+        return self.now() - start if is_acked else None
 
-    def _answers_probe(self, packet: GossipPacket) -> bool:
+    def _handle_diagnostic_ack(self, packet: GossipPacket) -> bool:
         if packet.WhichOneof("body") != "ack" or packet.ack.number not in self._probes:
             return False
-        answered = self._probes[packet.ack.number]
-        if not answered.done():
-            answered.set_result(None)
+        acked = self._probes[packet.ack.number]
+        if not acked.done():
+            acked.set_result(None)
         return True
 
 
-def known(members: Iterable[str]) -> list[GossipMember]:
+def members_from_addresses(members: Iterable[str]) -> list[GossipMember]:
     """Return members that have only an address, as join targets."""
     return [GossipMember(address=address) for address in members]

@@ -17,12 +17,12 @@ import structlog
 
 from swarmpy.core.cluster.gossip_profile import check_profile
 from swarmpy.errors import InvalidInput, NotFound, Unavailable, WrongState
-from swarmpy.gossip.child import Child, child
+from swarmpy.gossip.child import ProcessHandle, spawn_gossip_process
 from swarmpy.gossip.epoch import EpochFile
-from swarmpy.gossip.seen import NOTHING, Seen
-from swarmpy.gossip.wanted import JOIN_MAX, Wanted
-from swarmpy.gossip.wire import check
-from swarmpy.interfaces import Clock, GossipPicture, ProbeResult
+from swarmpy.gossip.seen import EMPTY_SNAPSHOT, MembershipCache
+from swarmpy.gossip.wanted import JOIN_MAX, DesiredState
+from swarmpy.gossip.wire import validate_key_ring
+from swarmpy.interfaces import Clock, GossipSnapshot, ProbeResult
 from swarmpy.pb.gossip_local_pb2 import (
     GossipDescription,
     GossipLeave,
@@ -34,23 +34,23 @@ from swarmpy.pb.gossip_local_pb2 import (
 )
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipMember
 from swarmpy.pb.types_pb2 import GossipKeyRing
-from swarmpy.security.tls_context import Papers
+from swarmpy.security.tls_context import TlsCredentials
 
 log = structlog.get_logger()
 
-PICTURE_EVERY_S: Final = 0.1
+WATCH_INTERVAL_S: Final = 0.1
 RESTART_MIN_S: Final = 0.2
 RESTART_MAX_S: Final = 10.0
-STEADY_S: Final = 30.0
+BACKOFF_RESET_S: Final = 30.0
 """After a process has run this long, the restart backoff is reset."""
 CATCH_UP_S: Final = 3.0
 """How long the previous process's state is served while the new one has fewer entries."""
-LEAVE_S: Final = 2.0
-PROBE_S: Final = 3.0
+LEAVE_TIMEOUT_S: Final = 2.0
+PROBE_TIMEOUT_S: Final = 3.0
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class GossipConfig:
     """The identity and addresses with which a node gossips."""
 
     node_id: str
@@ -61,13 +61,13 @@ class Place:
     """The advertised host:port. Defaults to `listen_address`."""
 
 
-class ProcessNeighbours:
+class GossipSupervisor:
     """Implements the `Neighbours` interface. Call `run` in a task of the owner's TaskGroup."""
 
     def __init__(
         self,
-        place: Place,
-        papers: Callable[[], Papers],
+        config: GossipConfig,
+        credentials: Callable[[], TlsCredentials],
         epochs: EpochFile,
         clock: Clock,
         rng: random.Random,
@@ -75,18 +75,18 @@ class ProcessNeighbours:
         """`credentials` is called at each process start. Call `reload_credentials` if
         they change.
         """
-        self._place = place
-        self._papers = papers
+        self._config = config
+        self._credentials = credentials
         self._epochs = epochs
         self._clock = clock
         self._rng = rng
         self._profile = "default"
-        self._wanted = Wanted()
+        self._desired = DesiredState()
         self._has_keys = asyncio.Event()
-        self._child: Child | None = None
-        self._seen = Seen()
-        self._shown = Seen()
-        self._shown_until = 0.0
+        self._child: ProcessHandle | None = None
+        self._cache = MembershipCache()
+        self._served_cache = MembershipCache()
+        self._serve_stale_until = 0.0
         self._changed = asyncio.Event()
         self._probes: dict[int, asyncio.Future[GossipProbed]] = {}
         self._numbers = itertools.count(1)
@@ -96,50 +96,50 @@ class ProcessNeighbours:
     # --- interface: queries
 
     @property
-    def picture(self) -> GossipPicture:
+    def picture(self) -> GossipSnapshot:
         now = self._clock.monotonic()
-        if self._shown is not self._seen and (
-            now >= self._shown_until or len(self._seen) >= len(self._shown)
+        if self._served_cache is not self._cache and (
+            now >= self._serve_stale_until or len(self._cache) >= len(self._served_cache)
         ):
-            self._shown = self._seen
-        return self._shown.picture(now) if len(self._shown) else NOTHING
+            self._served_cache = self._cache
+        return self._served_cache.snapshot(now) if len(self._served_cache) else EMPTY_SNAPSHOT
 
     @property
     def keys(self) -> GossipKeyRing:
-        return self._wanted.keys
+        return self._desired.keys
 
-    async def watch(self) -> AsyncGenerator[GossipPicture, None]:
+    async def watch(self) -> AsyncGenerator[GossipSnapshot, None]:
         while True:
             changed = self._changed
             yield self.picture
-            await self._clock.sleep(PICTURE_EVERY_S)
+            await self._clock.sleep(WATCH_INTERVAL_S)
             await changed.wait()
 
     # --- interface: updates
 
     def put_all(self, endpoints: Iterable[GossipEndpoint]) -> None:
-        self._send(self._wanted.put_all(endpoints))
+        self._send(self._desired.put_all(endpoints))
 
     def describe(self, *, api_address: str, term: int, leader_id: str) -> None:
-        said = GossipDescription(api_address=api_address, term=term, leader_id=leader_id)
-        self._send(self._wanted.describe(said))
+        description = GossipDescription(api_address=api_address, term=term, leader_id=leader_id)
+        self._send(self._desired.describe(description))
 
     def set_keys(self, ring: GossipKeyRing) -> None:
-        check(ring)
-        self._send(self._wanted.set_keys(ring))
+        validate_key_ring(ring)
+        self._send(self._desired.set_keys(ring))
         if ring.keys:
             self._has_keys.set()
 
     def join(self, addresses: Iterable[str]) -> None:
-        own = {self._place.address, self._place.listen_address}
-        self._send(self._wanted.join(one for one in addresses if one not in own))
+        own = {self._config.address, self._config.listen_address}
+        self._send(self._desired.join(address for address in addresses if address not in own))
 
     def forget(self, node_id: str) -> None:
-        self._send(self._wanted.forget(node_id))
+        self._send(self._desired.forget(node_id))
 
-    def papers_changed(self) -> None:
+    def reload_credentials(self) -> None:
         """Use the current certificate for new streams."""
-        self._send([GossipOrder(papers=_papers(self._papers()))])
+        self._send([GossipOrder(papers=_credentials_message(self._credentials()))])
 
     def set_profile(self, name: str) -> None:
         """Switch to another timing profile. A running process is restarted.
@@ -151,7 +151,7 @@ class ProcessNeighbours:
         if name != self._profile:
             self._profile = name
             if self._child is not None:
-                self._child.end()
+                self._child.terminate()
 
     async def leave(self) -> None:
         self._leaving = True
@@ -159,7 +159,7 @@ class ProcessNeighbours:
             return
         self._send([GossipOrder(leave=GossipLeave())])
         try:
-            async with asyncio.timeout(LEAVE_S):
+            async with asyncio.timeout(LEAVE_TIMEOUT_S):
                 await self._left.wait()
         except TimeoutError:
             log.warning("gossip_leave_timed_out")
@@ -170,11 +170,11 @@ class ProcessNeighbours:
         if node_id not in self.picture.members:
             raise NotFound(f"node {node_id} is not a gossip member", remedy="see swarmpy node ls")
         number = next(self._numbers)
-        answered = self._probes[number] = asyncio.get_running_loop().create_future()
+        future = self._probes[number] = asyncio.get_running_loop().create_future()
         self._send([GossipOrder(probe=GossipProbe(number=number, node_id=node_id))])
         try:
-            async with asyncio.timeout(PROBE_S):
-                probed = await answered
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
+                probed = await future
         except TimeoutError:
             return ProbeResult(None, None)
         finally:
@@ -194,77 +194,80 @@ class ProcessNeighbours:
     async def run(self) -> None:
         """Wait for the gossip keys, then keep a gossip process running until cancelled."""
         await self._has_keys.wait()
-        pause_s = RESTART_MIN_S
+        backoff_s = RESTART_MIN_S
         while not self._leaving:
-            began = self._clock.monotonic()
+            started_at = self._clock.monotonic()
             try:
-                await self._live()
+                await self._run_process()
             except (OSError, asyncio.IncompleteReadError, WrongState, InvalidInput) as error:
                 log.warning("gossip_process_exited", error=str(error) or type(error).__name__)
-            if self._clock.monotonic() - began > STEADY_S:
-                pause_s = RESTART_MIN_S
-            await self._clock.sleep(pause_s * self._rng.uniform(0.5, 1.0))
-            pause_s = min(2 * pause_s, RESTART_MAX_S)
+            if self._clock.monotonic() - started_at > BACKOFF_RESET_S:
+                backoff_s = RESTART_MIN_S
+            await self._clock.sleep(backoff_s * self._rng.uniform(0.5, 1.0))
+            backoff_s = min(2 * backoff_s, RESTART_MAX_S)
 
-    async def _live(self) -> None:
+    async def _run_process(self) -> None:
         """Start a process and read its reports until it exits."""
-        async with child() as process:
-            process.send(GossipOrder(start=self._start()))
+        async with spawn_gossip_process() as process:
+            process.send(GossipOrder(start=self._start_message()))
             started = await process.read()
             if started.HasField("refusal"):
                 raise WrongState(started.refusal.message, remedy=started.refusal.remedy)
             log.info("gossip_started", address=started.started.address)
-            known = self._shown.addresses(JOIN_MAX)
-            self._seen, self._shown_until = Seen(), self._clock.monotonic() + CATCH_UP_S
-            for order in self._wanted.everything(known):
+            known = self._served_cache.addresses(JOIN_MAX)
+            self._cache, self._serve_stale_until = (
+                MembershipCache(),
+                self._clock.monotonic() + CATCH_UP_S,
+            )
+            for order in self._desired.replay(known):
                 process.send(order)
             self._child = process
-            caught_up = asyncio.get_running_loop().call_later(CATCH_UP_S, self._wake)
+            caught_up = asyncio.get_running_loop().call_later(CATCH_UP_S, self._notify_watchers)
             try:
-                await self._listen(process)
+                await self._read_reports(process)
             finally:
                 caught_up.cancel()
                 self._child = None
 
-    def _start(self) -> GossipStart:
-        place = self._place
+    def _start_message(self) -> GossipStart:
+        config = self._config
         me = GossipMember(
-            node_id=place.node_id,
-            address=place.address or place.listen_address,
+            node_id=config.node_id,
+            address=config.address or config.listen_address,
             epoch=self._epochs.next(),
         )
         return GossipStart(
             me=me,
-            listen_address=place.listen_address,
-            cluster_id=place.cluster_id,
+            listen_address=config.listen_address,
+            cluster_id=config.cluster_id,
             profile=self._profile,
-            papers=_papers(self._papers()),
-            keys=self._wanted.keys,
+            papers=_credentials_message(self._credentials()),
+            keys=self._desired.keys,
         )
 
-    async def _listen(self, process: Child) -> None:
+    async def _read_reports(self, process: ProcessHandle) -> None:
         while True:
             report = await process.read()
-            if self._seen.take(report, self._clock.monotonic()):
+            if self._cache.apply(report, self._clock.monotonic()):
                 if report.HasField("pulse"):  # a pulse ends a batch of reports
-                    self._wake()
+                    self._notify_watchers()
             elif report.HasField("probed"):
-                answered = self._probes.get(report.probed.number)
-                if answered is not None and not answered.done():
-                    answered.set_result(report.probed)
+                future = self._probes.get(report.probed.number)
+                if future is not None and not future.done():
+                    future.set_result(report.probed)
             elif report.HasField("left"):
                 self._left.set()
                 return
 
-    def _wake(self) -> None:
+    def _notify_watchers(self) -> None:
         """Notify all watchers."""
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 
 
-def _papers(papers: Papers) -> GossipPapers:
+def _credentials_message(credentials: TlsCredentials) -> GossipPapers:
     return GossipPapers(
-        certificate_pem=papers.certificate_pem,
-        key_pem=papers.key_pem,
-        ca_certificate_pem=papers.ca_certificate_pem,
+        certificate_pem=credentials.certificate_pem,
+        key_pem=credentials.key_pem,
+        ca_certificate_pem=credentials.ca_certificate_pem,
     )

@@ -14,18 +14,18 @@ class Rate:
     burst: int
 
 
-A_PEER: Final = Rate(per_s=500.0, burst=2000)
+PEER_RATE: Final = Rate(per_s=500.0, burst=2000)
 """The limit per authenticated sender. A member sends about 20 packets a second under churn. A
 higher limit lets a faulty or compromised node use more CPU time on every other node.
 """
-STRANGERS: Final = Rate(per_s=2000.0, burst=8000)
+UNAUTHENTICATED_RATE: Final = Rate(per_s=2000.0, burst=8000)
 """The limit shared by all senders that have not authenticated yet. A higher limit makes junk
 traffic cost more. If it is below the number of members, it takes seconds to admit them all after a
 start.
 """
 
 
-class Bucket:
+class TokenBucket:
     """A token bucket that starts full."""
 
     __slots__ = ("_at", "_rate", "_tokens")

@@ -12,15 +12,15 @@ from typing import Final, TypeVar
 
 from swarmpy.gossip.swim.events import (
     EndpointChanged,
-    EndpointGone,
     EndpointHidden,
+    EndpointRemoved,
     Event,
     Key,
-    MemberBack,
     MemberChanged,
     MemberDead,
     MemberJoined,
     MemberLeft,
+    MemberRecovered,
     MemberSuspected,
 )
 from swarmpy.gossip.swim.gossip import Gossip
@@ -36,67 +36,67 @@ from swarmpy.pb.gossip_pb2 import GossipEndpoint
 
 K = TypeVar("K")
 
-ENTRIES_A_PIECE: Final = 200
-LOOK_AGAIN_S: Final = 10.0
+ENTRIES_PER_MESSAGE: Final = 200
+RESYNC_INTERVAL_S: Final = 10.0
 """How often all members are reported again, because no event signals that one was dropped."""
 
 
-class Report:
+class Reporter:
     """Builds the reports for one state machine."""
 
     def __init__(self, core: Gossip) -> None:
         self._core = core
         self._members: dict[str, None] = {core.me.node_id: None}
         self._endpoints: dict[Key, GossipEndpoint | None] = {}
-        self._told: set[str] = set()
+        self._reported: set[str] = set()
         self._pulse = GossipPulse()
-        self._looked_at = 0.0
+        self._resynced_at = 0.0
 
-    def heard(self, events: Iterable[Event]) -> None:
+    def record_events(self, events: Iterable[Event]) -> None:
         """Mark the members and endpoints in these events as changed."""
         for event in events:
             match event:
-                case MemberJoined(member) | MemberChanged(member) | MemberBack(member):
+                case MemberJoined(member) | MemberChanged(member) | MemberRecovered(member):
                     self._members[member.node_id] = None
                 case MemberSuspected(node_id) | MemberDead(node_id) | MemberLeft(node_id):
                     self._members[node_id] = None
                 case EndpointChanged(endpoint):
                     self._endpoints[endpoint.network_id, endpoint.task_id] = endpoint
-                case EndpointHidden(key) | EndpointGone(key):
+                case EndpointHidden(key) | EndpointRemoved(key):
                     self._endpoints[key] = None
 
-    def look_at(self, node_id: str) -> None:
+    def mark_dirty(self, node_id: str) -> None:
         """Mark a member as possibly changed or removed."""
         self._members[node_id] = None
 
-    def pieces(self, now: float, dropped: Mapping[str, int]) -> Iterator[GossipReport]:
+    def reports(self, now: float, dropped: Mapping[str, int]) -> Iterator[GossipReport]:
         """Yield the pending reports. Changes count as reported as soon as they are yielded."""
-        if now - self._looked_at > LOOK_AGAIN_S:
-            self._looked_at = now
-            self._members.update(dict.fromkeys([*self._told, self._core.me.node_id]))
-        is_news = bool(self._members or self._endpoints)
+        if now - self._resynced_at > RESYNC_INTERVAL_S:
+            self._resynced_at = now
+            self._members.update(dict.fromkeys([*self._reported, self._core.me.node_id]))
+        has_changes = bool(self._members or self._endpoints)
         while self._members:
-            yield GossipReport(sighting=self._sighting(now))
+            yield GossipReport(sighting=self._member_batch(now))
         while self._endpoints:
-            yield GossipReport(changes=self._changes())
+            yield GossipReport(changes=self._endpoint_batch())
         pulse = GossipPulse(
             table_hash=self._core.table_hash,
             health=self._core.health,
             malformed=self._core.malformed,
             dropped=dropped,
         )
-        if is_news or pulse != self._pulse:
+        if has_changes or pulse != self._pulse:
             self._pulse = pulse
             yield GossipReport(pulse=pulse)
 
-    def _sighting(self, now: float) -> GossipSighting:
-        sighting = GossipSighting()
-        for node_id in _some(self._members):
+    def _member_batch(self, now: float) -> GossipSighting:
+        batch = GossipSighting()
+        for node_id in _next_keys(self._members):
             del self._members[node_id]
             view = self._core.member(node_id, now)
             if view is not None:
-                self._told.add(node_id)
-                sighting.members.append(
+                self._reported.add(node_id)
+                batch.members.append(
                     GossipNeighbour(
                         member=view.member,
                         state=view.state,
@@ -104,14 +104,14 @@ class Report:
                         certain=view.certain,
                     )
                 )
-            elif node_id in self._told:
-                self._told.discard(node_id)
-                sighting.forgotten.append(node_id)
-        return sighting
+            elif node_id in self._reported:
+                self._reported.discard(node_id)
+                batch.forgotten.append(node_id)
+        return batch
 
-    def _changes(self) -> GossipChanges:
+    def _endpoint_batch(self) -> GossipChanges:
         changes = GossipChanges()
-        for key in _some(self._endpoints):
+        for key in _next_keys(self._endpoints):
             endpoint = self._endpoints.pop(key)
             if endpoint is None:
                 changes.gone.append(GossipEndpointKey(network_id=key[0], task_id=key[1]))
@@ -120,5 +120,5 @@ class Report:
         return changes
 
 
-def _some(names: Mapping[K, object]) -> list[K]:
-    return list(itertools.islice(names, ENTRIES_A_PIECE))
+def _next_keys(pending: Mapping[K, object]) -> list[K]:
+    return list(itertools.islice(pending, ENTRIES_PER_MESSAGE))

@@ -27,62 +27,70 @@ from swarmpy.core.cluster.protocol_versions import GOSSIP, SUPPORTED, alpn_names
 from swarmpy.errors import InvalidInput, PermissionDenied, Unavailable
 from swarmpy.gossip.udp import sockaddr
 from swarmpy.pb.gossip_pb2 import GossipFrame
-from swarmpy.rpc.dial import DIAL_TIMEOUT_S, hang_up, open_tls
+from swarmpy.rpc.dial import DIAL_TIMEOUT_S, close_connection, open_tls
 from swarmpy.rpc.frames import put_frame, read_frame
 from swarmpy.rpc.stream_pair import streams_of
-from swarmpy.security.tls_context import Papers, client_context, server_context
+from swarmpy.security.tls_context import TlsCredentials, client_context, server_context
 
 [PROTOCOL] = alpn_names(GOSSIP, SUPPORTED)  # a second version needs negotiation here
 FRAME_MAX_BYTES: Final = 512 * 1024
 """Enough for 200 entries with dozens of ports each."""
-FRAME_S: Final = 5.0
+FRAME_TIMEOUT_S: Final = 5.0
 """Timeout for receiving or sending one frame."""
 STREAM_S: Final = 30.0
 """Timeout for a whole exchange: enough for 500,000 endpoints on a slow link."""
-QUESTIONS_OPEN: Final = 8
-QUESTIONS_WAITING: Final = 1024
+MAX_OUTSTANDING_REQUESTS: Final = 8
+MAX_QUEUED_REQUESTS: Final = 1024
 """Limit on queued follow-up requests. The client closes the stream if it is exceeded."""
 
 Receive: TypeAlias = Callable[[GossipFrame], Iterator[GossipFrame]]
-Pair: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+StreamPair: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-class Ending(Enum):
+class StreamResult(Enum):
     """The outcome of an exchange."""
 
-    WELL = auto()
-    BROKEN = auto()
+    OK = auto()
+    FAILED = auto()
     REFUSED = auto()
     """The connection was refused: the host is up, but nothing listens on the port."""
 
 
-BROKEN: Final = (OSError, asyncio.IncompleteReadError, InvalidInput, PermissionDenied, Unavailable)
+STREAM_ERRORS: Final = (
+    OSError,
+    asyncio.IncompleteReadError,
+    InvalidInput,
+    PermissionDenied,
+    Unavailable,
+)
 """Errors that abort a stream. They are only counted, because gossip retries with other peers."""
 
 
-class Streams:
+class StreamTransport:
     """The client and server side of streams. Without credentials TLS is off, for loopback tests."""
 
-    def __init__(self, cluster_id: str, papers: Papers | None, receive: Receive) -> None:
+    def __init__(
+        self, cluster_id: str, credentials: TlsCredentials | None, receive: Receive
+    ) -> None:
         self._cluster_id = cluster_id
         self._receive = receive
-        self._listening: ssl.SSLContext | None = None
-        self._dialling: ssl.SSLContext | None = None
-        self.broken = 0
+        self._server_context: ssl.SSLContext | None = None
+        self._client_context: ssl.SSLContext | None = None
+        self.failures = 0
         """The number of streams that failed."""
-        if papers is not None:
-            self.set_papers(papers)
+        if credentials is not None:
+            self.set_credentials(credentials)
 
-    def set_papers(self, papers: Papers) -> None:
+    def set_credentials(self, credentials: TlsCredentials) -> None:
         """Use these credentials for all new streams."""
-        self._listening = server_context(papers, [PROTOCOL])
-        self._listening.verify_mode = ssl.CERT_REQUIRED
-        self._dialling = client_context(papers, PROTOCOL)
+        self._server_context = server_context(credentials, [PROTOCOL])
+        self._server_context.verify_mode = ssl.CERT_REQUIRED
+        self._client_context = client_context(credentials, PROTOCOL)
         # The client knows only an address, so it accepts any node of this swarm. See `_peer`.
-        self._dialling.check_hostname = False
+        self._client_context.check_hostname = False
 
     def server_context(self) -> ssl.SSLContext | None:
-        return self._listening
+        return self._server_context
 
     # --- server
 
@@ -90,73 +98,75 @@ class Streams:
         """Serve one client until it closes the stream."""
         try:
             async with asyncio.timeout(STREAM_S):
-                await self._answer_all(reader, writer)
-        except BROKEN:
-            self.broken += 1
+                await self._serve_requests(reader, writer)
+        except STREAM_ERRORS:
+            self.failures += 1
 
-    async def _answer_all(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_requests(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
         peer = self._peer(writer)
-        while (question := await _read(reader)) is not None:
-            if peer and question.sender.node_id not in {"", peer}:
+        while (request := await _read(reader)) is not None:
+            if peer and request.sender.node_id not in {"", peer}:
                 raise PermissionDenied(f"node {peer} sent a frame with another node's id")
-            for answer in self._receive(question):
-                await _send(writer, answer)
+            for response in self._receive(request):
+                await _send(writer, response)
                 await asyncio.sleep(0)  # yield to other tasks before building the next response
             await _send(writer, GossipFrame())
 
     # --- client
 
-    async def ask(self, address: str, question: GossipFrame) -> Ending:
+    async def exchange(self, address: str, request: GossipFrame) -> StreamResult:
         """Run one exchange and return its outcome."""
         try:
-            async with asyncio.timeout(STREAM_S), self._dialled(address) as (reader, writer):
-                await self._ask_all(question, reader, writer)
-        except BROKEN as error:
-            self.broken += 1
+            async with asyncio.timeout(STREAM_S), self._connect(address) as (reader, writer):
+                await self._run_exchange(request, reader, writer)
+        except STREAM_ERRORS as error:
+            self.failures += 1
             is_refused = isinstance(error.__cause__ or error, ConnectionRefusedError)
-            return Ending.REFUSED if is_refused else Ending.BROKEN
-        return Ending.WELL
+            return StreamResult.REFUSED if is_refused else StreamResult.FAILED
+        return StreamResult.OK
 
-    async def ask_once(self, address: str, question: GossipFrame) -> GossipFrame | None:
+    async def request_once(self, address: str, request: GossipFrame) -> GossipFrame | None:
         """Return the first response, or None. It is not passed to the state machine."""
         try:
-            async with asyncio.timeout(FRAME_S), self._dialled(address) as (reader, writer):
-                await _send(writer, question)
+            async with asyncio.timeout(FRAME_TIMEOUT_S), self._connect(address) as (reader, writer):
+                await _send(writer, request)
                 return await _read(reader)
-        except BROKEN:
+        except STREAM_ERRORS:
             return None
 
-    async def _ask_all(
-        self, question: GossipFrame, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    async def _run_exchange(
+        self, request: GossipFrame, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        waiting: deque[Iterator[GossipFrame]] = deque([iter([question])])
-        is_open = 0
-        while waiting or is_open:
-            while waiting and is_open < QUESTIONS_OPEN:
-                frame = next(waiting[0], None)
+        queued: deque[Iterator[GossipFrame]] = deque([iter([request])])
+        outstanding = 0
+        while queued or outstanding:
+            while queued and outstanding < MAX_OUTSTANDING_REQUESTS:
+                frame = next(queued[0], None)
                 if frame is None:
-                    waiting.popleft()
+                    queued.popleft()
                 else:
                     _put(writer, frame)
-                    is_open += 1
-            if not is_open:
+                    outstanding += 1
+            if not outstanding:
                 return
-            answer = await _read(reader)
-            if answer is None:
+            response = await _read(reader)
+            if response is None:
                 raise Unavailable("the stream was closed before the response was complete")
-            if answer.WhichOneof("body") is None:
-                is_open -= 1
+            if response.WhichOneof("body") is None:
+                outstanding -= 1
                 continue
-            made = self._receive(answer)
-            first = next(made, None)  # the generator may do nothing until it is advanced
+            follow_ups = self._receive(response)
+            first = next(follow_ups, None)  # the generator may do nothing until it is advanced
             if first is not None:
-                waiting.append(itertools.chain([first], made))
-            if len(waiting) > QUESTIONS_WAITING:
+                queued.append(itertools.chain([first], follow_ups))
+            if len(queued) > MAX_QUEUED_REQUESTS:
                 raise Unavailable("too many queued requests on one stream")
             await asyncio.sleep(0)
 
     @asynccontextmanager
-    async def _dialled(self, address: str) -> AsyncIterator[Pair]:
+    async def _connect(self, address: str) -> AsyncIterator[StreamPair]:
         if sockaddr(address) is None:
             raise InvalidInput(f"{address!r} is not an IP address and a port")
         reader, writer = await self._open(address)
@@ -164,11 +174,11 @@ class Streams:
             self._peer(writer)
             yield reader, writer
         finally:
-            await hang_up(writer)
+            await close_connection(writer)
 
-    async def _open(self, address: str) -> Pair:
-        if self._dialling is not None:
-            return streams_of(await open_tls(address, self._dialling, PROTOCOL, None))
+    async def _open(self, address: str) -> StreamPair:
+        if self._client_context is not None:
+            return streams_of(await open_tls(address, self._client_context, PROTOCOL, None))
         target = sockaddr(address)
         assert target is not None
         async with asyncio.timeout(DIAL_TIMEOUT_S):
@@ -182,12 +192,12 @@ class Streams:
         """
         tls: ssl.SSLObject | None = writer.get_extra_info("ssl_object")
         if tls is None:
-            assert self._listening is None, "expected a TLS connection"
+            assert self._server_context is None, "expected a TLS connection"
             return ""
         certificate: Any = tls.getpeercert() or {}
         subject = {name: value for ((name, value),) in certificate.get("subject", ())}
-        is_ours = subject.get("organizationName") == self._cluster_id
-        if not is_ours or tls.selected_alpn_protocol() != PROTOCOL:
+        is_same_cluster = subject.get("organizationName") == self._cluster_id
+        if not is_same_cluster or tls.selected_alpn_protocol() != PROTOCOL:
             raise PermissionDenied("the peer is not a node of this swarm")
         return str(subject.get("commonName", ""))
 
@@ -195,7 +205,7 @@ class Streams:
 async def _read(reader: asyncio.StreamReader) -> GossipFrame | None:
     """Return the next frame, or None if the peer has closed the stream."""
     try:
-        async with asyncio.timeout(FRAME_S):
+        async with asyncio.timeout(FRAME_TIMEOUT_S):
             return await read_frame(reader, GossipFrame, FRAME_MAX_BYTES)
     except asyncio.IncompleteReadError as error:
         if error.partial:
@@ -211,5 +221,5 @@ def _put(writer: asyncio.StreamWriter, frame: GossipFrame) -> None:
 
 async def _send(writer: asyncio.StreamWriter, frame: GossipFrame) -> None:
     _put(writer, frame)
-    async with asyncio.timeout(FRAME_S):
+    async with asyncio.timeout(FRAME_TIMEOUT_S):
         await writer.drain()

@@ -12,8 +12,8 @@ from typing import Final, TypeAlias
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.rpc.address import join_address, split_address
 
-PACKETS_A_TURN: Final = 64
-ENTRIES_A_TURN: Final = 200
+PACKETS_PER_ITERATION: Final = 64
+ENTRIES_PER_ITERATION: Final = 200
 """Entries processed before returning to the event loop. Higher values delay timers, and a late ack
 causes a false suspicion. Lower values need more iterations for the same work.
 """
@@ -71,13 +71,13 @@ class UdpSocket:
     def _readable(self) -> None:
         """Read one batch of packets. The event loop calls again if more are queued."""
         entries = 0
-        for _ in range(PACKETS_A_TURN):
+        for _ in range(PACKETS_PER_ITERATION):
             try:
                 data, source = self._socket.recvfrom(READ_BYTES)
             except OSError:  # no more packets, or an ICMP error for an earlier one
                 return
             entries += self._on_datagram(data, source[:2])
-            if entries >= ENTRIES_A_TURN or self._socket.fileno() < 0:
+            if entries >= ENTRIES_PER_ITERATION or self._socket.fileno() < 0:
                 return
 
 

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 
-from swarmpy.gossip.report import ENTRIES_A_PIECE
+from swarmpy.gossip.report import ENTRIES_PER_MESSAGE
 from swarmpy.pb.gossip_local_pb2 import (
     GossipChanges,
     GossipDescription,
@@ -28,7 +28,7 @@ FORGOTTEN_MAX: Final = 256
 Key: TypeAlias = tuple[str, str]
 
 
-class Wanted:
+class DesiredState:
     """Each setter yields the commands that bring an up-to-date process to the new state."""
 
     def __init__(self) -> None:
@@ -53,9 +53,9 @@ class Wanted:
         """Add join addresses. The newest are tried first and kept longest."""
         fresh = list(dict.fromkeys(addresses))[:JOIN_MAX]
         known = [address for address in self._join if address not in fresh]
-        is_news = any(address not in self._join for address in fresh)
+        has_new = any(address not in self._join for address in fresh)
         self._join = dict.fromkeys([*fresh, *known][:JOIN_MAX])
-        if is_news:
+        if has_new:
             yield _join(fresh)
 
     def forget(self, node_id: str) -> Iterator[GossipOrder]:
@@ -65,14 +65,21 @@ class Wanted:
 
     def put_all(self, endpoints: Iterable[GossipEndpoint]) -> Iterator[GossipOrder]:
         before = self._endpoints
-        wanted = {(one.network_id, one.task_id): _said(one) for one in endpoints}
-        put = [one for key, one in wanted.items() if before is None or before.get(key) != one]
-        gone = [key for key in before or () if key not in wanted]
-        self._endpoints = wanted
+        desired = {
+            (endpoint.network_id, endpoint.task_id): _without_version(endpoint)
+            for endpoint in endpoints
+        }
+        put = [
+            endpoint
+            for key, endpoint in desired.items()
+            if before is None or before.get(key) != endpoint
+        ]
+        gone = [key for key in before or () if key not in desired]
+        self._endpoints = desired
         if before is None or put or gone:
             yield from _changes(put, gone)
 
-    def everything(self, more_addresses: Iterable[str]) -> Iterator[GossipOrder]:
+    def replay(self, more_addresses: Iterable[str]) -> Iterator[GossipOrder]:
         """Yield the commands that initialize a new process, which has only the keys."""
         addresses = list(dict.fromkeys([*self._join, *more_addresses]))[:JOIN_MAX]
         if self._description != GossipDescription():
@@ -85,7 +92,7 @@ class Wanted:
             yield from _changes(list(self._endpoints.values()), [])
 
 
-def _said(endpoint: GossipEndpoint) -> GossipEndpoint:
+def _without_version(endpoint: GossipEndpoint) -> GossipEndpoint:
     copy = GossipEndpoint()
     copy.CopyFrom(endpoint)
     copy.ClearField("version")
@@ -101,10 +108,10 @@ def _join(addresses: Iterable[str]) -> GossipOrder:
 def _changes(put: list[GossipEndpoint], gone: list[Key]) -> Iterator[GossipOrder]:
     """Yield the changes in batches. The last batch has `whole` set."""
     items: list[GossipEndpoint | Key] = [*gone, *put]
-    for start in itertools.count(0, ENTRIES_A_PIECE):
-        piece = items[start : start + ENTRIES_A_PIECE]
-        changes = GossipChanges(whole=start + ENTRIES_A_PIECE >= len(items))
-        for item in piece:
+    for start in itertools.count(0, ENTRIES_PER_MESSAGE):
+        batch = items[start : start + ENTRIES_PER_MESSAGE]
+        changes = GossipChanges(whole=start + ENTRIES_PER_MESSAGE >= len(items))
+        for item in batch:
             if isinstance(item, GossipEndpoint):
                 changes.put.append(item)
             else:

@@ -29,7 +29,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from swarmpy.core.cluster.protocol_versions import GOSSIP, SUPPORTED
 from swarmpy.core.network.replay import ReplayWindow
 from swarmpy.errors import InvalidInput
-from swarmpy.gossip.rate import A_PEER, STRANGERS, Bucket, Rate
+from swarmpy.gossip.rate import PEER_RATE, UNAUTHENTICATED_RATE, Rate, TokenBucket
 from swarmpy.pb.types_pb2 import GossipKeyRing
 
 K = TypeVar("K")
@@ -38,21 +38,21 @@ V = TypeVar("V")
 VERSION: Final = SUPPORTED[GOSSIP].newest
 KEYS_MAX: Final = 3
 KEY_BYTES: Final = 32
-LIFE_BYTES: Final = 8
+NONCE_PREFIX_BYTES: Final = 8
 NONCE_BYTES: Final = 12
 OVERHEAD_BYTES: Final = 1 + NONCE_BYTES + 16
 DATAGRAM_MAX_BYTES: Final = 1400 - 28
 """1,400 bytes with the IPv4 and UDP headers, which common tunnels carry without fragmenting."""
 PLAIN_MAX_BYTES: Final = DATAGRAM_MAX_BYTES - OVERHEAD_BYTES
 PEERS_MAX: Final = 32_768
-LIVES_MAX: Final = 65_536
-NUMBERS: Final = 1 << 32
+MAX_REPLAY_WINDOWS: Final = 65_536
+COUNTER_LIMIT: Final = 1 << 32
 
 Source: TypeAlias = tuple[str, int]
 """The unverified source host and port of a packet."""
 
 
-class Refusal(StrEnum):
+class DropReason(StrEnum):
     """Why an incoming or outgoing packet was dropped."""
 
     SIZE = "size"
@@ -73,11 +73,11 @@ class Refusal(StrEnum):
 @dataclass(frozen=True, slots=True)
 class _Key:
     aead: AESGCM = field(repr=False)
-    first: bytes
-    bound: bytes
+    header: bytes
+    associated_data: bytes
 
 
-class Wire:
+class PacketCodec:
     """Encrypts and decrypts the packets of one process. `now` may come from any monotonic clock."""
 
     def __init__(
@@ -86,21 +86,21 @@ class Wire:
         rng: random.Random,
         now: float,
         *,
-        a_peer: Rate = A_PEER,
-        strangers: Rate = STRANGERS,
+        peer_rate: Rate = PEER_RATE,
+        unauthenticated_rate: Rate = UNAUTHENTICATED_RATE,
     ) -> None:
         """`rng` generates the nonce prefixes. In production it must be a `random.SystemRandom`."""
-        self.dropped: dict[str, int] = {reason.value: 0 for reason in Refusal}
+        self.dropped: dict[str, int] = {reason.value: 0 for reason in DropReason}
         self._cluster_id = cluster_id
         self._rng = rng
-        self._a_peer = a_peer
-        self._strangers = Bucket(strangers, now)
+        self._peer_rate = peer_rate
+        self._unauthenticated = TokenBucket(unauthenticated_rate, now)
         self._keys: dict[int, _Key] = {}
         self._primary: _Key | None = None
-        self._life = rng.randbytes(LIFE_BYTES)
-        self._number = 0
+        self._nonce_prefix = rng.randbytes(NONCE_PREFIX_BYTES)
+        self._counter = 0
         self._windows: dict[bytes, ReplayWindow] = {}
-        self._peers: dict[Source, Bucket] = {}
+        self._peers: dict[Source, TokenBucket] = {}
 
     def set_keys(self, ring: GossipKeyRing) -> None:
         """Encrypt with the ring's primary key from now on, and decrypt with any of its keys.
@@ -108,88 +108,88 @@ class Wire:
         Raises:
             InvalidInput: the ring is invalid; the keys are unchanged.
         """
-        check(ring)
+        validate_key_ring(ring)
         keys = {key.id % 16: self._key(key.id, key.key) for key in ring.keys}
         self._keys, self._primary = keys, keys.get(ring.primary_id % 16)
 
     def _key(self, key_id: int, key: bytes) -> _Key:
-        first = bytes([VERSION << 4 | key_id % 16])
-        bound = b"swarmpy gossip\0" + self._cluster_id.encode() + b"\0" + first
-        return _Key(AESGCM(key), first, bound)
+        header = bytes([VERSION << 4 | key_id % 16])
+        associated_data = b"swarmpy gossip\0" + self._cluster_id.encode() + b"\0" + header
+        return _Key(AESGCM(key), header, associated_data)
 
     @property
     def has_key(self) -> bool:
         return self._primary is not None
 
-    def seal(self, plain: bytes) -> bytes | None:
+    def encrypt(self, plain: bytes) -> bytes | None:
         """Return the encrypted packet, or count a drop and return None if there is no key or the
         plaintext is too long.
         """
         key = self._primary
         if key is None or len(plain) > PLAIN_MAX_BYTES:
-            self.refuse(Refusal.UNSENT if key is None else Refusal.SIZE)
+            self.count_drop(DropReason.UNSENT if key is None else DropReason.SIZE)
             return None
-        if self._number == NUMBERS:
-            self._life, self._number = self._rng.randbytes(LIFE_BYTES), 0
-        nonce = self._life + _NUMBER.pack(self._number)
-        self._number += 1
-        return key.first + nonce + key.aead.encrypt(nonce, plain, key.bound)
+        if self._counter == COUNTER_LIMIT:
+            self._nonce_prefix, self._counter = self._rng.randbytes(NONCE_PREFIX_BYTES), 0
+        nonce = self._nonce_prefix + _COUNTER.pack(self._counter)
+        self._counter += 1
+        return key.header + nonce + key.aead.encrypt(nonce, plain, key.associated_data)
 
-    def open(self, data: bytes, source: Source, now: float) -> bytes | None:
+    def decrypt(self, data: bytes, source: Source, now: float) -> bytes | None:
         """Return the plaintext, or count a drop and return None if the packet is rejected."""
-        opened = self._open(data, source, now)
-        if isinstance(opened, Refusal):
-            self.refuse(opened)
+        result = self._decrypt(data, source, now)
+        if isinstance(result, DropReason):
+            self.count_drop(result)
             return None
-        return opened
+        return result
 
-    def _open(self, data: bytes, source: Source, now: float) -> bytes | Refusal:
+    def _decrypt(self, data: bytes, source: Source, now: float) -> bytes | DropReason:
         if not OVERHEAD_BYTES <= len(data) <= DATAGRAM_MAX_BYTES:
-            return Refusal.SIZE
+            return DropReason.SIZE
         key = self._keys.get(data[0] & 15)
-        if key is None or data[0] != key.first[0]:
-            return Refusal.FOREIGN
+        if key is None or data[0] != key.header[0]:
+            return DropReason.FOREIGN
         bucket = self._peers.get(source)
-        if not (bucket or self._strangers).take(now):
-            return Refusal.RATE
+        if not (bucket or self._unauthenticated).take(now):
+            return DropReason.RATE
         nonce = data[1 : 1 + NONCE_BYTES]
         try:
-            plain = key.aead.decrypt(nonce, data[1 + NONCE_BYTES :], key.bound)
+            plain = key.aead.decrypt(nonce, data[1 + NONCE_BYTES :], key.associated_data)
         except InvalidTag:
-            return Refusal.FORGED
+            return DropReason.FORGED
         if not self._is_new(nonce):
-            return Refusal.REPLAYED
+            return DropReason.REPLAYED
         if bucket is None:
-            _make_room(self._peers, PEERS_MAX)
-            self._peers[source] = Bucket(self._a_peer, now)
+            _evict_if_full(self._peers, PEERS_MAX)
+            self._peers[source] = TokenBucket(self._peer_rate, now)
         return plain
 
-    def refuse(self, reason: Refusal) -> None:
+    def count_drop(self, reason: DropReason) -> None:
         """Count a dropped packet."""
         self.dropped[reason.value] += 1
 
     def _is_new(self, nonce: bytes) -> bool:
-        life = nonce[:LIFE_BYTES]
-        if life == self._life:
+        prefix = nonce[:NONCE_PREFIX_BYTES]
+        if prefix == self._nonce_prefix:
             return False  # a reflected copy of one of our own packets
-        window = self._windows.get(life)
+        window = self._windows.get(prefix)
         if window is None:
-            _make_room(self._windows, LIVES_MAX)
-            window = self._windows[life] = ReplayWindow()
-        return window.admit(int.from_bytes(nonce[LIFE_BYTES:]))
+            _evict_if_full(self._windows, MAX_REPLAY_WINDOWS)
+            window = self._windows[prefix] = ReplayWindow()
+        return window.admit(int.from_bytes(nonce[NONCE_PREFIX_BYTES:]))
 
 
-_NUMBER: Final = struct.Struct(">I")
+_COUNTER: Final = struct.Struct(">I")
 
 
-def check(ring: GossipKeyRing) -> None:
+def validate_key_ring(ring: GossipKeyRing) -> None:
     """Validate a key ring. An empty ring is valid and disables sending and receiving.
 
     Raises:
         InvalidInput: the ring is invalid.
     """
     ids = [key.id for key in ring.keys]
-    fits = len(ids) <= KEYS_MAX and len({one % 16 for one in ids}) == len(ids)
+    fits = len(ids) <= KEYS_MAX and len({key_id % 16 for key_id in ids}) == len(ids)
     if not fits or any(len(key.key) != KEY_BYTES for key in ring.keys):
         raise InvalidInput(
             f"invalid gossip key ring: expected up to {KEYS_MAX} keys of {KEY_BYTES} bytes each"
@@ -198,7 +198,7 @@ def check(ring: GossipKeyRing) -> None:
         raise InvalidInput(f"primary key {ring.primary_id} is not in the gossip key ring")
 
 
-def _make_room(table: dict[K, V], most: int) -> None:
+def _evict_if_full(table: dict[K, V], limit: int) -> None:
     """Evict the oldest entry if the table is full."""
-    if len(table) >= most:
+    if len(table) >= limit:
         del table[next(iter(table))]

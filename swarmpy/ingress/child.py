@@ -21,16 +21,19 @@ from swarmpy.rpc.frames import put_frame, read_frame
 
 MESSAGE_MAX_BYTES: Final = 256 << 20
 """A table of 10,000 routes takes several megabytes."""
-FULL_S: Final = 0.01
+SEND_RETRY_S: Final = 0.01
 
 
-class Child:
+class WorkerProcess:
     """The control channel to a running worker."""
 
     def __init__(
-        self, end: socket.socket, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        self,
+        control_socket: socket.socket,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
     ) -> None:
-        self._end = end
+        self._socket = control_socket
         self._reader = reader
         self._writer = writer
         writer.transport.set_write_buffer_limits(0)
@@ -53,9 +56,9 @@ class Child:
         while True:
             await self._writer.drain()
             try:
-                sent = socket.send_fds(self._end, [frame], [sock.fileno() for _, sock in ports])
+                sent = socket.send_fds(self._socket, [frame], [sock.fileno() for _, sock in ports])
             except BlockingIOError:
-                await asyncio.sleep(FULL_S)
+                await asyncio.sleep(SEND_RETRY_S)
             else:
                 assert sent == len(frame)
                 return
@@ -66,7 +69,7 @@ class Child:
 
 
 @asynccontextmanager
-async def child() -> AsyncIterator[Child]:
+async def spawn_worker() -> AsyncIterator[WorkerProcess]:
     """Run a worker for the duration of the block. If it exits early, its pipe is closed."""
-    async with child_process("swarmpy.ingress.worker") as (end, reader, writer):
-        yield Child(end, reader, writer)
+    async with child_process("swarmpy.ingress.worker") as (control_socket, reader, writer):
+        yield WorkerProcess(control_socket, reader, writer)

@@ -14,27 +14,29 @@ from swarmpy.pb.types_pb2 import HttpAction
 from swarmpy.rpc.http_get import http_get
 from swarmpy.task_group import TaskGroup
 
-EVERY_S: Final = 5.0
+INTERVAL_S: Final = 5.0
 TIMEOUT_S: Final = 2.0
 FAILURES_MAX: Final = 2
 """Consecutive failures that mark an upstream unhealthy. One success marks it healthy again."""
-AT_ONCE: Final = 64
+CONCURRENCY_MAX: Final = 64
 
 
-class Checks:
+class HealthChecker:
     """Tracks which upstreams of a routing table fail their health check."""
 
-    def __init__(self, clock: Clock, tell: Callable[[frozenset[str]], Awaitable[None]]) -> None:
+    def __init__(
+        self, clock: Clock, on_change: Callable[[frozenset[str]], Awaitable[None]]
+    ) -> None:
         """`on_change` is called with the ids of the unhealthy upstreams whenever they change."""
         self._clock = clock
-        self._tell = tell
-        self._asked: dict[str, tuple[Upstream, HttpAction]] = {}
+        self._on_change = on_change
+        self._targets: dict[str, tuple[Upstream, HttpAction]] = {}
         self._failures: Counter[str] = Counter()
-        self._places = asyncio.Semaphore(AT_ONCE)
+        self._semaphore = asyncio.Semaphore(CONCURRENCY_MAX)
 
-    def follow(self, table: IngressTable) -> None:
+    def update(self, table: IngressTable) -> None:
         """Check the upstreams of this table from now on."""
-        self._asked = {
+        self._targets = {
             upstream.id: (upstream, pool.policy.health_check)
             for pool in table.pools.values()
             if pool.HasField("policy") and pool.policy.HasField("health_check")
@@ -43,28 +45,30 @@ class Checks:
 
     async def run(self) -> None:
         """Check every upstream every 5 seconds until cancelled."""
-        told: frozenset[str] = frozenset()
+        reported: frozenset[str] = frozenset()
         while True:
-            asked = self._asked
+            targets = self._targets
             async with TaskGroup() as tasks:
-                for upstream, action in asked.values():
-                    tasks.create_task(self._ask(upstream, action))
-            for gone in self._failures.keys() - asked.keys():
+                for upstream, action in targets.values():
+                    tasks.create_task(self._check(upstream, action))
+            for gone in self._failures.keys() - targets.keys():
                 del self._failures[gone]
-            failing = frozenset(one for one, n in self._failures.items() if n >= FAILURES_MAX)
-            if failing != told:
-                await self._tell(failing)
-                told = failing
-            await self._clock.sleep(EVERY_S)
+            failing = frozenset(
+                upstream_id for upstream_id, n in self._failures.items() if n >= FAILURES_MAX
+            )
+            if failing != reported:
+                await self._on_change(failing)
+                reported = failing
+            await self._clock.sleep(INTERVAL_S)
 
-    async def _ask(self, upstream: Upstream, action: HttpAction) -> None:
-        async with self._places:
+    async def _check(self, upstream: Upstream, action: HttpAction) -> None:
+        async with self._semaphore:
             try:
                 async with asyncio.timeout(TIMEOUT_S):
-                    why = await http_get(upstream.host, upstream.port, action)
+                    failure = await http_get(upstream.host, upstream.port, action)
             except (OSError, ValueError, TimeoutError, asyncio.IncompleteReadError):
-                why = "no response"
-        if why:
+                failure = "no response"
+        if failure:
             self._failures[upstream.id] += 1
         else:
             del self._failures[upstream.id]

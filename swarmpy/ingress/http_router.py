@@ -10,20 +10,20 @@ from typing import Final
 
 import structlog
 
-from swarmpy.core.routes.stats import sum_of
+from swarmpy.core.routes.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable
-from swarmpy.ingress.health import Checks
-from swarmpy.ingress.ports import Port, opened, why_closed
-from swarmpy.ingress.supervisor import Post
+from swarmpy.ingress.health import HealthChecker
+from swarmpy.ingress.ports import Port, describe_bind_error, open_listeners
+from swarmpy.ingress.supervisor import WorkerSupervisor
 from swarmpy.interfaces import Clock
 from swarmpy.pb.http_pb2 import IngressReport
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-FOLLOW_S: Final = 2.0
+UPDATE_TIMEOUT_S: Final = 2.0
 """How long to wait for a worker to apply a table. Bounded because stopping tasks wait for it."""
-CLOSE_S: Final = 10.0
+DRAIN_TIMEOUT_S: Final = 10.0
 LOG_EVERY: Final = 100
 
 
@@ -38,41 +38,46 @@ class HttpRouter:
         self._clock = clock
         self._workers = workers
         self._log_every = log_every
-        self._posts: list[Post] = []
+        self._supervisors: list[WorkerSupervisor] = []
         self._sockets: dict[Port, list[socket.socket]] = {}
         self._closed: dict[str, str] = {}
         self._table = IngressTable()
-        self._checks = Checks(clock, self._set_unhealthy)
+        self._health_checker = HealthChecker(clock, self._set_unhealthy)
         self._running = AsyncExitStack()
 
     async def start(self) -> None:
         """Start the workers. Ports are opened when the first table is installed."""
         tasks = await self._running.enter_async_context(TaskGroup())
         tls_port = next((port.number for port in self._ports if port.is_tls), 443)
-        self._posts = [Post(self._clock, self._log_every, tls_port) for _ in range(self._workers)]
-        parts = [tasks.create_task(post.run(), name="ingress worker") for post in self._posts]
-        parts.append(tasks.create_task(self._checks.run(), name="health checks"))
+        self._supervisors = [
+            WorkerSupervisor(self._clock, self._log_every, tls_port) for _ in range(self._workers)
+        ]
+        parts = [
+            tasks.create_task(supervisor.run(), name="ingress worker")
+            for supervisor in self._supervisors
+        ]
+        parts.append(tasks.create_task(self._health_checker.run(), name="health checks"))
         for part in parts:
             self._running.callback(part.cancel)
 
     async def install(self, table: IngressTable) -> Mapping[str, str]:
         self._table = table
         async with TaskGroup() as tasks:
-            for post in self._posts:
-                tasks.create_task(self._follow(post, table))
-        self._checks.follow(table)
+            for supervisor in self._supervisors:
+                tasks.create_task(self._update(supervisor, table))
+        self._health_checker.update(table)
         await self._open_ports()
         return self._closed
 
     async def answered(self) -> None:
         async with TaskGroup() as tasks:
-            for post in self._posts:
-                tasks.create_task(post.answered())
+            for supervisor in self._supervisors:
+                tasks.create_task(supervisor.wait_drained())
 
-    async def _follow(self, post: Post, table: IngressTable) -> None:
+    async def _update(self, supervisor: WorkerSupervisor, table: IngressTable) -> None:
         try:
-            async with asyncio.timeout(FOLLOW_S):
-                await post.follow(table)
+            async with asyncio.timeout(UPDATE_TIMEOUT_S):
+                await supervisor.update(table)
         except TimeoutError:
             log.warning("ingress_table_update_timed_out", table=table.version)
 
@@ -83,24 +88,24 @@ class HttpRouter:
             if port in self._sockets:
                 continue
             try:
-                sockets = opened(port, len(self._posts))
+                sockets = open_listeners(port, len(self._supervisors))
             except OSError as error:
-                self._closed[port.address] = why_closed(port, error)
+                self._closed[port.address] = describe_bind_error(port, error)
                 continue
             self._sockets[port] = sockets
-            for post, sock in zip(self._posts, sockets, strict=True):
-                await post.listen(port, sock)
+            for supervisor, sock in zip(self._supervisors, sockets, strict=True):
+                await supervisor.listen(port, sock)
 
     async def _set_unhealthy(self, ids: frozenset[str]) -> None:
         log.info("ingress_health", unhealthy=sorted(ids))
-        for post in self._posts:
-            await post.set_unhealthy(ids)
+        for supervisor in self._supervisors:
+            await supervisor.set_unhealthy(ids)
 
     async def report(self) -> IngressReport:
-        whole = sum_of([await post.report() for post in self._posts])
-        whole.table_version = self._table.version
-        whole.closed.update(self._closed)
-        return whole
+        total = merge_reports([await supervisor.report() for supervisor in self._supervisors])
+        total.table_version = self._table.version
+        total.closed.update(self._closed)
+        return total
 
     async def close(self) -> None:
         for sockets in self._sockets.values():
@@ -108,10 +113,10 @@ class HttpRouter:
                 sock.close()  # new clients are now refused and try another node
         self._sockets.clear()
         try:
-            async with asyncio.timeout(CLOSE_S), TaskGroup() as tasks:
-                for post in self._posts:
-                    tasks.create_task(post.leave())
+            async with asyncio.timeout(DRAIN_TIMEOUT_S), TaskGroup() as tasks:
+                for supervisor in self._supervisors:
+                    tasks.create_task(supervisor.drain())
         except TimeoutError:
-            log.warning("ingress_drain_timed_out", after_s=CLOSE_S)
-        self._posts = []
+            log.warning("ingress_drain_timed_out", after_s=DRAIN_TIMEOUT_S)
+        self._supervisors = []
         await self._running.aclose()

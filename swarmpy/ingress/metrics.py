@@ -38,11 +38,11 @@ class IngressMetrics(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """Return the metrics, or none on timeout: a gap is less misleading than zeros."""
-        asking = asyncio.run_coroutine_threadsafe(self._ingress.report(), self._loop)
+        future = asyncio.run_coroutine_threadsafe(self._ingress.report(), self._loop)
         try:
-            return metrics_of(asking.result(TIMEOUT_S))
+            return metrics_of(future.result(TIMEOUT_S))
         except concurrent.futures.TimeoutError:
-            asking.cancel()
+            future.cancel()
             return iter(())
 
 
@@ -69,13 +69,15 @@ def metrics_of(report: IngressReport) -> Iterator[Metric]:
         "Tasks that are currently ejected or unhealthy.",
         labels=["service"],
     )
-    for one in report.services:
-        for first, count in sorted(one.answers.items()):
-            requests.add_metric([one.name, f"{first}xx"], count)
-        sums = zip(_BOUNDS, accumulate(one.durations), strict=True)
-        durations.add_metric([one.name], [(bound, float(n)) for bound, n in sums], one.took_s)
-        retries.add_metric([one.name], one.retries)
-        ejected.add_metric([one.name], one.ejected)
+    for service in report.services:
+        for status_class, count in sorted(service.answers.items()):
+            requests.add_metric([service.name, f"{status_class}xx"], count)
+        sums = zip(_BOUNDS, accumulate(service.durations), strict=True)
+        durations.add_metric(
+            [service.name], [(bound, float(n)) for bound, n in sums], service.took_s
+        )
+        retries.add_metric([service.name], service.retries)
+        ejected.add_metric([service.name], service.ejected)
     connections = GaugeMetricFamily(
         "swarmpy_ingress_connections_open", "Open client connections.", report.connections
     )

@@ -13,7 +13,7 @@ from typing import Final
 
 from swarmpy.observe.port_holder import port_holder
 
-WAITING_MAX: Final = 4096
+BACKLOG: Final = 4096
 """Maximum number of connections waiting to be accepted."""
 
 
@@ -35,7 +35,7 @@ class Port:
         return f"{self.host or '0.0.0.0'}:{self.number}"  # noqa: S104  only for display
 
 
-def opened(port: Port, copies: int) -> list[socket.socket]:
+def open_listeners(port: Port, copies: int) -> list[socket.socket]:
     """Return listening sockets that share a port. Raises OSError if the port is unavailable."""
     host = port.host or ("::" if socket.has_dualstack_ipv6() else "0.0.0.0")  # noqa: S104
     _check_free(host, port.number)
@@ -43,15 +43,15 @@ def opened(port: Port, copies: int) -> list[socket.socket]:
     try:
         for _ in range(copies):
             sockets.append(_socket(host, port.number, is_shared=True))
-            sockets[-1].listen(WAITING_MAX)
+            sockets[-1].listen(BACKLOG)
     except OSError:
-        for one in sockets:
-            one.close()
+        for sock in sockets:
+            sock.close()
         raise
     return sockets
 
 
-def why_closed(port: Port, error: OSError) -> str:
+def describe_bind_error(port: Port, error: OSError) -> str:
     """Return a message that explains why the port could not be opened."""
     if error.errno == errno.EADDRINUSE:
         return f"port {port.number}/tcp is in use by {port_holder(port.number)}"

@@ -10,12 +10,12 @@ from typing import Final
 
 import structlog
 
-from swarmpy.core.routes.stats import sum_of
+from swarmpy.core.routes.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.errors import InvalidInput
-from swarmpy.ingress.child import Child, child
+from swarmpy.ingress.child import WorkerProcess, spawn_worker
 from swarmpy.ingress.ports import Port
-from swarmpy.ingress.table_diff import change
+from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.interfaces import Clock
 from swarmpy.pb.http_pb2 import IngressReport
 from swarmpy.pb.ingress_local_pb2 import (
@@ -31,12 +31,12 @@ log = structlog.get_logger()
 
 RESTART_MIN_S: Final = 0.05
 RESTART_MAX_S: Final = 5.0
-STEADY_S: Final = 30.0
+STABLE_AFTER_S: Final = 30.0
 """A worker that ran this long did not fail at startup, so the restart backoff is reset."""
-REPORT_S: Final = 1.0
+REPORT_TIMEOUT_S: Final = 1.0
 
 
-class Post:
+class WorkerSupervisor:
     """Holds the state that a worker needs and the counters that it has reported."""
 
     def __init__(self, clock: Clock, log_every: int, tls_port: int) -> None:
@@ -46,43 +46,45 @@ class Post:
         self._ports: list[tuple[Port, socket.socket]] = []
         self._table = IngressTable()
         self._unhealthy: Collection[str] = ()
-        self._child: Child | None = None
-        self._heard = asyncio.Condition()
-        self._giving = asyncio.Lock()
+        self._worker: WorkerProcess | None = None
+        self._changed = asyncio.Condition()
+        self._handoff_lock = asyncio.Lock()
         """Ensures that a new worker receives each socket exactly once."""
         self._version: int | None = None
         """Version of the table that the worker has applied."""
-        self._answered = 0
+        self._drained_version = 0
         """Newest table version for which no request is waiting on a removed upstream."""
-        self._counted = IngressReport()
+        self._last_report = IngressReport()
         """The current worker's last report."""
-        self._before = IngressReport()
+        self._earlier_reports = IngressReport()
         """Sum of the reports of earlier workers."""
         self._reports = 0
-        self._is_leaving = False
+        self._is_draining = False
 
     # --- commands
 
     async def listen(self, port: Port, sock: socket.socket) -> None:
         """Accept connections on an additional socket."""
-        async with self._giving:
+        async with self._handoff_lock:
             self._ports.append((port, sock))
-            if self._child is not None:
+            if self._worker is not None:
                 with contextlib.suppress(OSError):  # the next worker gets them all
-                    await self._child.listen([(port, sock)], self._log_every)
+                    await self._worker.listen([(port, sock)], self._log_every)
 
-    async def follow(self, table: IngressTable) -> None:
+    async def update(self, table: IngressTable) -> None:
         """Send the table and wait until a worker has applied it."""
         before, self._table = self._table, table
-        await self._send(self._news_since(before))
-        async with self._heard:
-            await self._heard.wait_for(lambda: self._version == table.version)
+        await self._send(self._diff_since(before))
+        async with self._changed:
+            await self._changed.wait_for(lambda: self._version == table.version)
 
-    async def answered(self) -> None:
+    async def wait_drained(self) -> None:
         """Wait until no request awaits a response from a removed upstream, or the worker exits."""
         version = self._table.version
-        async with self._heard:
-            await self._heard.wait_for(lambda: self._answered >= version or not self._child)
+        async with self._changed:
+            await self._changed.wait_for(
+                lambda: self._drained_version >= version or not self._worker
+            )
 
     async def set_unhealthy(self, ids: Collection[str]) -> None:
         """Mark upstreams as unhealthy. They are used only if no other is available."""
@@ -91,93 +93,95 @@ class Post:
 
     async def report(self) -> IngressReport:
         """Return the sum of the counters reported by the current and all earlier workers."""
-        if self._child is not None:
+        if self._worker is not None:
             wanted = self._reports + 1
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(REPORT_S), self._heard:
+                async with asyncio.timeout(REPORT_TIMEOUT_S), self._changed:
                     await self._send(IngressOrder(tell=IngressTell()))
-                    await self._heard.wait_for(lambda: self._reports >= wanted or not self._child)
-        return sum_of([self._before, self._counted])
+                    await self._changed.wait_for(
+                        lambda: self._reports >= wanted or not self._worker
+                    )
+        return merge_reports([self._earlier_reports, self._last_report])
 
-    async def leave(self) -> None:
+    async def drain(self) -> None:
         """Wait for requests in flight to finish. The worker is not restarted afterwards."""
-        self._is_leaving = True
+        self._is_draining = True
         await self._send(IngressOrder(drain=IngressDrain()))
-        async with self._heard:
-            await self._heard.wait_for(lambda: self._child is None)
+        async with self._changed:
+            await self._changed.wait_for(lambda: self._worker is None)
 
-    def _news_since(self, before: IngressTable) -> IngressOrder:
-        return IngressOrder(change=change(before, self._table, self._tls_port))
+    def _diff_since(self, before: IngressTable) -> IngressOrder:
+        return IngressOrder(change=diff_tables(before, self._table, self._tls_port))
 
     async def _send(self, order: IngressOrder) -> None:
-        if self._child is not None:
+        if self._worker is not None:
             with contextlib.suppress(OSError):  # the next worker receives the full state
-                await self._child.send(order)
+                await self._worker.send(order)
 
     # --- the worker
 
     async def run(self) -> None:
         """Keep a worker running until cancelled or drained."""
-        pause_s = RESTART_MIN_S
-        while not self._is_leaving:
-            began = self._clock.monotonic()
+        backoff_s = RESTART_MIN_S
+        while not self._is_draining:
+            started_at = self._clock.monotonic()
             try:
-                async with child() as worker:
+                async with spawn_worker() as worker:
                     await self._serve(worker)
             except (OSError, InvalidInput, asyncio.IncompleteReadError) as error:
-                if not self._is_leaving:
+                if not self._is_draining:
                     log.warning("ingress_worker_exited", why=str(error) or type(error).__name__)
-            if self._clock.monotonic() - began > STEADY_S:
-                pause_s = RESTART_MIN_S
-            if not self._is_leaving:
-                await self._clock.sleep(pause_s)
-            pause_s = min(2 * pause_s, RESTART_MAX_S)
+            if self._clock.monotonic() - started_at > STABLE_AFTER_S:
+                backoff_s = RESTART_MIN_S
+            if not self._is_draining:
+                await self._clock.sleep(backoff_s)
+            backoff_s = min(2 * backoff_s, RESTART_MAX_S)
 
-    async def _serve(self, worker: Child) -> None:
+    async def _serve(self, worker: WorkerProcess) -> None:
         """Send a new worker the full state, then handle its messages until it exits."""
         try:
-            async with self._giving:
-                self._child = worker
+            async with self._handoff_lock:
+                self._worker = worker
                 # Send the table first, or clients in the backlog would be served from an empty one.
                 await worker.send(
-                    IngressOrder(change=change(IngressTable(), self._table, self._tls_port))
+                    IngressOrder(change=diff_tables(IngressTable(), self._table, self._tls_port))
                 )
                 health = IngressHealth(unhealthy=self._unhealthy)
                 await worker.send(IngressOrder(health=health))
                 await worker.listen(self._ports, self._log_every)
             while True:
-                await self._hear(await worker.read())
+                await self._handle_message(await worker.read())
         finally:
-            self._child = None
+            self._worker = None
             self._version = None
-            self._before = sum_of([self._before, self._counted])
-            self._counted = IngressReport()
-            async with self._heard:
-                self._heard.notify_all()
+            self._earlier_reports = merge_reports([self._earlier_reports, self._last_report])
+            self._last_report = IngressReport()
+            async with self._changed:
+                self._changed.notify_all()
 
-    async def _hear(self, news: IngressNews) -> None:
-        match news.WhichOneof("news"):
+    async def _handle_message(self, message: IngressNews) -> None:
+        match message.WhichOneof("news"):
             case "followed":
-                self._version = news.followed.version
-                if news.followed.refusal:
-                    log.error("ingress_table_invalid", why=news.followed.refusal)
+                self._version = message.followed.version
+                if message.followed.refusal:
+                    log.error("ingress_table_invalid", why=message.followed.refusal)
             case "answered":
-                self._answered = news.answered.version
+                self._drained_version = message.answered.version
             case "report":
-                self._counted = news.report
+                self._last_report = message.report
                 self._reports += 1
             case "requests":
-                _log(news.requests)
+                _log(message.requests)
                 return
             case None:
                 return
-        async with self._heard:
-            self._heard.notify_all()
+        async with self._changed:
+            self._changed.notify_all()
 
 
-def _log(told: IngressRequests) -> None:
-    for one in told.requests:
-        fields = {field.name: value for field, value in one.ListFields()}
+def _log(batch: IngressRequests) -> None:
+    for request in batch.requests:
+        fields = {field.name: value for field, value in request.ListFields()}
         log.info("http_request", **fields)
-    if told.untold:
-        log.warning("access_log_entries_dropped", count=told.untold)
+    if batch.untold:
+        log.warning("access_log_entries_dropped", count=batch.untold)

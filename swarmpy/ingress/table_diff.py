@@ -9,16 +9,16 @@ from swarmpy.pb.http_pb2 import HttpRoute
 from swarmpy.pb.ingress_local_pb2 import IngressChange
 
 
-def change(before: IngressTable, after: IngressTable, tls_port: int = 443) -> IngressChange:
+def diff_tables(before: IngressTable, after: IngressTable, tls_port: int = 443) -> IngressChange:
     """Return the difference. Objects shared by both tables are not compared field by field."""
-    gone, places = _moved(before.routes, after.routes)
+    removed, added = _diff_routes(before.routes, after.routes)
     has_certificates = before.certificates != after.certificates
     return IngressChange(
         version=after.version,
         tls_port=tls_port,
-        routes_gone=gone,
-        places=places,
-        routes=[after.routes[place].SerializeToString() for place in places],
+        routes_gone=removed,
+        places=added,
+        routes=[after.routes[index].SerializeToString() for index in added],
         pools=[
             pool.SerializeToString()
             for pool_id, pool in after.pools.items()
@@ -30,21 +30,21 @@ def change(before: IngressTable, after: IngressTable, tls_port: int = 443) -> In
     )
 
 
-def _moved(old: Sequence[HttpRoute], new: Sequence[HttpRoute]) -> tuple[list[int], list[int]]:
+def _diff_routes(old: Sequence[HttpRoute], new: Sequence[HttpRoute]) -> tuple[list[int], list[int]]:
     """Return the indexes of removed routes in `old` and of added routes in `new`."""
-    first = _alike(old, new)
-    last = _alike(reversed(old[first:]), reversed(new[first:]))
+    first = _common_prefix_length(old, new)
+    last = _common_prefix_length(reversed(old[first:]), reversed(new[first:]))
     old, new = old[first : len(old) - last], new[first : len(new) - last]
     kept = {id(route) for route in old} & {id(route) for route in new}
     if [one for one in old if id(one) in kept] != [one for one in new if id(one) in kept]:
         kept.clear()  # the order changed, so replace them all
     return (
-        [place for place, route in enumerate(old, first) if id(route) not in kept],
-        [place for place, route in enumerate(new, first) if id(route) not in kept],
+        [index for index, route in enumerate(old, first) if id(route) not in kept],
+        [index for index, route in enumerate(new, first) if id(route) not in kept],
     )
 
 
-def _alike(routes: Iterable[HttpRoute], others: Iterable[HttpRoute]) -> int:
+def _common_prefix_length(routes: Iterable[HttpRoute], others: Iterable[HttpRoute]) -> int:
     """Return the number of equal routes at the start of both sequences."""
     count = 0
     for one, other in zip(routes, others, strict=False):

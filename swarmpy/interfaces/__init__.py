@@ -7,9 +7,9 @@ which tests/conformance runs on both the real implementation and the fake.
 from swarmpy.interfaces.clock import Clock
 from swarmpy.interfaces.consensus import Consensus, Leadership, PeerNetwork, Propose, StateMachine
 from swarmpy.interfaces.dataplane import DataPlane, NameServer
-from swarmpy.interfaces.diagnostics import Asking, Place, Ways
+from swarmpy.interfaces.diagnostics import ConnectivityProber, PathProber, ProbeOrigin
 from swarmpy.interfaces.disk import AppendFile, Disk
-from swarmpy.interfaces.gossip import GossipPicture, Neighbour, Neighbours, ProbeResult
+from swarmpy.interfaces.gossip import GossipMembership, GossipSnapshot, MemberStatus, ProbeResult
 from swarmpy.interfaces.ingress import Ingress
 from swarmpy.interfaces.overlay import Bridge, Overlay
 from swarmpy.interfaces.registry import ImageResolver
@@ -18,24 +18,25 @@ from swarmpy.interfaces.transport import RpcServer, Transport
 
 __all__ = [
     "AppendFile",
-    "Asking",
     "Bridge",
     "Clock",
+    "ConnectivityProber",
     "Consensus",
     "DataPlane",
     "Dependencies",
     "Disk",
     "DiskSpace",
-    "GossipPicture",
+    "GossipMembership",
+    "GossipSnapshot",
     "ImageResolver",
     "Ingress",
     "Leadership",
+    "MemberStatus",
     "NameServer",
-    "Neighbour",
-    "Neighbours",
     "Overlay",
+    "PathProber",
     "PeerNetwork",
-    "Place",
+    "ProbeOrigin",
     "ProbeResult",
     "Propose",
     "RpcServer",
@@ -43,5 +44,4 @@ __all__ = [
     "StateMachine",
     "Transport",
     "Usage",
-    "Ways",
 ]

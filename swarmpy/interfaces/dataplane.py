@@ -8,7 +8,7 @@ from collections.abc import (
 )
 from typing import Protocol
 
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.routing import RoutingTable
 
 
@@ -59,7 +59,7 @@ class DataPlane(Protocol):
 class NameServer(Protocol):
     """The DNS server for this node's containers."""
 
-    def install(self, book: Book) -> None:
+    def install(self, book: Zone) -> None:
         """Serve this zone from now on. Before the first call, only external names resolve."""
 
     async def serve(self, network_id: str, address: str) -> str:

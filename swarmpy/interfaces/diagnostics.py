@@ -8,7 +8,7 @@ from typing import Protocol
 from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeTarget
 
 
-class Ways(Protocol):
+class PathProber(Protocol):
     """Probes ports and the path MTU from this host to others, for network diagnostics."""
 
     async def try_port(self, target: ProbeTarget) -> PortProbe:
@@ -19,7 +19,7 @@ class Ways(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class ProbeOrigin:
     """The source address and network namespace of a probe."""
 
     address: str
@@ -27,17 +27,19 @@ class Place:
     """A process in the network namespace that has this address; 0 for the host's namespace."""
 
 
-class Asking(Protocol):
+class ConnectivityProber(Protocol):
     """Makes connections and DNS queries from a container's network, for diagnostics.
 
     Each call takes at most two seconds, and raises Unavailable if it cannot be made from the given
     origin.
     """
 
-    async def call(self, place: Place, host: str, port: int) -> str:
+    async def call(self, place: ProbeOrigin, host: str, port: int) -> str:
         """Open a connection. Return "" on success, otherwise the reason for the failure."""
 
-    async def look_up(self, place: Place, server: str, port: int, name: str) -> frozenset[str]:
+    async def look_up(
+        self, place: ProbeOrigin, server: str, port: int, name: str
+    ) -> frozenset[str]:
         """Return the IPv4 addresses that a DNS server resolves `name` to.
 
         Raises:

@@ -11,7 +11,7 @@ from swarmpy.pb.types_pb2 import GossipKeyRing
 
 
 @dataclass(frozen=True, slots=True)
-class Neighbour:
+class MemberStatus:
     """The state of one member, according to gossip."""
 
     member: GossipMember
@@ -23,10 +23,10 @@ class Neighbour:
 
 
 @dataclass(frozen=True, slots=True)
-class GossipPicture:
+class GossipSnapshot:
     """The complete gossip state at one moment."""
 
-    members: Mapping[str, Neighbour]
+    members: Mapping[str, MemberStatus]
     """By node id, including this node. Empty until gossip is running."""
     endpoints: Mapping[tuple[str, str], GossipEndpoint]
     """The endpoints of alive and suspect members, by (network id, task id). Read-only."""
@@ -48,20 +48,20 @@ class ProbeResult:
     stream_s: float | None
 
 
-class Neighbours(Protocol):
+class GossipMembership(Protocol):
     """A node's gossip membership, which works without managers.
 
     The effects of the synchronous calls are stored, and replayed whenever gossip restarts.
     """
 
     @property
-    def picture(self) -> GossipPicture: ...
+    def picture(self) -> GossipSnapshot: ...
 
     @property
     def keys(self) -> GossipKeyRing:
         """The key ring last passed to `set_keys`. Read-only."""
 
-    def watch(self) -> AsyncGenerator[GossipPicture, None]:
+    def watch(self) -> AsyncGenerator[GossipSnapshot, None]:
         """Yield the current snapshot, then one after each change, at most ten times a second.
 
         A slow consumer skips snapshots but always receives the latest.

@@ -44,12 +44,12 @@ class Dependencies:
 
     def find(self, kind: str, reference: FileReference) -> ConfigSpec | SecretSpec | None:
         """Return the current target of a reference; `kind` is "config" or "secret"."""
-        rows: Mapping[str, Config | Secret] = self.configs if kind == "config" else self.secrets
-        row_id = reference.id
+        objects: Mapping[str, Config | Secret] = self.configs if kind == "config" else self.secrets
+        object_id = reference.id
         if is_live(reference):
-            row_id = self.newest.get(newest_id(f"{kind}s", reference), "")
-        row = rows.get(row_id)
-        return None if row is None else row.spec
+            object_id = self.newest.get(newest_id(f"{kind}s", reference), "")
+        found = objects.get(object_id)
+        return None if found is None else found.spec
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,22 +22,22 @@ def kubeconfig(manager: str, user: str, namespace: str, identity: NodeIdentity) 
     cluster = {
         "server": f"https://{join_address(manager, PORT)}",
         "tls-server-name": MANAGER_NAME,
-        "certificate-authority-data": _encoded(identity.ca_certificate_pem),
+        "certificate-authority-data": _base64(identity.ca_certificate_pem),
     }
-    shown = {
-        "client-certificate-data": _encoded(identity.certificate_pem),
-        "client-key-data": _encoded(identity.key_pem),
+    credentials = {
+        "client-certificate-data": _base64(identity.certificate_pem),
+        "client-key-data": _base64(identity.key_pem),
     }
     context = {"cluster": CLUSTER, "user": user, "namespace": namespace}
     return {
         "apiVersion": "v1",
         "kind": "Config",
         "clusters": [{"name": CLUSTER, "cluster": cluster}],
-        "users": [{"name": user, "user": shown}],
+        "users": [{"name": user, "user": credentials}],
         "contexts": [{"name": CLUSTER, "context": context}],
         "current-context": CLUSTER,
     }
 
 
-def _encoded(pem: bytes) -> str:
+def _base64(pem: bytes) -> str:
     return base64.b64encode(pem).decode()

@@ -15,10 +15,10 @@ from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.task_group import TaskGroup
 
-CONNECT_S: Final = 5.0
-PIECE_BYTES: Final = 64 * 1024
+CONNECT_TIMEOUT_S: Final = 5.0
+CHUNK_BYTES: Final = 64 * 1024
 
-Ends: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+StreamPair: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class PodPorts:
@@ -31,7 +31,7 @@ class PodPorts:
         self._group = group
         self.relays: set[asyncio.Task[None]] = set()
 
-    async def connect(self, port: int) -> Ends:
+    async def connect(self, port: int) -> StreamPair:
         """Return a connection, which the caller closes.
 
         Raises:
@@ -39,15 +39,15 @@ class PodPorts:
             PermissionDenied: the caller may not create pods/portforward.
             Unavailable: the pod does not accept the connection.
         """
-        ours, theirs = socket.socketpair()
+        caller_socket, relay_socket = socket.socketpair()
         opened: asyncio.Future[SwarmPyError | None] = asyncio.get_running_loop().create_future()
-        relay = self._group.create_task(self._relay(port, theirs, opened))
+        relay = self._group.create_task(self._relay(port, relay_socket, opened))
         self.relays.add(relay)
         relay.add_done_callback(self.relays.discard)
-        with ours:
+        with caller_socket:
             error = await asyncio.shield(opened)
             if error is None:
-                return await asyncio.open_connection(sock=ours.dup())
+                return await asyncio.open_connection(sock=caller_socket.dup())
         if isinstance(error, WrongState):  # an older leader, whose nodes' ports are still open
             return await self._connect_directly(port)
         raise error
@@ -56,7 +56,7 @@ class PodPorts:
         self, port: int, sock: socket.socket, opened: asyncio.Future[SwarmPyError | None]
     ) -> None:
         reader, writer = await asyncio.open_connection(sock=sock)
-        frames = self._client.port_forward(self._task.id, port, _pieces(reader))
+        frames = self._client.port_forward(self._task.id, port, _read_chunks(reader))
         try:
             with closing(writer), suppress(OSError):
                 async with aclosing(frames):
@@ -72,9 +72,9 @@ class PodPorts:
             if not opened.done():
                 opened.set_result(error)
 
-    async def _connect_directly(self, port: int) -> Ends:
+    async def _connect_directly(self, port: int) -> StreamPair:
         try:
-            async with asyncio.timeout(CONNECT_S):
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 return await asyncio.open_connection(self._host, node_port(self._task, port))
         except OSError as error:
             raise Unavailable(f"port {port}: {error.strerror or 'timed out'}") from error
@@ -90,7 +90,7 @@ async def pod_ports(client: Client, pod: Object, task: Task) -> AsyncIterator[Po
             relay.cancel()
 
 
-async def _pieces(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
+async def _read_chunks(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
     with suppress(OSError):
-        while data := await reader.read(PIECE_BYTES):
+        while data := await reader.read(CHUNK_BYTES):
             yield data

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.allocator.subnets import DEFAULT_POOLS
 from swarmpy.core.cluster.keyring import first_ring
-from swarmpy.core.cluster.settings import take_over
+from swarmpy.core.cluster.settings import merge_settings
 from swarmpy.errors import WrongState
 from swarmpy.manager.auth.join import CERTIFICATE_TTL_S
 from swarmpy.manager.context import HEARTBEAT_S
@@ -60,7 +60,7 @@ async def bootstrap_cluster(  # noqa: PLR0913  the initial cluster state
     )
     cluster.spec.autolock = bool(unlock_key)
     if settings is not None:
-        take_over(cluster.spec, settings)
+        merge_settings(cluster.spec, settings)
     node = Node(
         id=node_id,
         spec=NodeSpec(role=NODE_ROLE_MANAGER, availability=AVAILABILITY_ACTIVE),

@@ -11,7 +11,7 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.task_group import TaskGroup
 
 
-class Leash:
+class CancelScope:
     """Wraps a block so that another task can abort it with an error.
 
     Cancellation uses `asyncio.timeout`, so an unrelated cancellation that arrives at the same time
@@ -22,7 +22,7 @@ class Leash:
         self._error: SwarmPyError | None = None
         self._timeout: asyncio.Timeout | None = None
 
-    def pull(self, error: SwarmPyError) -> None:
+    def cancel(self, error: SwarmPyError) -> None:
         """Abort the block with `error`, now or when it is entered. The first error wins."""
         if self._error is not None:
             return
@@ -31,7 +31,7 @@ class Leash:
             self._timeout.reschedule(0)
 
     @asynccontextmanager
-    async def held(self) -> AsyncIterator[None]:
+    async def enter(self) -> AsyncIterator[None]:
         """Run the block until it finishes or the scope is cancelled."""
         if self._error is not None:
             raise self._error
@@ -51,59 +51,61 @@ class Leash:
         return self._error
 
 
-class Leashes:
+class CancelScopeGroup:
     """A set of cancel scopes that are cancelled together."""
 
     def __init__(self) -> None:
-        self._held: dict[Leash, None] = {}  # not a set: simulations need a deterministic order
+        self._scopes: dict[
+            CancelScope, None
+        ] = {}  # not a set: simulations need a deterministic order
         self._error: SwarmPyError | None = None
 
     @contextmanager
-    def added(self, leash: Leash) -> Iterator[Leash]:
+    def include(self, scope: CancelScope) -> Iterator[CancelScope]:
         """Add a scope to the group for the duration of the block."""
         if self._error is not None:
-            leash.pull(self._error)
-        self._held[leash] = None
+            scope.cancel(self._error)
+        self._scopes[scope] = None
         try:
-            yield leash
+            yield scope
         finally:
-            self._held.pop(leash, None)
+            self._scopes.pop(scope, None)
 
     @asynccontextmanager
-    async def held(self) -> AsyncIterator[None]:
+    async def enter(self) -> AsyncIterator[None]:
         """Run a block in a new scope that belongs to the group."""
-        with self.added(Leash()) as leash:
-            async with leash.held():
+        with self.include(CancelScope()) as scope:
+            async with scope.enter():
                 yield
 
-    def pull(self, error: SwarmPyError) -> None:
+    def cancel(self, error: SwarmPyError) -> None:
         """Abort every running block, and every later block when it is entered."""
         self._error = error
-        for leash in self._held:
-            leash.pull(error)
+        for scope in self._scopes:
+            scope.cancel(error)
 
 
-async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:
+async def run_until_first_done(*coroutines: Coroutine[Any, Any, None]) -> None:
     """Run the coroutines until one returns or fails, then cancel the others.
 
     Raises:
         SwarmPyError: the first one raised, unwrapped. Any other exception is a bug and is raised in
             an ExceptionGroup.
     """
-    ended = asyncio.Event()
+    done = asyncio.Event()
     errors: list[SwarmPyError] = []
 
-    async def run(work: Coroutine[Any, Any, None]) -> None:
+    async def run(coroutine: Coroutine[Any, Any, None]) -> None:
         try:
-            await work
+            await coroutine
         except SwarmPyError as error:
             errors.append(error)
         finally:
-            ended.set()
+            done.set()
 
     async with TaskGroup() as group:
-        tasks = [group.create_task(run(work)) for work in works]
-        await ended.wait()
+        tasks = [group.create_task(run(coroutine)) for coroutine in coroutines]
+        await done.wait()
         for task in tasks:
             task.cancel()
     if errors:

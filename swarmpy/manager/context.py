@@ -14,76 +14,78 @@ from typing import TypeVar
 
 from swarmpy.errors import Conflict, NotLeader
 from swarmpy.ids import IdSource
-from swarmpy.interfaces import Clock, Consensus, ImageResolver, Neighbours
+from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.manager.auth.admission import admit
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.security.certificates import Authority
-from swarmpy.store.places import Places
+from swarmpy.store.places import WriteSet
 from swarmpy.store.store import Store
-from swarmpy.store.transaction import Editor
-from swarmpy.store.view import NotedView, View
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import TrackedView, View
 
 T = TypeVar("T")
 
 
 @dataclass(eq=False, frozen=True, slots=True)
-class UnderWay:
+class PendingWrite:
     """A proposed write that has not finished, and the parts of the store that it changes."""
 
-    places: Sequence[Places]
-    ended: asyncio.Event = field(default_factory=asyncio.Event)
+    write_sets: Sequence[WriteSet]
+    done: asyncio.Event = field(default_factory=asyncio.Event)
 
 
-class Writes:
+class WriteSequencer:
     """Runs write functions one at a time, in call order, and commits their results concurrently."""
 
     def __init__(self) -> None:
-        self._deciding = asyncio.Lock()
-        self._under_way: set[UnderWay] = set()
+        self._lock = asyncio.Lock()
+        self._pending: set[PendingWrite] = set()
 
-    async def write(self, store: Store, decide: Callable[[Editor], T]) -> T:
+    async def write(self, store: Store, decide: Callable[[Transaction], T]) -> T:
         """Commit what `decide` writes and return its result. Raises as `Store.update`."""
-        async with self._deciding:
+        async with self._lock:
             tx, result = await self._decide(store, decide)
-            write = UnderWay(tx.places())
-            self._under_way.add(write)
+            write = PendingWrite(tx.write_sets())
+            self._pending.add(write)
         try:
             await store.commit(tx)
         finally:
-            self._under_way.remove(write)
-            write.ended.set()
+            self._pending.remove(write)
+            write.done.set()
         return result
 
-    async def _decide(self, store: Store, decide: Callable[[Editor], T]) -> tuple[Editor, T]:
+    async def _decide(
+        self, store: Store, decide: Callable[[Transaction], T]
+    ) -> tuple[Transaction, T]:
         """Run `decide` again until no pending write changes what it read, even if it raised."""
         while True:
-            view = NotedView(store.view)
-            tx = Editor(view)
+            view = TrackedView(store.view)
+            tx = Transaction(view)
             try:
                 result = decide(tx)
             except Exception:
-                if not self._changing(view):
+                if not self._conflicting(view):
                     raise
             else:
-                if not self._changing(view):
+                if not self._conflicting(view):
                     return tx, result
-            for write in self._changing(view):
-                await write.ended.wait()
+            for write in self._conflicting(view):
+                await write.done.wait()
 
-    def _changing(self, view: NotedView) -> list[UnderWay]:
-        return [write for write in self._under_way if view.was_read_at(write.places)]
+    def _conflicting(self, view: TrackedView) -> list[PendingWrite]:
+        return [write for write in self._pending if view.conflicts_with(write.write_sets)]
 
 
 HEARTBEAT_S = 2.0
-TRIES = 10
+WRITE_ATTEMPTS = 10
 """Attempts for a write that fails with Conflict because the data it read has changed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Seat:
+class ManagerContext:
     """The store, this manager's Raft member, and the sources of time, ids and randomness."""
 
     store: Store
@@ -92,14 +94,14 @@ class Seat:
     ids: IdSource
     rng: random.Random
     """Generates token secrets, so it must be a `random.SystemRandom` in production."""
-    neighbours: Neighbours
+    neighbours: GossipMembership
     """This node's view of gossip membership. It is a hint and is never authoritative."""
     settings: ManagerSettings = field(default_factory=ManagerSettings)
     images: ImageResolver | None = None
     """None on a node without a container engine."""
     audit: AuditLog | None = None
     """None in simulations: nothing is recorded."""
-    _writes: Writes = field(default_factory=Writes)
+    _writes: WriteSequencer = field(default_factory=WriteSequencer)
 
     @property
     def node_id(self) -> str:
@@ -115,18 +117,18 @@ class Seat:
         return self.store.view.cluster.spec.heartbeat_s or HEARTBEAT_S
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         return self.consensus.leadership.is_self
 
-    def record(self, entry: AuditEntry) -> None:
+    def record_audit(self, entry: AuditEntry) -> None:
         """Add an entry to this manager's audit log. May be called from any thread."""
         if self.audit is not None:
             entry.at_ms, entry.manager_id = self.now_ms, self.node_id
             self.audit.record(entry)
 
-    def require_lead(self) -> None:
+    def require_leader(self) -> None:
         """Raise NotLeader, with the leader's address, unless this manager is the leader."""
-        if not self.leads:
+        if not self.is_leader:
             raise self.not_leader()
 
     def not_leader(self) -> NotLeader:
@@ -139,9 +141,9 @@ class Seat:
 
     def managers(self) -> list[Node]:
         """Return the current manager nodes: the leader first, then this node."""
-        first = (self.consensus.leadership.leader_id, self.node_id)
+        preferred = (self.consensus.leadership.leader_id, self.node_id)
         managers = self.store.view.nodes.by("manager", "yes")
-        return sorted(managers, key=lambda node: [node.id != one for one in first])
+        return sorted(managers, key=lambda node: [node.id != node_id for node_id in preferred])
 
     def api_addresses(self) -> list[str]:
         """Return the managers' gRPC addresses, the leader's first."""
@@ -157,11 +159,11 @@ class Seat:
         await self.consensus.read_barrier()
         return self.store.view
 
-    async def dry_run(self, decide: Callable[[Editor], T]) -> T:
+    async def dry_run(self, decide: Callable[[Transaction], T]) -> T:
         """Return or raise what `write` would, without committing anything."""
-        return admit(Editor(await self.read()), decide)
+        return admit(Transaction(await self.read()), decide)
 
-    async def write(self, decide: Callable[[Editor], T]) -> T:
+    async def write(self, decide: Callable[[Transaction], T]) -> T:
         """Commit what `decide` writes and return its result.
 
         Writes are serializable: a name that `decide` found unused is still unused when the object
@@ -173,11 +175,11 @@ class Seat:
             Conflict: the data that `decide` read changed during each of ten attempts.
         """
 
-        def decide_as_leader(tx: Editor) -> T:
-            self.require_lead()
+        def decide_as_leader(tx: Transaction) -> T:
+            self.require_leader()
             return admit(tx, decide)
 
-        for _ in range(TRIES - 1):
+        for _ in range(WRITE_ATTEMPTS - 1):
             with suppress(Conflict):
                 return await self._writes.write(self.store, decide_as_leader)
         return await self._writes.write(self.store, decide_as_leader)

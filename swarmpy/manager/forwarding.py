@@ -30,14 +30,22 @@ from swarmpy.manager.auth.credential_check import (
     while_valid,
 )
 from swarmpy.manager.auth.permission import require_control
-from swarmpy.manager.auth.rbac import Subject, let_in
-from swarmpy.manager.cancel_scope import until_first_ends
-from swarmpy.manager.context import Seat
-from swarmpy.manager.server import Behaviour, Caller, Context, Ground, Method, Send, answer_on
+from swarmpy.manager.auth.rbac import Subject, authorize_call
+from swarmpy.manager.cancel_scope import run_until_first_done
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.server import (
+    Behaviour,
+    Context,
+    LeadershipScope,
+    Method,
+    ResponseWriter,
+    Send,
+    invoke,
+)
 from swarmpy.manager.version_gate import require_upgraded
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, impersonation_in
-from swarmpy.rpc.errors_on_the_wire import error_of, leaves_outcome_open
+from swarmpy.rpc.errors_on_the_wire import error_of, is_outcome_unknown
 from swarmpy.rpc.peer import Peer
 
 FORWARDED = "swarmpy-forwarded-by"
@@ -47,30 +55,30 @@ forwarding managers and users of the local socket. The leader authorizes the acc
 """
 AUDITED = "swarmpy-audited"
 """Set by a follower that records the call in its own audit log."""
-HERE = ""
+LOCAL = ""
 """The value of the leader's address when this manager is the leader."""
 RETRY_S = 0.05
-CONNECT_S = 1.0
+CONNECT_TIMEOUT_S = 1.0
 """Timeout for connecting to the leader."""
 LOST_CHECK_S = 0.25
 LOST_CHECKS = 4
 """Consecutive checks that must find the leader deposed and unreachable to abandon a call."""
 
 
-class ControlGate:
+class ControlForwarder:
     """Serves each control API call locally or forwards it to the leader."""
 
     def __init__(
         self,
-        seat: Seat,
+        ctx: ManagerContext,
         transport: Transport,
-        ground: Callable[[], Ground],
+        leadership_scope: Callable[[], LeadershipScope],
         peer_of: Callable[[Context], Peer],
     ) -> None:
         """`leadership_scope` raises NotLeader unless this manager is the leader."""
-        self._seat = seat
+        self._ctx = ctx
         self._transport = transport
-        self._ground = ground
+        self._leadership_scope = leadership_scope
         self._peer_of = peer_of
         self._channels: dict[tuple[str, int], grpc.aio.Channel] = {}
         """Keyed by address and identity version, because a channel keeps its initial
@@ -88,86 +96,90 @@ class ControlGate:
 
         async def behaviour(request: Any, context: Context) -> bytes | None:
             with call_warnings.sent_to_caller(context):
-                return await self._answer(method, request, context)
+                return await self._dispatch(method, request, context)
 
         return behaviour
 
-    async def _answer(self, method: Method, request: Any, context: Context) -> bytes | None:
+    async def _dispatch(self, method: Method, request: Any, context: Context) -> bytes | None:
         """Serve or forward a call. Retry if leadership changed before the call had any effect."""
-        caller, peer = Caller(context), self._peer_of(context)
-        said = dict(context.invocation_metadata() or ())
-        may_forward = FORWARDED not in said
-        give_up_at = self._seat.clock.monotonic() + self._seat.settings.leader_wait_s
+        caller, peer = ResponseWriter(context), self._peer_of(context)
+        metadata = dict(context.invocation_metadata() or ())
+        may_forward = FORWARDED not in metadata
+        deadline = self._ctx.clock.monotonic() + self._ctx.settings.leader_wait_s
         while True:
-            leader = await self._leader(give_up_at, may_forward=may_forward)
+            leader = await self._wait_for_leader(deadline, may_forward=may_forward)
             # Check only now: a manager that has just started has no nodes in its store yet.
-            require_control(self._seat.store.view, peer)
+            require_control(self._ctx.store.view, peer)
             account_id = peer.account_id
             if peer.is_manager:
-                account_id = str(said.get(FOR_ACCOUNT, ""))
-            certificate = certificate_of(peer, said, account_id)
-            impersonated = impersonation_in(said)
+                account_id = str(metadata.get(FOR_ACCOUNT, ""))
+            certificate = certificate_of(peer, metadata, account_id)
+            impersonated = impersonation_in(metadata)
             try:
-                if leader != HERE:
+                if leader != LOCAL:
                     on_behalf = (
                         (FOR_ACCOUNT, account_id),
                         (FOR_CREDENTIAL, certificate.encode()),
-                        *(() if impersonated is None else [self._passed_on(impersonated)]),
+                        *(
+                            ()
+                            if impersonated is None
+                            else [self._impersonation_metadata(impersonated)]
+                        ),
                     )
                     return await self._forward(method, leader, request, caller, context, on_behalf)
-                for shown in (peer.certificate, certificate):
-                    require_valid(self._seat.store.view, shown)
+                for presented in (peer.certificate, certificate):
+                    require_valid(self._ctx.store.view, presented)
                 send: Send = caller.send
                 ACTOR.set(ADMINISTRATOR)
                 if account_id or impersonated:
                     subject = Subject(account_id, impersonated)
-                    request, send = await let_in(self._seat, subject, method, request, send)
-                answer = partial(self._answer_here, method, request, send, caller)
-                return await while_valid(self._seat, certificate, method, answer)
+                    request, send = await authorize_call(self._ctx, subject, method, request, send)
+                serve = partial(self._serve_locally, method, request, send, caller)
+                return await while_valid(self._ctx, certificate, method, serve)
             except NotLeader:
-                done = caller.was_answered or method.streams_request or not may_forward
-                if done or self._seat.clock.monotonic() >= give_up_at:
+                done = caller.has_responded or method.streams_request or not may_forward
+                if done or self._ctx.clock.monotonic() >= deadline:
                     raise
-            await self._seat.clock.sleep(RETRY_S)
+            await self._ctx.clock.sleep(RETRY_S)
 
-    def _passed_on(self, impersonated: Impersonation) -> tuple[str, str]:
+    def _impersonation_metadata(self, impersonated: Impersonation) -> tuple[str, str]:
         """Return the metadata for the leader. Raises WrongState if the leader would ignore it."""
-        leader = self._seat.store.view.nodes.find(self._seat.consensus.leadership.leader_id or "")
+        leader = self._ctx.store.view.nodes.find(self._ctx.consensus.leadership.leader_id or "")
         require_upgraded([] if leader is None else [leader], "impersonate a user")
         return IMPERSONATE, impersonated.encode()
 
-    async def _answer_here(
-        self, method: Method, request: Any, send: Send, caller: Caller
+    async def _serve_locally(
+        self, method: Method, request: Any, send: Send, caller: ResponseWriter
     ) -> bytes | None:
-        ground = self._ground()
+        leadership_scope = self._leadership_scope()
         try:
-            return await answer_on(ground, method, request, send)
+            return await invoke(leadership_scope, method, request, send)
         except NotLeader as error:
-            if method.streams_request and not caller.was_answered:
+            if method.streams_request and not caller.has_responded:
                 # After NotLeader the client would run the command again; it may have started.
-                raise self._leader_gone(method) from error
+                raise self._leader_lost_error(method) from error
             raise
 
-    async def _leader(self, give_up_at: float, *, may_forward: bool) -> str:
+    async def _wait_for_leader(self, deadline: float, *, may_forward: bool) -> str:
         """Return the leader's address, or LOCAL. Wait while there is no leader.
 
         Raises:
             NoLeader: no leader was elected in time.
             NotLeader: another manager is the leader, and the call was already forwarded.
         """
-        seat = self._seat
+        ctx = self._ctx
         while True:
-            if seat.leads:
-                return HERE
-            leadership = seat.consensus.leadership
-            address = seat.leader_address()
-            if address and leadership.leader_id != seat.node_id:
+            if ctx.is_leader:
+                return LOCAL
+            leadership = ctx.consensus.leadership
+            address = ctx.leader_address()
+            if address and leadership.leader_id != ctx.node_id:
                 if not may_forward:
                     raise NotLeader.ask(address)
                 return address
-            if seat.clock.monotonic() >= give_up_at:
-                members = seat.consensus.members()
-                up = len(seat.consensus.reachable() | {seat.node_id})
+            if ctx.clock.monotonic() >= deadline:
+                members = ctx.consensus.members()
+                up = len(ctx.consensus.reachable() | {ctx.node_id})
                 error = NoLeader.counted(up, len(members))
                 if up > len(members) // 2:
                     error.remedy = (
@@ -175,58 +187,58 @@ class ControlGate:
                         "a manager with a full disk cannot vote"
                     )
                 raise error
-            await seat.clock.sleep(RETRY_S)
+            await ctx.clock.sleep(RETRY_S)
 
     async def _forward(
         self,
         method: Method,
         leader: str,
         request: Any,
-        caller: Caller,
+        caller: ResponseWriter,
         context: Context,
         on_behalf: tuple[tuple[str, str], ...],
     ) -> bytes | None:
-        leader_id = self._seat.consensus.leadership.leader_id
-        make = await self._multicallable(method, leader)
-        call = make(
+        leader_id = self._ctx.consensus.leadership.leader_id
+        multicallable = await self._multicallable(method, leader)
+        call = multicallable(
             request,
-            metadata=((FORWARDED, self._seat.node_id), (AUDITED, "1"), *on_behalf),
+            metadata=((FORWARDED, self._ctx.node_id), (AUDITED, "1"), *on_behalf),
             timeout=context.time_remaining(),
         )
         results: list[bytes | None] = []
 
         async def relay() -> None:
             try:
-                if not method.streams_answer:
+                if not method.streams_response:
                     results.append(await call_warnings.received(call))
                     return
-                answers: AsyncIterator[bytes] = call
-                async for answer in answers:
-                    await caller.send(answer)
+                responses: AsyncIterator[bytes] = call
+                async for response in responses:
+                    await caller.send(response)
                 results.append(None)
             except grpc.aio.AioRpcError as error:
-                raise self._meaning(method, error) from error
+                raise self._translate_error(method, error) from error
 
         try:
-            await until_first_ends(relay(), self._until_lost(method, leader_id))
+            await run_until_first_done(relay(), self._until_lost(method, leader_id))
         finally:
             call.cancel()
         if not results:  # this manager is stopping: closing the channel cancelled the call
-            raise self._leader_gone(method)
+            raise self._leader_lost_error(method)
         return results[0]
 
     async def _until_lost(self, method: Method, leader_id: str | None) -> None:
         """Raise once the leader is deposed and unreachable. A deposed leader that is still
         reachable ends the call itself, and can report whether a write was applied.
         """
-        consensus, failed = self._seat.consensus, 0
+        consensus, failed = self._ctx.consensus, 0
         while failed < LOST_CHECKS:
-            await self._seat.clock.sleep(LOST_CHECK_S)
+            await self._ctx.clock.sleep(LOST_CHECK_S)
             is_alive = consensus.leadership.leader_id == leader_id or (
                 leader_id in consensus.reachable()
             )
             failed = 0 if is_alive else failed + 1
-        raise self._leader_gone(method)
+        raise self._leader_lost_error(method)
 
     async def _multicallable(self, method: Method, leader: str) -> Callable[..., Any]:
         """Return the gRPC multicallable for `method` on the leader.
@@ -239,36 +251,40 @@ class ControlGate:
             self._channels[key] = self._transport.channel(leader)
         channel = self._channels[key]
         if channel.get_state(try_to_connect=True) is not grpc.ChannelConnectivity.READY:
-            await self._connected(channel, leader)
-        asks = "stream" if method.streams_request else "unary"
-        answers = "stream" if method.streams_answer else "unary"
-        make: Callable[[str], Callable[..., Any]] = getattr(channel, f"{asks}_{answers}")
-        return make(method.path)
+            await self._connect(channel, leader)
+        request_kind = "stream" if method.streams_request else "unary"
+        response_kind = "stream" if method.streams_response else "unary"
+        multicallable: Callable[[str], Callable[..., Any]] = getattr(
+            channel, f"{request_kind}_{response_kind}"
+        )
+        return multicallable(method.path)
 
-    async def _connected(self, channel: grpc.aio.Channel, leader: str) -> None:
+    async def _connect(self, channel: grpc.aio.Channel, leader: str) -> None:
         try:
-            async with asyncio.timeout(CONNECT_S):
-                await until_first_ends(channel.channel_ready(), self._until_moved(leader))
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                await run_until_first_done(
+                    channel.channel_ready(), self._until_leader_changes(leader)
+                )
         except TimeoutError:
             raise NotLeader.ask(leader) from None
 
-    async def _until_moved(self, leader: str) -> None:
-        while self._seat.leader_address() == leader:
-            await self._seat.clock.sleep(RETRY_S)
-        raise self._seat.not_leader()
+    async def _until_leader_changes(self, leader: str) -> None:
+        while self._ctx.leader_address() == leader:
+            await self._ctx.clock.sleep(RETRY_S)
+        raise self._ctx.not_leader()
 
-    def _meaning(self, method: Method, error: grpc.aio.AioRpcError) -> SwarmPyError:
+    def _translate_error(self, method: Method, error: grpc.aio.AioRpcError) -> SwarmPyError:
         """Translate a forwarding failure. After a broken connection a write's outcome is
         unknown.
         """
-        is_broken = error.code() == grpc.StatusCode.UNAVAILABLE or not method.only_reads
-        if is_broken and leaves_outcome_open(error):
-            return self._leader_gone(method)
+        is_broken = error.code() == grpc.StatusCode.UNAVAILABLE or not method.is_read_only
+        if is_broken and is_outcome_unknown(error):
+            return self._leader_lost_error(method)
         return error_of(error)
 
-    def _leader_gone(self, method: Method) -> SwarmPyError:
-        if method.only_reads:
-            return NotLeader.ask(self._seat.leader_address())
+    def _leader_lost_error(self, method: Method) -> SwarmPyError:
+        if method.is_read_only:
+            return NotLeader.ask(self._ctx.leader_address())
         return OutcomeUnknown(
             f"lost the leader during {method.name}: the operation may have been applied",
             remedy="check the current state, and repeat the command if it had no effect",

@@ -7,70 +7,76 @@ from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
 
-from swarmpy.manager.auth.join import ExpiredTokens
-from swarmpy.manager.brokers.connectivity import ProbeBroker
+from swarmpy.manager.auth.join import TokenExpiryController
+from swarmpy.manager.brokers.connectivity import ConnectivityBroker
 from swarmpy.manager.brokers.exec import ExecBroker
 from swarmpy.manager.brokers.ingress import IngressBroker
 from swarmpy.manager.brokers.logs import LogBroker
-from swarmpy.manager.brokers.stats import Measuring
-from swarmpy.manager.cancel_scope import Leashes
-from swarmpy.manager.certs.acme_certificates import AcmeCertificates
-from swarmpy.manager.certs.ca_rotation import CaRotationDuty
-from swarmpy.manager.certs.host_certificates import HostCertificates
-from swarmpy.manager.context import Seat
+from swarmpy.manager.brokers.stats import StatsCollector
+from swarmpy.manager.cancel_scope import CancelScopeGroup
+from swarmpy.manager.certs.acme_certificates import AcmeIssuer
+from swarmpy.manager.certs.ca_rotation import CaRotator
+from swarmpy.manager.certs.host_certificates import HostCertificateIssuer
+from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.autoscaler import Autoscaler
-from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.controllers.gossip_keys import GossipKeyDuty
-from swarmpy.manager.controllers.outdated_files import OutdatedFiles
-from swarmpy.manager.controllers.quorum import QuorumDuty
-from swarmpy.manager.controllers.registry import ORCHESTRATION_LOOPS, PLACEMENT_LOOPS
-from swarmpy.manager.dispatcher.liveness import Liveness
-from swarmpy.manager.dispatcher.session_registry import Roster
-from swarmpy.manager.dispatcher.statuses import Statuses
+from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.controllers.gossip_keys import GossipKeyRotator
+from swarmpy.manager.controllers.outdated_files import FileVersionReaper
+from swarmpy.manager.controllers.quorum import QuorumReconciler
+from swarmpy.manager.controllers.registry import ORCHESTRATION_CONTROLLERS, PLACEMENT_CONTROLLERS
+from swarmpy.manager.dispatcher.liveness import LivenessMonitor
+from swarmpy.manager.dispatcher.session_registry import SessionRegistry
+from swarmpy.manager.dispatcher.statuses import StatusBatcher
 from swarmpy.task_group import TaskGroup
 
-LOOPS: tuple[type[ControlLoop], ...] = (*PLACEMENT_LOOPS, *ORCHESTRATION_LOOPS, ExpiredTokens)
+CONTROLLERS: tuple[type[Controller], ...] = (
+    *PLACEMENT_CONTROLLERS,
+    *ORCHESTRATION_CONTROLLERS,
+    TokenExpiryController,
+)
 
 
-class Lead:
+class LeaderState:
     """The sessions, brokers and background tasks of one leadership term."""
 
-    def __init__(self, seat: Seat, loops: tuple[type[ControlLoop], ...] = LOOPS) -> None:
-        self._seat = seat
-        self._loops = loops
-        self._leashes = Leashes()
-        self.roster = Roster(seat)
-        self.statuses = Statuses(seat)
-        self.liveness = Liveness(seat, self.roster)
-        self.logs = LogBroker(seat, self.roster)
-        self.execs = ExecBroker(seat, self.roster)
-        self.probes = ProbeBroker(seat, self.roster)
-        self.measuring = Measuring(seat, self.roster)
-        self.autoscaler = Autoscaler(seat, self.measuring)
-        self.ingress = IngressBroker(seat, self.roster)
+    def __init__(
+        self, ctx: ManagerContext, controllers: tuple[type[Controller], ...] = CONTROLLERS
+    ) -> None:
+        self._ctx = ctx
+        self._controllers = controllers
+        self._scopes = CancelScopeGroup()
+        self.sessions = SessionRegistry(ctx)
+        self.statuses = StatusBatcher(ctx)
+        self.liveness = LivenessMonitor(ctx, self.sessions)
+        self.logs = LogBroker(ctx, self.sessions)
+        self.execs = ExecBroker(ctx, self.sessions)
+        self.connectivity = ConnectivityBroker(ctx, self.sessions)
+        self.stats = StatsCollector(ctx, self.sessions)
+        self.autoscaler = Autoscaler(ctx, self.stats)
+        self.ingress = IngressBroker(ctx, self.sessions)
 
-    def held(self) -> AbstractAsyncContextManager[None]:
+    def enter(self) -> AbstractAsyncContextManager[None]:
         """Return a scope that aborts its block with NotLeader when leadership ends."""
-        return self._leashes.held()
+        return self._scopes.enter()
 
     async def run(self) -> None:
         """Run every background task until cancelled. If one fails, all are cancelled."""
-        seat = self._seat
-        async with TaskGroup() as duties:
-            for loop in self._loops:
-                control_loop = loop(seat.store, seat.clock, seat.ids)
-                duties.create_task(control_loop.run(), name=loop.__name__)
-            duties.create_task(self.roster.run(), name="sessions")
-            duties.create_task(self.statuses.run(), name="statuses")
-            duties.create_task(self.liveness.run(), name="liveness")
-            duties.create_task(QuorumDuty(seat).run(), name="quorum")
-            duties.create_task(GossipKeyDuty(seat).run(), name="gossip keys")
-            duties.create_task(CaRotationDuty(seat).run(), name="ca rotation")
-            duties.create_task(self.autoscaler.run(), name="autoscaler")
-            duties.create_task(OutdatedFiles(seat).run(), name="outdated files")
-            duties.create_task(HostCertificates(seat).run(), name="host certificates")
-            duties.create_task(AcmeCertificates(seat).run(), name="acme certificates")
+        ctx = self._ctx
+        async with TaskGroup() as group:
+            for controller_class in self._controllers:
+                controller = controller_class(ctx.store, ctx.clock, ctx.ids)
+                group.create_task(controller.run(), name=controller_class.__name__)
+            group.create_task(self.sessions.run(), name="sessions")
+            group.create_task(self.statuses.run(), name="statuses")
+            group.create_task(self.liveness.run(), name="liveness")
+            group.create_task(QuorumReconciler(ctx).run(), name="quorum")
+            group.create_task(GossipKeyRotator(ctx).run(), name="gossip keys")
+            group.create_task(CaRotator(ctx).run(), name="ca rotation")
+            group.create_task(self.autoscaler.run(), name="autoscaler")
+            group.create_task(FileVersionReaper(ctx).run(), name="outdated files")
+            group.create_task(HostCertificateIssuer(ctx).run(), name="host certificates")
+            group.create_task(AcmeIssuer(ctx).run(), name="acme certificates")
 
-    def end(self) -> None:
+    def close(self) -> None:
         """Abort every stream that depends on this leadership term."""
-        self._leashes.pull(self._seat.not_leader())
+        self._scopes.cancel(self._ctx.not_leader())

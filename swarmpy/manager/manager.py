@@ -17,28 +17,28 @@ import structlog
 
 from swarmpy.errors import SwarmPyError
 from swarmpy.ids import IdSource
-from swarmpy.interfaces import Clock, Consensus, ImageResolver, Neighbours, Transport
+from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver, Transport
 from swarmpy.manager.api.audit import LocalAudit
-from swarmpy.manager.api.nouns import control_parts
+from swarmpy.manager.api.nouns import control_handlers
 from swarmpy.manager.auth.audit import audited, denials_recorded
-from swarmpy.manager.auth.join import AtHome, JoinServer, here
+from swarmpy.manager.auth.join import JoinServer, StoreLoopRunner, run_inline
 from swarmpy.manager.auth.permission import require_manager
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.dispatcher.agents import Agents
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.dispatcher.agents import SessionHandler
 from swarmpy.manager.dispatcher.membership import Membership
-from swarmpy.manager.dispatcher.streams import Streams
-from swarmpy.manager.forwarding import ControlGate
-from swarmpy.manager.leader import LOOPS, Lead
+from swarmpy.manager.dispatcher.streams import AgentStreams
+from swarmpy.manager.forwarding import ControlForwarder
+from swarmpy.manager.leader import CONTROLLERS, LeaderState
 from swarmpy.manager.server import (
     Behaviour,
-    Caller,
     Context,
     Method,
+    ResponseWriter,
     add_to_server,
-    answer_on,
-    methods,
-    whole_stream,
+    bind_methods,
+    complete_stream,
+    invoke,
 )
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.observe.audit_log import AuditLog
@@ -66,11 +66,11 @@ class Manager:
         clock: Clock,
         ids: IdSource,
         rng: random.Random,
-        neighbours: Neighbours,
+        neighbours: GossipMembership,
         settings: ManagerSettings | None = None,
-        loops: tuple[type[ControlLoop], ...] = LOOPS,
-        who_calls: Callable[[Context], Peer] = peer_of,
-        at_home: AtHome = here,
+        controllers: tuple[type[Controller], ...] = CONTROLLERS,
+        identify_peer: Callable[[Context], Peer] = peer_of,
+        on_store_loop: StoreLoopRunner = run_inline,
         images: ImageResolver | None = None,
         audit: AuditLog | None = None,
     ) -> None:
@@ -78,39 +78,45 @@ class Manager:
         `on_store_loop` is needed when another event loop serves the cluster port.
         """
         settings = settings or ManagerSettings()
-        self._seat = Seat(store, consensus, clock, ids, rng, neighbours, settings, images, audit)
+        self._ctx = ManagerContext(
+            store, consensus, clock, ids, rng, neighbours, settings, images, audit
+        )
         self._transport = transport
-        self._loops = loops
-        self._who_calls = who_calls
-        self._held: Lead | None = None
-        self._shall_lead = False
-        self._gate = ControlGate(self._seat, transport, self.lead, who_calls)
-        self.join_server = JoinServer(self._seat, transport, at_home)
+        self._controllers = controllers
+        self._identify_peer = identify_peer
+        self._leader_state: LeaderState | None = None
+        self._should_lead = False
+        self._forwarder = ControlForwarder(self._ctx, transport, self.leader_state, identify_peer)
+        self.join_server = JoinServer(self._ctx, transport, on_store_loop)
 
     def register(self, server: grpc.aio.Server) -> None:
         """Serve Control, Dispatcher and Audit. May be called for several servers."""
         control = control_pb2.DESCRIPTOR.services_by_name["Control"]
-        parts = control_parts(self._seat, self.lead, self._transport)
-        add_to_server(server, control, methods(control, parts), self._for_clients)
+        handlers = control_handlers(self._ctx, self.leader_state, self._transport)
+        add_to_server(server, control, bind_methods(control, handlers), self._control_behaviour)
         dispatcher = dispatcher_pb2.DESCRIPTOR.services_by_name["Dispatcher"]
         agents: list[object] = [
-            Agents(self._seat, self.lead),
-            Membership(self._seat, self.lead),
-            Streams(self._seat, self.lead),
+            SessionHandler(self._ctx, self.leader_state),
+            Membership(self._ctx, self.leader_state),
+            AgentStreams(self._ctx, self.leader_state),
         ]
-        add_to_server(server, dispatcher, methods(dispatcher, agents), self._for_nodes)
+        add_to_server(
+            server, dispatcher, bind_methods(dispatcher, agents), self._dispatcher_behaviour
+        )
         audit = audit_pb2.DESCRIPTOR.services_by_name["Audit"]
-        add_to_server(server, audit, methods(audit, [LocalAudit(self._seat)]), self._for_managers)
+        add_to_server(
+            server, audit, bind_methods(audit, [LocalAudit(self._ctx)]), self._audit_behaviour
+        )
 
     def record(self, entry: AuditEntry) -> None:
         """Add an entry to the audit log. May be called from any thread."""
-        self._seat.record(entry)
+        self._ctx.record_audit(entry)
 
-    def lead(self) -> Lead:
+    def leader_state(self) -> LeaderState:
         """Return the leader-only state. Raises NotLeader."""
-        if self._held is None or not self._seat.leads:
-            raise self._seat.not_leader()
-        return self._held
+        if self._leader_state is None or not self._ctx.is_leader:
+            raise self._ctx.not_leader()
+        return self._leader_state
 
     async def run(self) -> None:
         """Run the leader's tasks whenever this manager is the leader, until cancelled."""
@@ -118,21 +124,21 @@ class Manager:
             async with TaskGroup() as group:
                 leading: asyncio.Task[None] | None = None
                 try:
-                    async for leadership in self._seat.consensus.watch_leadership():
+                    async for leadership in self._ctx.consensus.watch_leadership():
                         if leadership.is_self and leading is None:
-                            self._shall_lead = True
+                            self._should_lead = True
                             leading = group.create_task(self._lead(leadership.term))
                         elif not leadership.is_self and leading is not None:
-                            self._shall_lead = False
+                            self._should_lead = False
                             leading.cancel()
                             await asyncio.wait([leading])
                             leading = None
                 finally:
-                    self._shall_lead = False
+                    self._should_lead = False
                     if leading is not None:
                         leading.cancel()
         finally:
-            await self._gate.close()
+            await self._forwarder.close()
 
     async def _lead(self, term: int) -> None:
         """Run the leader's tasks. If one fails and no other manager takes over, restart them after
@@ -141,63 +147,65 @@ class Manager:
         A task that fails during cancellation hides the cancellation, because its TaskGroup raises
         only the failure. The loop therefore checks `_should_lead` instead.
         """
-        pause_s = RETRY_FIRST_S
+        backoff_s = RETRY_FIRST_S
         while True:
-            log.info("leading", node=self._seat.node_id, term=term)
+            log.info("leading", node=self._ctx.node_id, term=term)
             await self._lead_once()
-            if not self._shall_lead:
+            if not self._should_lead:
                 return
-            await self._hand_over()
-            await self._seat.clock.sleep(pause_s)
-            pause_s = min(2 * pause_s, RETRY_MAX_S)
+            await self._transfer_leadership()
+            await self._ctx.clock.sleep(backoff_s)
+            backoff_s = min(2 * backoff_s, RETRY_MAX_S)
 
     async def _lead_once(self) -> None:
         """Run the leader's tasks. Returns only when one of them has failed."""
-        await self._seat.store.until(lambda view: len(view.clusters) > 0, ("clusters",))
-        lead = Lead(self._seat, self._loops)
-        self._held = lead
+        await self._ctx.store.until(lambda view: len(view.clusters) > 0, ("clusters",))
+        leader_state = LeaderState(self._ctx, self._controllers)
+        self._leader_state = leader_state
         try:
-            await lead.run()
+            await leader_state.run()
         except Exception:  # whatever the cause, another manager may not be affected
-            if self._seat.leads:
-                log.exception("leader_task_failed", node=self._seat.node_id)
+            if self._ctx.is_leader:
+                log.exception("leader_task_failed", node=self._ctx.node_id)
         finally:
-            self._held = None
-            lead.end()
-            log.info("leadership_ended", node=self._seat.node_id)
+            self._leader_state = None
+            leader_state.close()
+            log.info("leadership_ended", node=self._ctx.node_id)
 
-    async def _hand_over(self) -> None:
+    async def _transfer_leadership(self) -> None:
         try:
-            await self._seat.consensus.transfer_leadership()
+            await self._ctx.consensus.transfer_leadership()
         except SwarmPyError as error:
             log.warning("leadership_not_handed_over", error=str(error))
 
-    def _for_clients(self, method: Method) -> Behaviour:
+    def _control_behaviour(self, method: Method) -> Behaviour:
         """Return the gRPC behaviour for a control API method."""
-        return audited(self._seat, method, self._gate.behaviour_of(method), self._who_calls)
+        return audited(self._ctx, method, self._forwarder.behaviour_of(method), self._identify_peer)
 
-    def _for_managers(self, method: Method) -> Behaviour:
+    def _audit_behaviour(self, method: Method) -> Behaviour:
         """Return the gRPC behaviour for a unary method that each manager serves locally."""
 
         async def behaviour(request: bytes, context: Context) -> bytes:
-            peer = self._who_calls(context)
-            with denials_recorded(self._seat, method, context, peer):
-                require_manager(self._seat.store.view, peer)
+            peer = self._identify_peer(context)
+            with denials_recorded(self._ctx, method, context, peer):
+                require_manager(self._ctx.store.view, peer)
             response: bytes = (
-                await method.answer(method.request.FromString(request))
+                await method.handler(method.request.FromString(request))
             ).SerializeToString()
             return response
 
         return behaviour
 
-    def _for_nodes(self, method: Method) -> Behaviour:
+    def _dispatcher_behaviour(self, method: Method) -> Behaviour:
         """Return the gRPC behaviour for a dispatcher method, which only the leader serves."""
 
         async def behaviour(request: Any, context: Context) -> bytes | None:
-            peer = self._who_calls(context)
-            if method.streams_request and not method.streams_answer:
-                request = whole_stream(request, context)
-            with denials_recorded(self._seat, method, context, peer):
-                return await answer_on(self.lead(), method, request, Caller(context).send, peer)
+            peer = self._identify_peer(context)
+            if method.streams_request and not method.streams_response:
+                request = complete_stream(request, context)
+            with denials_recorded(self._ctx, method, context, peer):
+                return await invoke(
+                    self.leader_state(), method, request, ResponseWriter(context).send, peer
+                )
 
         return behaviour

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from swarmpy.core.cluster.keyring import distrusted
+from swarmpy.core.cluster.keyring import distrust_keys
 from swarmpy.pb.objects_pb2 import Cluster
 
 REMOVED_MAX: Final = 128
@@ -13,9 +13,9 @@ Lower: a node that was disconnected from the managers for long may still accept 
 """
 
 
-def remember_removed(cluster: Cluster, node_id: str) -> None:
+def record_node_removal(cluster: Cluster, node_id: str) -> None:
     """Make all nodes ignore this node's gossip, and mark the keys that it had as compromised."""
-    others = [one for one in cluster.removed_node_ids if one != node_id]
+    others = [removed_id for removed_id in cluster.removed_node_ids if removed_id != node_id]
     del cluster.removed_node_ids[:]
     cluster.removed_node_ids.extend([*others, node_id][-REMOVED_MAX:])
-    cluster.gossip_keys.CopyFrom(distrusted(cluster.gossip_keys))
+    cluster.gossip_keys.CopyFrom(distrust_keys(cluster.gossip_keys))

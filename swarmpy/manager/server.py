@@ -28,7 +28,7 @@ from swarmpy.rpc.peer import Peer
 Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
 Send: TypeAlias = Callable[[Any], Awaitable[None]]
 
-LAST_MESSAGE_S = 1.0
+LAST_MESSAGE_TIMEOUT_S = 1.0
 """How long a cancelled call waits for a slow caller to accept the message in flight."""
 
 
@@ -40,15 +40,15 @@ class Method:
     """For example "/swarmpy.v1.Control/ListNodes"."""
     request: type[Message]
     streams_request: bool
-    streams_answer: bool
-    answer: Callable[..., Awaitable[Any]]
+    streams_response: bool
+    handler: Callable[..., Awaitable[Any]]
 
     @property
     def name(self) -> str:
         return self.path.rpartition("/")[2]
 
     @property
-    def only_reads(self) -> bool:
+    def is_read_only(self) -> bool:
         """Whether the RPC has no side effects, so that it is safe to retry."""
         return self.name.startswith(("Get", "List", "Explain", "Watch", "Logs", "Check", "Resolve"))
 
@@ -57,26 +57,30 @@ Behaviour: TypeAlias = Callable[..., Awaitable[Any]]
 """(request or request iterator, context) -> the response, or None after streaming responses."""
 
 
-def methods(service: ServiceDescriptor, parts: Iterable[object]) -> list[Method]:
+def bind_methods(service: ServiceDescriptor, handler_objects: Iterable[object]) -> list[Method]:
     """Return every RPC of `service`, each bound to the one handler object that implements it."""
-    parts = list(parts)
-    return [_method(service, method, parts) for method in service.methods]
+    handler_objects = list(handler_objects)
+    return [_bind_method(service, method, handler_objects) for method in service.methods]
 
 
-def _method(service: ServiceDescriptor, method: MethodDescriptor, parts: list[object]) -> Method:
-    name = snake(method.name)
-    answers = [getattr(part, name) for part in parts if hasattr(part, name)]
-    assert len(answers) == 1, f"{len(answers)} handlers implement {method.full_name}"
+def _bind_method(
+    service: ServiceDescriptor, method: MethodDescriptor, handler_objects: list[object]
+) -> Method:
+    name = snake_case(method.name)
+    matches = [
+        getattr(candidate, name) for candidate in handler_objects if hasattr(candidate, name)
+    ]
+    assert len(matches) == 1, f"{len(matches)} handlers implement {method.full_name}"
     return Method(
         path=f"/{service.full_name}/{method.name}",
         request=GetMessageClass(method.input_type),
         streams_request=method.client_streaming,
-        streams_answer=method.server_streaming,
-        answer=answers[0],
+        streams_response=method.server_streaming,
+        handler=matches[0],
     )
 
 
-def snake(name: str) -> str:
+def snake_case(name: str) -> str:
     """Return "list_nodes" for "ListNodes"."""
     return re.sub(r"(?<!^)(?=[A-Z])", "_", name).lower()
 
@@ -94,63 +98,63 @@ def add_to_server(
 
 
 def _handler(method: Method, behaviour: Behaviour) -> grpc.RpcMethodHandler[Any, Any]:
-    make = {
+    factory = {
         (False, False): grpc.unary_unary_rpc_method_handler,
         (False, True): grpc.unary_stream_rpc_method_handler,
         (True, False): grpc.stream_unary_rpc_method_handler,
         (True, True): grpc.stream_stream_rpc_method_handler,
-    }[method.streams_request, method.streams_answer]
-    return make(behaviour)
+    }[method.streams_request, method.streams_response]
+    return factory(behaviour)
 
 
-class Ground(Protocol):
+class LeadershipScope(Protocol):
     """A scope for leader-only streams, which is cancelled when leadership is lost."""
 
-    def held(self) -> AbstractAsyncContextManager[None]: ...
+    def enter(self) -> AbstractAsyncContextManager[None]: ...
 
 
-async def answer_on(
-    ground: Ground, method: Method, request: Any, send: Send, *who: Peer
+async def invoke(
+    leadership_scope: LeadershipScope, method: Method, request: Any, send: Send, *peer: Peer
 ) -> bytes | None:
     """Decode the request, call the method's handler and encode the response.
 
     A stream is aborted when leadership is lost. A unary call runs to completion, because only the
     Raft log can tell whether its write was committed.
     """
-    if not method.streams_request and not method.streams_answer:
-        return await _answer(method, request, send, *who)
-    async with ground.held():
-        return await _answer(method, request, send, *who)
+    if not method.streams_request and not method.streams_response:
+        return await _call_handler(method, request, send, *peer)
+    async with leadership_scope.enter():
+        return await _call_handler(method, request, send, *peer)
 
 
-async def _answer(method: Method, request: Any, send: Send, *who: Peer) -> bytes | None:
-    read = method.request.FromString
-    wanted = _read_all(request, read) if method.streams_request else read(request)
-    if method.streams_answer:
-        await method.answer(*who, wanted, send)
+async def _call_handler(method: Method, request: Any, send: Send, *peer: Peer) -> bytes | None:
+    parse = method.request.FromString
+    decoded = _parse_all(request, parse) if method.streams_request else parse(request)
+    if method.streams_response:
+        await method.handler(*peer, decoded, send)
         return None
-    answer: Message = await method.answer(*who, wanted)
-    return answer.SerializeToString()
+    response: Message = await method.handler(*peer, decoded)
+    return response.SerializeToString()
 
 
-class Caller:
+class ResponseWriter:
     """Writes the responses of a streaming call."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self.was_answered = False
+        self.has_responded = False
 
     async def send(self, message: Message | bytes) -> None:
         """Write one response. Raises Unavailable if the caller has disconnected."""
         data = message if isinstance(message, bytes) else message.SerializeToString()
-        self.was_answered = True
+        self.has_responded = True
         writing = asyncio.create_task(self._write(data))  # noqa: TID251  awaited right here
         try:
             await asyncio.shield(writing)
         except asyncio.CancelledError:
             # gRPC cannot send the final status while a write is in flight. Without this wait, the
             # caller would hang forever.
-            await asyncio.wait([writing], timeout=LAST_MESSAGE_S)
+            await asyncio.wait([writing], timeout=LAST_MESSAGE_TIMEOUT_S)
             writing.cancel()
             raise
         except grpc.aio.BaseError as error:
@@ -160,7 +164,7 @@ class Caller:
         await self._context.write(data)
 
 
-async def whole_stream(requests: AsyncIterator[bytes], context: Context) -> AsyncIterator[bytes]:
+async def complete_stream(requests: AsyncIterator[bytes], context: Context) -> AsyncIterator[bytes]:
     """Yield the requests of a client-streaming call, and fail if the caller cancelled it.
 
     grpc.aio ends the iterator of a cancelled call as if the caller had finished sending. Sending
@@ -174,15 +178,15 @@ async def whole_stream(requests: AsyncIterator[bytes], context: Context) -> Asyn
 async def prepended(first: bytes, rest: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     """Restore a request stream whose first message was already read."""
     yield first
-    async for one in rest:
-        yield one
+    async for message in rest:
+        yield message
 
 
-async def _read_all(
-    requests: AsyncIterator[bytes], read: Callable[[bytes], Message]
+async def _parse_all(
+    requests: AsyncIterator[bytes], parse: Callable[[bytes], Message]
 ) -> AsyncIterator[Message]:
     try:
         async for request in requests:
-            yield read(request)
+            yield parse(request)
     except grpc.aio.BaseError as error:
         raise Unavailable("the caller disconnected") from error

@@ -22,7 +22,7 @@ class ManagerSettings:
     """
     status_delay_s: float = 0.05
     """Minimum time between two commits of task statuses. Higher: failures are noticed later."""
-    missed_periods: int = 3
+    missed_heartbeats: int = 3
     """Missed heartbeats after which a node is DOWN. Higher: tasks are replaced later."""
     engine_grace_s: float = 15.0
     """How long a node's engine may be unresponsive before the node is DOWN; long enough for an
@@ -42,7 +42,7 @@ class ManagerSettings:
     """Clock skew above which a join is rejected."""
     join_timeout_s: float = 10.0
     """Timeout for a whole join exchange."""
-    silence_s: float = 5.0
+    agent_timeout_s: float = 5.0
     """How long logs and exec wait for an unresponsive node."""
     gossip_keys_check_s: float = 30.0
     """Interval between checks of the gossip keys. Higher: rotations are delayed by up to
@@ -56,7 +56,7 @@ class ManagerSettings:
     """Interval between checks for route hosts that need a certificate. Higher: certificates are
     issued later.
     """
-    autoscale_every_s: float = 15.0
+    autoscale_interval_s: float = 15.0
     """Interval between usage samples of autoscaled services. Higher: slower reaction to load.
     Lower: short spikes trigger scaling, and engines are queried more often.
     """

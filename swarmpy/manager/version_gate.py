@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
 from swarmpy.errors import WrongState
-from swarmpy.manager.events import name_of
+from swarmpy.manager.events import node_display_name
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import ProtocolVersions
 
@@ -18,7 +18,9 @@ def is_upgraded(protocols: Iterable[ProtocolVersions]) -> bool:
 
 def require_upgraded(nodes: Iterable[Node], operation: str) -> None:
     """Raise WrongState unless all of `nodes` have reported dispatcher version 2 or later."""
-    old = sorted(name_of(node) for node in nodes if not is_upgraded(node.description.protocols))
+    old = sorted(
+        node_display_name(node) for node in nodes if not is_upgraded(node.description.protocols)
+    )
     if old:
         raise WrongState(
             f"cannot {operation}: these nodes run an older version or have never connected: "

@@ -15,7 +15,7 @@ from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.interpolate import Expander, InterpolationError
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems, printable
-from swarmpy.manifest.tree import Place
+from swarmpy.manifest.tree import SourcePosition
 
 _BLANKS = " \t\v\f\r\x85\xa0"
 _WHITESPACE = f"{_BLANKS}\n\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(
@@ -36,7 +36,7 @@ _ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True))
 
 @dataclass(frozen=True, slots=True)
 class _Assignment:
-    place: Place
+    place: SourcePosition
     name: str
     value: str | None
     """Without its quotes, but with its escapes. None for a name without a value."""
@@ -111,7 +111,7 @@ def read_raw(text: str, file: str) -> dict[str, str | None]:
             continue
         name, equals, value = line.partition("=")
         if not name:
-            raise _invalid_line(Place(file, number, 1), line)
+            raise _invalid_line(SourcePosition(file, number, 1), line)
         values[name.strip()] = value if equals else None
     return values
 
@@ -122,7 +122,7 @@ def _parse(text: str, file: str) -> Iterator[_Assignment]:
     quote_end = None
     while (start := _skip(_SKIPPED.match, text, position)) < len(text):
         line, counted = line + text.count("\n", counted, start), start
-        place = Place(file, line, 1)
+        place = SourcePosition(file, line, 1)
         follows_quote = quote_end is not None and "\n" not in text[quote_end:start]
         match = _NAME.match(text, start)
         name = match[1].rstrip(_WHITESPACE) if match else ""
@@ -163,7 +163,7 @@ def _skip(match_at: Callable[[str, int], re.Match[str] | None], text: str, posit
     return match.end() if match else position
 
 
-def _invalid_line(place: Place, line: str) -> InvalidManifest:
+def _invalid_line(place: SourcePosition, line: str) -> InvalidManifest:
     return InvalidManifest(printable(f"{place}: expected NAME=value, found {line[:40]!r}"))
 
 

@@ -14,7 +14,15 @@ from swarmpy.manifest.compose.typed_scalars import canonical_form
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.text_file import is_unicode
-from swarmpy.manifest.tree import Entry, Fields, Items, Place, Scalar, TypedScalar, Value
+from swarmpy.manifest.tree import (
+    Entry,
+    MappingNode,
+    Scalar,
+    SequenceNode,
+    SourcePosition,
+    TypedScalar,
+    Value,
+)
 
 NESTING_MAX = 64
 _NAME = "[A-Za-z_][A-Za-z0-9_]*"
@@ -39,7 +47,7 @@ class Expander:
         self._problems = problems
         self._budget = budget
 
-    def expand(self, text: str, place: Place, path: str) -> str:
+    def expand(self, text: str, place: SourcePosition, path: str) -> str:
         """Return `text` with its variables substituted.
 
         Raises:
@@ -49,12 +57,12 @@ class Expander:
         unset: dict[str, None] = {}
         expanded = self._expand(text, place, unset, 0)
         for name in unset:
-            self._problems.suspect(
+            self._problems.warn_possible_cause(
                 place, path, f"variable {name} is not set, using an empty string"
             )
         return expanded
 
-    def _expand(self, text: str, place: Place, unset: dict[str, None], depth: int) -> str:
+    def _expand(self, text: str, place: SourcePosition, unset: dict[str, None], depth: int) -> str:
         if depth > NESTING_MAX:
             raise InterpolationError(f"variables are nested deeper than {NESTING_MAX} levels")
         parts, position = [], 0
@@ -86,7 +94,7 @@ class Expander:
             parts.append(argument)
         return "".join((*parts, text[position:]))
 
-    def _lookup(self, name: str, place: Place) -> str | None:
+    def _lookup(self, name: str, place: SourcePosition) -> str | None:
         value = self._variables.get(name)
         self._budget.charge(place, 1, len(value or ""))
         if value and not is_unicode(value):
@@ -175,18 +183,18 @@ class _TreeInterpolator:
                 except InterpolationError as error:
                     self._problems.add(place, path, str(error))
                     return value
-            case Items(place, items):
+            case SequenceNode(place, items):
                 visited = (
                     self.visit(item, f"{path}[{index}]", typed=typed)
                     for index, item in enumerate(items)
                 )
-                return Items(place, tuple(visited))
-            case Fields(place, entries):
+                return SequenceNode(place, tuple(visited))
+            case MappingNode(place, entries):
                 rebuilt = dict(entries)
                 for key, entry in entries.items():
-                    is_extension = key.startswith("x-") and isinstance(entry.value, Fields)
+                    is_extension = key.startswith("x-") and isinstance(entry.value, MappingNode)
                     inner_path = f"{path}.{key}" if path else key
                     inner = self.visit(entry.value, inner_path, typed=typed and not is_extension)
                     if inner is not entry.value:
-                        rebuilt[key] = Entry(entry.key_place, inner, entry.mark)
-                return Fields(place, rebuilt)
+                        rebuilt[key] = Entry(entry.key_position, inner, entry.merge_tag)
+                return MappingNode(place, rebuilt)

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarmpy.core.container.images import ImageBuild, wanted
+from swarmpy.core.container.images import ImageBuild, used_builds
 from swarmpy.core.validation.stack import STACK_MAX_BYTES
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.compose.context import Context
@@ -19,9 +19,9 @@ from swarmpy.manifest.compose.sources import Scope, Sources
 from swarmpy.manifest.dotenv import layered
 from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.problems import Problems, printable
-from swarmpy.manifest.reader import Reader, is_nothing
+from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.text_file import from_system
-from swarmpy.manifest.traefik.routers import Elsewhere
+from swarmpy.manifest.traefik.routers import DeployedLabels
 from swarmpy.manifest.tree import Scalar, child
 from swarmpy.pb.specs_pb2 import StackSpec
 
@@ -57,7 +57,7 @@ def load_stack(
     name: str | None,
     environment: Mapping[str, str],
     profiles: Collection[str] = (),
-    elsewhere: Elsewhere = tuple,
+    elsewhere: DeployedLabels = tuple,
 ) -> LoadedStack:
     """Return the stack that one or more Compose files describe.
 
@@ -81,7 +81,7 @@ def _load(
     name: str | None,
     environment: Mapping[str, str],
     profiles: Collection[str],
-    elsewhere: Elsewhere,
+    elsewhere: DeployedLabels,
 ) -> LoadedStack:
     directory = paths[0].absolute().parent
     problems = Problems()
@@ -110,7 +110,9 @@ def _load(
         if spec.ByteSize() > STACK_MAX_BYTES:
             spec.ClearField("source")
             problems.warn(file.place, "top level", "the file's text is too large to be stored")
-    return LoadedStack(spec, list(dict.fromkeys(problems.warnings)), wanted(context.builds, spec))
+    return LoadedStack(
+        spec, list(dict.fromkeys(problems.warnings)), used_builds(context.builds, spec)
+    )
 
 
 def _declared_name(paths: Sequence[Path], variables: Mapping[str, str], sources: Sources) -> str:
@@ -118,7 +120,7 @@ def _declared_name(paths: Sequence[Path], variables: Mapping[str, str], sources:
     name = ""
     for path in paths:
         for document in sources.parse(path):
-            if (value := child(document, "name")) and not is_nothing(value):
+            if (value := child(document, "name")) and not is_null_node(value):
                 value = interpolate(value, variables, Problems())  # errors are reported later
                 name = value.text if isinstance(value, Scalar) else ""
     return name if _NAME.fullmatch(name) else re.sub("[^a-z0-9_-]", "", name.lower()).lstrip("_-")

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from itertools import islice
 
 from swarmpy.errors import InvalidManifest
-from swarmpy.manifest.tree import Place
+from swarmpy.manifest.tree import SourcePosition
 
 ERRORS_SHOWN = 50
 ERRORS_MAX = 1000
@@ -19,7 +19,7 @@ CANDIDATES_MAX = 300
 REMEDY = "nothing was deployed; fix the file and deploy again"
 
 
-def nearest(word: str, known: Iterable[str]) -> str:
+def suggest_name(word: str, known: Iterable[str]) -> str:
     """Return "did you mean 'x'?" for the most similar known name, or "" if none is similar."""
     candidates = list(islice(known, CANDIDATES_MAX + 1))
     if len(candidates) > CANDIDATES_MAX or len(word) > MESSAGE_MAX_CHARS:
@@ -42,12 +42,14 @@ class Problems:
     """Errors stop the deployment; warnings do not."""
 
     def __init__(self) -> None:
-        self._errors: set[tuple[Place, str]] = set()
+        self._errors: set[tuple[SourcePosition, str]] = set()
         self.warnings: list[str] = []
         self._possible_causes: list[str] = []
         self._tolerated_because = ""
 
-    def add(self, place: Place, path: str, what: str, expected: str = "", remedy: str = "") -> None:
+    def add(
+        self, place: SourcePosition, path: str, what: str, expected: str = "", remedy: str = ""
+    ) -> None:
         """Record the error `file:line:col path: what, expected ..., remedy`.
 
         Raises:
@@ -59,18 +61,20 @@ class Problems:
         else:
             self._add_error(place, path, message)
 
-    def unknown_key(self, place: Place, path: str, key: str, known: Iterable[str]) -> None:
-        self._add_error(place, path, f"unknown key {key!r}, {nearest(key, known) or 'remove it'}")
+    def unknown_key(self, place: SourcePosition, path: str, key: str, known: Iterable[str]) -> None:
+        self._add_error(
+            place, path, f"unknown key {key!r}, {suggest_name(key, known) or 'remove it'}"
+        )
 
-    def _add_error(self, place: Place, path: str, message: str) -> None:
+    def _add_error(self, place: SourcePosition, path: str, message: str) -> None:
         self._errors.add((place, printable(f"{place} {path}: {message}")))
         if len(self._errors) >= ERRORS_MAX:
             self.raise_if_any()
 
-    def warn(self, place: Place, path: str, message: str) -> None:
+    def warn(self, place: SourcePosition, path: str, message: str) -> None:
         self.warnings.append(printable(f"{place} {path}: {message}"))
 
-    def suspect(self, place: Place, path: str, message: str) -> None:
+    def warn_possible_cause(self, place: SourcePosition, path: str, message: str) -> None:
         """Warn about a possible cause of errors. If there are errors, it is printed with them."""
         self.warn(place, path, message)
         self._possible_causes.append(self.warnings[-1])

@@ -9,17 +9,17 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import TypeVar
 
 from swarmpy.manifest import scalars, units
-from swarmpy.manifest.problems import Problems, nearest
+from swarmpy.manifest.problems import Problems, suggest_name
 from swarmpy.manifest.tree import (
     Entry,
-    Fields,
-    Items,
-    Place,
+    MappingNode,
     Scalar,
+    SequenceNode,
+    SourcePosition,
     TypedScalar,
     Value,
     canonical_text,
-    kind_of,
+    describe_value,
 )
 from swarmpy.pb.types_pb2 import Budget
 
@@ -46,7 +46,7 @@ class Reader:
     def path_of(self, key: str) -> str:
         return f"{self.path}.{key}" if self.path else key
 
-    def place_of(self, key: str) -> Place:
+    def position_of(self, key: str) -> SourcePosition:
         entry = self._fields.entries.get(key)
         return entry.value.place if entry else self.place
 
@@ -58,12 +58,12 @@ class Reader:
         """Return the raw value, or None if it is absent or null."""
         self._known_keys.add(key)
         entry = self._fields.entries.get(key)
-        if entry is None or is_nothing(entry.value):
+        if entry is None or is_null_node(entry.value):
             return None
         return entry.value
 
-    def fault(self, key: str, what: str, expected: str = "", remedy: str = "") -> None:
-        self.problems.add(self.place_of(key), self.path_of(key), what, expected, remedy)
+    def error(self, key: str, what: str, expected: str = "", remedy: str = "") -> None:
+        self.problems.add(self.position_of(key), self.path_of(key), what, expected, remedy)
 
     # Scalars
 
@@ -78,20 +78,20 @@ class Reader:
     ) -> int:
         number = self.scalar(key, "a whole number", scalars.as_integer, default)
         if number < least:
-            self.fault(key, f"{number} is too small", f"{least} or more")
+            self.error(key, f"{number} is too small", f"{least} or more")
             return default
         if number > most:
-            self.fault(key, f"{number} is too large", f"{most} at most")
+            self.error(key, f"{number} is too large", f"{most} at most")
             return default
         return number
 
     def number(self, key: str, default: float = 0.0) -> float:
         number = self.scalar(key, "a number", scalars.as_number, default)
         if number < 0:
-            self.fault(key, f"{number:g} is too small", "0 or more")
+            self.error(key, f"{number:g} is too small", "0 or more")
             return default
         if number > INTEGER_MAX:
-            self.fault(key, f"{number:g} is too large", f"{INTEGER_MAX} at most")
+            self.error(key, f"{number:g} is too large", f"{INTEGER_MAX} at most")
             return default
         return number
 
@@ -131,8 +131,8 @@ class Reader:
             return default
         found = parse(canonical_text(value)) if isinstance(value, Scalar) else None
         if found is None:
-            what = repr(value.text) if isinstance(value, Scalar) else kind_of(value)
-            self.fault(key, f"found {what}", expected)
+            what = repr(value.text) if isinstance(value, Scalar) else describe_value(value)
+            self.error(key, f"found {what}", expected)
             return default
         return found
 
@@ -143,8 +143,8 @@ class Reader:
         value = self.value(key)
         if value is None:
             return
-        if not isinstance(value, Items):
-            self.fault(key, f"found {kind_of(value)}", "a list")
+        if not isinstance(value, SequenceNode):
+            self.error(key, f"found {describe_value(value)}", "a list")
             return
         for number, item in enumerate(value):
             yield f"{self.path_of(key)}[{number}]", item
@@ -164,16 +164,16 @@ class Reader:
             if (text := as_text(item, path, self.problems)) is not None
         ]
 
-    def one_or_more(self, key: str) -> list[str]:
+    def string_or_list(self, key: str) -> list[str]:
         """Return a list of strings; a single string counts as a list of one."""
-        if isinstance(self.value(key), Items):
+        if isinstance(self.value(key), SequenceNode):
             return self.texts(key)
         return [text] if (text := self.text(key)) else []
 
     def pairs(self, key: str) -> dict[str, str | None]:
         """Return NAME -> value from a mapping or a list of NAME=value; None for a bare NAME."""
         value = self.value(key)
-        if isinstance(value, Items):
+        if isinstance(value, SequenceNode):
             pairs: dict[str, str | None] = {}
             for text in self.texts(key):
                 name, equals, item_value = text.partition("=")
@@ -201,17 +201,17 @@ class Reader:
         if outer is None:
             return
         for name, entry in outer._fields.entries.items():
-            empty = Fields(entry.key_place, {})
-            value = empty if is_nothing(entry.value) else entry.value
+            empty = MappingNode(entry.key_position, {})
+            value = empty if is_null_node(entry.value) else entry.value
             reader = Reader(value, outer.path_of(name), self.problems)
-            if isinstance(value, Fields):
+            if isinstance(value, MappingNode):
                 yield name, reader
 
     def texts_by_key(self) -> dict[str, str | None]:
         """Return the whole mapping with string values; null becomes None."""
         found: dict[str, str | None] = {}
         for key, entry in self._fields.entries.items():
-            if is_nothing(entry.value):
+            if is_null_node(entry.value):
                 found[key] = None
             elif isinstance(entry.value, TypedScalar):
                 found[key] = converted_text(entry.value, self.path_of(key), self.problems)
@@ -219,14 +219,14 @@ class Reader:
                 found[key] = text
         return found
 
-    def pass_over(self, reasons: Mapping[str, str]) -> None:
+    def warn_ignored(self, reasons: Mapping[str, str]) -> None:
         """Warn about each of these keys that is present, with the reason why it has no effect."""
         for key, reason in reasons.items():
             if self.has(key):
-                place = self._fields.entries[key].key_place
+                place = self._fields.entries[key].key_position
                 self.problems.warn(place, self.path_of(key), f"has no effect: {reason}")
 
-    def filled(self, key: str) -> dict[str, str]:
+    def string_map(self, key: str) -> dict[str, str]:
         """Like `pairs`, but a name without a value gets an empty string."""
         return {name: value or "" for name, value in self.pairs(key).items()}
 
@@ -235,31 +235,33 @@ class Reader:
         for key, entry in self._fields.entries.items():
             if refused and key in refused:
                 what = f"{key!r} is not supported"
-                self.problems.add(entry.key_place, self.path_of(key), what, remedy=refused[key])
+                self.problems.add(entry.key_position, self.path_of(key), what, remedy=refused[key])
             elif key not in self._known_keys and (not key.startswith("x-") or key == EXTENSION):
                 path = self.path or "top level"
-                self.problems.unknown_key(entry.key_place, path, key, self._known_keys)
-            elif key.startswith("x-s") and key != EXTENSION and nearest(key, (EXTENSION,)):
-                what = f"{key!r} is ignored, {nearest(key, (EXTENSION,))}"
-                self.problems.warn(entry.key_place, self.path or "top level", what)
+                self.problems.unknown_key(entry.key_position, path, key, self._known_keys)
+            elif key.startswith("x-s") and key != EXTENSION and suggest_name(key, (EXTENSION,)):
+                what = f"{key!r} is ignored, {suggest_name(key, (EXTENSION,))}"
+                self.problems.warn(entry.key_position, self.path or "top level", what)
 
 
-def is_nothing(value: Value) -> bool:
+def is_null_node(value: Value) -> bool:
     return isinstance(value, Scalar) and value.plain and scalars.is_null(value.text)
 
 
-def as_fields(value: Value, path: str, problems: Problems) -> Fields:
-    if isinstance(value, Fields):
+def as_fields(value: Value, path: str, problems: Problems) -> MappingNode:
+    if isinstance(value, MappingNode):
         return value
-    if not is_nothing(value):
-        problems.add(value.place, path or "top level", f"found {kind_of(value)}", "a mapping")
-    return Fields(value.place, {})
+    if not is_null_node(value):
+        problems.add(
+            value.place, path or "top level", f"found {describe_value(value)}", "a mapping"
+        )
+    return MappingNode(value.place, {})
 
 
 def as_text(value: Value, path: str, problems: Problems) -> str | None:
     if isinstance(value, Scalar):
         return value.text
-    problems.add(value.place, path, f"found {kind_of(value)}", "text")
+    problems.add(value.place, path, f"found {describe_value(value)}", "text")
     return None
 
 

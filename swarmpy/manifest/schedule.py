@@ -12,10 +12,10 @@ SCHEDULE_MAX_CHARS = 1000
 def check_schedule(cron: Reader, key: str, schedule: str, zone: str) -> None:
     """Record an error at `key` if the schedule or the time zone is invalid."""
     if len(schedule) > SCHEDULE_MAX_CHARS:
-        cron.fault(key, "is too long", f"at most {SCHEDULE_MAX_CHARS} characters")
+        cron.error(key, "is too long", f"at most {SCHEDULE_MAX_CHARS} characters")
         return
     try:
         parse(schedule, zone)
     except InvalidInput as error:
         what, _, expected = error.message.partition(", expected ")
-        cron.fault(key, what, expected, error.remedy)
+        cron.error(key, what, expected, error.remedy)

@@ -8,12 +8,12 @@ from typing import TypeAlias
 
 RESET = "!reset"
 OVERRIDE = "!override"
-MARKS = (RESET, OVERRIDE)
+MERGE_TAGS = (RESET, OVERRIDE)
 """Compose's merge tags: `!reset` removes a key, `!override` replaces its value without merging."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Place:
+class SourcePosition:
     """A source position. Lines and columns count from 1."""
 
     file: str
@@ -26,7 +26,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Scalar:
-    place: Place
+    place: SourcePosition
     text: str
     plain: bool
     """True if written without quotes, so that it can be a number, a boolean or null."""
@@ -41,10 +41,10 @@ class TypedScalar(Scalar):
 
 
 @dataclass(frozen=True, slots=True)
-class Items:
+class SequenceNode:
     """A YAML sequence."""
 
-    place: Place
+    place: SourcePosition
     items: tuple[Value, ...]
 
     def __iter__(self) -> Iterator[Value]:
@@ -53,34 +53,34 @@ class Items:
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    key_place: Place
+    key_position: SourcePosition
     value: Value
-    mark: str = ""
+    merge_tag: str = ""
     """The merge tag of the value: one of MARKS, or "" for a normal merge."""
 
 
 @dataclass(frozen=True, slots=True)
-class Fields:
+class MappingNode:
     """A YAML mapping."""
 
-    place: Place
+    place: SourcePosition
     entries: Mapping[str, Entry]
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.entries)
 
 
-Value: TypeAlias = Scalar | Items | Fields
+Value: TypeAlias = Scalar | SequenceNode | MappingNode
 
 
-def kind_of(value: Value) -> str:
+def describe_value(value: Value) -> str:
     """Describe a value for an error message."""
     match value:
         case Scalar():
             return "text" if not value.plain else f"{value.text!r}" if value.text else "nothing"
-        case Items():
+        case SequenceNode():
             return "a list"
-        case Fields():
+        case MappingNode():
             return "a mapping"
 
 
@@ -90,7 +90,7 @@ def canonical_text(scalar: Scalar) -> str:
 
 def child(value: Value | None, key: str) -> Value | None:
     """Return the value under `key`; None if it is absent or `value` is not a mapping."""
-    entry = value.entries.get(key) if isinstance(value, Fields) else None
+    entry = value.entries.get(key) if isinstance(value, MappingNode) else None
     return entry.value if entry else None
 
 
@@ -105,10 +105,10 @@ def scalars_in(value: Value | None) -> Iterator[Scalar]:
     match value:
         case Scalar():
             yield value
-        case Items():
+        case SequenceNode():
             for item in value:
                 yield from scalars_in(item)
-        case Fields():
+        case MappingNode():
             for entry in value.entries.values():
                 yield from scalars_in(entry.value)
         case None:
@@ -126,7 +126,7 @@ class TreeSizes:
         if isinstance(value, Scalar):
             return 1, len(value.text)
         if id(value) not in self._cache:
-            if isinstance(value, Items):
+            if isinstance(value, SequenceNode):
                 sizes = [self.measure(item) for item in value.items]
             else:
                 sizes = [self.measure(entry.value) for entry in value.entries.values()]

@@ -18,7 +18,16 @@ from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.json_text import json_as_yaml
 from swarmpy.manifest.limits import INPUT_MAX_BYTES, WRITTEN_VALUES_MAX, ExpansionBudget
 from swarmpy.manifest.problems import REMEDY, Problems, printable
-from swarmpy.manifest.tree import MARKS, RESET, Entry, Fields, Items, Place, Scalar, Value
+from swarmpy.manifest.tree import (
+    MERGE_TAGS,
+    RESET,
+    Entry,
+    MappingNode,
+    Scalar,
+    SequenceNode,
+    SourcePosition,
+    Value,
+)
 from swarmpy.manifest.yaml_compat import hide_indicators, rename_anchors, restore_indicators
 
 BYTES_MAX = INPUT_MAX_BYTES
@@ -47,12 +56,12 @@ def read_yaml(text: str, file: str) -> Value:
     Raises:
         InvalidManifest: as `read_documents`, or there are several documents.
     """
-    documents = read_documents(text, file, most=1)
-    return documents[0] if documents else Fields(Place(file, 1, 1), {})
+    documents = read_documents(text, file, max_documents=1)
+    return documents[0] if documents else MappingNode(SourcePosition(file, 1, 1), {})
 
 
 def read_documents(
-    text: str, file: str, most: int = DOCUMENTS_MAX, *, lenient: Problems | None = None
+    text: str, file: str, max_documents: int = DOCUMENTS_MAX, *, lenient: Problems | None = None
 ) -> list[Value]:
     """Return every document of `text`.
 
@@ -69,20 +78,24 @@ def read_documents(
     text = json_as_yaml(text)
     try:
         try:
-            return _Builder(text, file, lenient).documents(most)
+            return _Builder(text, file, lenient).documents(max_documents)
         except yaml.MarkedYAMLError as error:
             if error.context not in {"while scanning an anchor", "while scanning an alias"}:
                 raise
-            return _Builder(rename_anchors(text), file, lenient).documents(most)
+            return _Builder(rename_anchors(text), file, lenient).documents(max_documents)
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
-        place = Place(file, mark.line + 1, mark.column + 1) if mark else Place(file, 1, 1)
+        place = (
+            SourcePosition(file, mark.line + 1, mark.column + 1)
+            if mark
+            else SourcePosition(file, 1, 1)
+        )
         problem = error.problem or error.context or "invalid YAML"
         what = _explain(problem, text[mark.index :][:1] if mark else "")
         raise InvalidManifest(printable(f"{place}: {what}"), remedy=REMEDY) from None
     except yaml.reader.ReaderError as error:
         before = text.encode()[: error.position].decode(errors="ignore")
-        place = Place(file, before.count("\n") + 1, len(before) - before.rfind("\n"))
+        place = SourcePosition(file, before.count("\n") + 1, len(before) - before.rfind("\n"))
         what = f"control character U+{error.character:04X} is not allowed in YAML, remove it"
         raise InvalidManifest(f"{place}: {what}", remedy=REMEDY) from None
 
@@ -151,7 +164,7 @@ class _Builder:
             self._deepest = depth
         if depth > self._deepest:
             self._reach(event, depth)
-        mark = event.tag if event.tag in MARKS else ""
+        mark = event.tag if event.tag in MERGE_TAGS else ""
         value: Value
         if isinstance(event, yaml.ScalarEvent):
             value = self._scalar(event, place)
@@ -186,9 +199,9 @@ class _Builder:
             raise self._error(event, f"tag {event.tag} is not supported here, remove it")
         self._lenient.warn(self._place(event), "tag", f"{event.tag} is unknown and has no effect")
 
-    def _scalar(self, event: Any, place: Place) -> Scalar:
+    def _scalar(self, event: Any, place: SourcePosition) -> Scalar:
         text = restore_indicators(event.value) if self._has_placeholders else event.value
-        if event.tag is None or event.tag in MARKS:
+        if event.tag is None or event.tag in MERGE_TAGS:
             return Scalar(place, text, not event.style)
         if event.tag == f"{_CORE}binary":
             try:
@@ -199,15 +212,15 @@ class _Builder:
             self._unknown_tag(event)
         return Scalar(place, text, event.tag in _PLAIN_TAGS)
 
-    def _sequence(self, place: Place, depth: int) -> Items:
+    def _sequence(self, place: SourcePosition, depth: int) -> SequenceNode:
         items = []
         while not isinstance(event := self._next_event(), yaml.SequenceEndEvent):
             item, mark = self._value(event, depth + 1)
             if mark != RESET:
                 items.append(item)
-        return Items(place, tuple(items))
+        return SequenceNode(place, tuple(items))
 
-    def _mapping(self, event: Any, depth: int) -> Fields:
+    def _mapping(self, event: Any, depth: int) -> MappingNode:
         entries: dict[str, Entry] = {}
         merged: list[Value] = []
         while not isinstance(key_event := self._next_event(), yaml.MappingEndEvent):
@@ -216,22 +229,22 @@ class _Builder:
                 raise self._error(key_event, "a key must be text")
             value, mark = self._value(self._next_event(), depth + 1)
             if key.plain and key.text == "<<":
-                merged.extend(value.items if isinstance(value, Items) else (value,))
+                merged.extend(value.items if isinstance(value, SequenceNode) else (value,))
             elif key.text in entries:
-                first = entries[key.text].key_place
+                first = entries[key.text].key_position
                 self._problems.add(key.place, key.text, f"duplicate key, first defined at {first}")
             else:
                 entries[key.text] = Entry(key.place, value, mark)
         for source in merged:
-            if not isinstance(source, Fields):
+            if not isinstance(source, MappingNode):
                 raise self._error(event, "<< needs a mapping, or a list of mappings")
             for name, entry in source.entries.items():
                 entries.setdefault(name, entry)
-        return Fields(self._place(event), entries)
+        return MappingNode(self._place(event), entries)
 
-    def _place(self, event: Any) -> Place:
+    def _place(self, event: Any) -> SourcePosition:
         start = event.start_mark
-        return Place(self._file, start.line + 1, start.column + 1)
+        return SourcePosition(self._file, start.line + 1, start.column + 1)
 
     def _error(self, event: Any, message: str) -> InvalidManifest:
         return InvalidManifest(printable(f"{self._place(event)}: {message}"), remedy=REMEDY)

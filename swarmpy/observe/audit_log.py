@@ -77,7 +77,9 @@ class AuditLog:
     def read(self, query: AuditQuery) -> AuditEntries:
         """Return the newest matching entries. It blocks, so call it in a thread."""
         limit = limit_of(query)
-        return merge([_search(one, query, limit) for one in (self._calls, self._denials)], limit)
+        return merge(
+            [_search(series, query, limit) for series in (self._calls, self._denials)], limit
+        )
 
     def close(self) -> None:
         for series in (self._calls, self._denials):

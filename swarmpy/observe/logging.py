@@ -79,7 +79,7 @@ def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
             remedy=f"use one of {', '.join(LEVELS)}",
         )
     if stream.isatty():
-        ending: list[Any] = [
+        renderers: list[Any] = [
             structlog.processors.TimeStamper(fmt="%H:%M:%S", utc=False),
             structlog.dev.ConsoleRenderer(
                 colors="NO_COLOR" not in environ,
@@ -87,7 +87,7 @@ def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
             ),
         ]
     else:
-        ending = [
+        renderers = [
             structlog.processors.TimeStamper(fmt="iso"),
             structlog.processors.ExceptionRenderer(
                 structlog.tracebacks.ExceptionDictTransformer(show_locals=False)
@@ -99,8 +99,8 @@ def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
         processors=[
             structlog.contextvars.merge_contextvars,
             structlog.processors.add_log_level,
-            hide_secrets,
-            *ending,
+            redact_secrets,
+            *renderers,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(
             logging.getLevelNamesMapping()[name.upper()]
@@ -110,7 +110,7 @@ def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
     )
 
 
-def hide_secrets(
+def redact_secrets(
     _logger: Any, _method: str, event: MutableMapping[str, Any]
 ) -> MutableMapping[str, Any]:
     """Redact fields whose names suggest a secret, and join tokens in all string fields."""

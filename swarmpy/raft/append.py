@@ -44,7 +44,7 @@ def without_truncation(log: RaftLog, append: Append) -> tuple[Append, int]:
     commit_index = min(append.commit_index, verified)
     if log.term_at(append.prev_index) != append.prev_term:
         return Append(append.prev_index, append.prev_term, append.entries, commit_index), verified
-    known = _known(log, append.entries)
+    known = _count_matching(log, append.entries)
     if known == len(append.entries):
         return Append(log.last_index, log.last_term, [], commit_index), verified
     if known:
@@ -53,7 +53,7 @@ def without_truncation(log: RaftLog, append: Append) -> tuple[Append, int]:
     return Append(append.prev_index, append.prev_term, append.entries, commit_index), verified
 
 
-def where_to_go_on(log: RaftLog, append: Append, commit_index: int) -> int:
+def next_index_hint(log: RaftLog, append: Append, commit_index: int) -> int:
     """Return the index from which the leader should retry after a rejected append.
 
     Skips the whole conflicting term, but never goes back to committed entries.
@@ -76,7 +76,7 @@ def _above_base(log: RaftLog, append: Append) -> Append:
     return Append(base, log.entries[0][2], rest, append.commit_index)
 
 
-def _known(log: RaftLog, entries: list[Entry]) -> int:
+def _count_matching(log: RaftLog, entries: list[Entry]) -> int:
     """Return the number of leading entries that are already in the log."""
     for position, (_, index, term) in enumerate(entries):
         if log.term_at(index) != term:

@@ -13,17 +13,17 @@ from swarmpy.pb.raft_pb2 import RaftFrame, RaftReadReply
 from swarmpy.raft.elections import Elections
 from swarmpy.raft.follower import Follower
 from swarmpy.raft.pysyncobj_adapter import Core, Role
-from swarmpy.raft.reads import Reads
+from swarmpy.raft.reads import ReadIndex
 from swarmpy.raft.replication import Replication, Send
-from swarmpy.raft.transport.frames import Heard
+from swarmpy.raft.transport.frames import ParsedFrame
 
 FROM_LEADER = frozenset({"append", "snapshot_chunk", "read_probe"})
-ANSWERS = frozenset(
+REPLIES = frozenset(
     {"append_reply", "snapshot_reply", "read_reply", "vote_reply", "pre_vote_reply"}
 )
 
 
-class Dispatch:
+class FrameRouter:
     """Routes frames. An OSError from the log propagates, and the pending reply is not sent."""
 
     def __init__(
@@ -32,7 +32,7 @@ class Dispatch:
         elections: Elections,
         follower: Follower,
         replication: Replication,
-        reads: Reads,
+        reads: ReadIndex,
         send: Send,
     ) -> None:
         self._core = core
@@ -61,25 +61,25 @@ class Dispatch:
             "ping": lambda _peer, _frame: None,
         }
 
-    def receive(self, peer: str, heard: Heard) -> None:
-        frame, kind = heard.frame, heard.kind
-        if kind in FROM_LEADER and not self._is_followed(peer, frame.term):
+    def receive(self, peer: str, parsed: ParsedFrame) -> None:
+        frame, kind = parsed.frame, parsed.kind
+        if kind in FROM_LEADER and not self._accept_leader(peer, frame.term):
             return
-        if kind in ANSWERS and not self._is_current(kind, frame.term):
+        if kind in REPLIES and not self._is_current(kind, frame.term):
             return
-        if heard.append is not None:
-            self._follower.append(peer, heard.append)
+        if parsed.append is not None:
+            self._follower.append(peer, parsed.append)
         else:
             self._handlers[kind](peer, frame)
 
-    def _is_followed(self, peer: str, term: int) -> bool:
+    def _accept_leader(self, peer: str, term: int) -> bool:
         if term < self._core.term:
-            self._follower.refuse(peer)
+            self._follower.reject_stale_leader(peer)
             return False
         if term > self._core.term:
             self._core.adopt_term(term)
         assert self._core.role is not Role.LEADER, f"{peer} is also leader in term {term}"
-        self._elections.heard_leader()
+        self._elections.record_leader_contact()
         return True
 
     def _is_current(self, kind: str, term: int) -> bool:
@@ -89,21 +89,21 @@ class Dispatch:
         return term == self._core.term or kind == "pre_vote_reply"
 
     def _append_reply(self, peer: str, frame: RaftFrame) -> None:
-        if self._replication.answered(peer, frame.append_reply):
-            self._core.note_answer(peer)
+        if self._replication.handle_append_reply(peer, frame.append_reply):
+            self._core.record_response(peer)
 
     def _snapshot_reply(self, peer: str, frame: RaftFrame) -> None:
-        self._replication.chunk_answered(peer, frame.snapshot_reply, frame.term)
-        self._core.note_answer(peer)
+        self._replication.handle_snapshot_reply(peer, frame.snapshot_reply, frame.term)
+        self._core.record_response(peer)
 
     def _read_probe(self, peer: str, frame: RaftFrame) -> None:
-        self._core.hear_leader(peer, frame.term)
+        self._core.receive_heartbeat(peer, frame.term)
         reply = RaftReadReply(round=frame.read_probe.round)
         self._send(peer, RaftFrame(term=frame.term, read_reply=reply).SerializeToString())
 
     def _read_reply(self, peer: str, frame: RaftFrame) -> None:
         if self._core.role is Role.LEADER:
-            self._reads.answered(peer, frame.read_reply)
+            self._reads.handle_reply(peer, frame.read_reply)
 
     def _timeout_now(self, peer: str, frame: RaftFrame) -> None:
         if frame.term == self._core.term:

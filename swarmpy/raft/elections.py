@@ -33,7 +33,7 @@ from swarmpy.raft.storage.full_disk import FullDisk
 from swarmpy.raft.storage.log import RaftLog
 
 NEVER = float("inf")
-AT_ONCE = float("-inf")
+IMMEDIATELY = float("-inf")
 """Election deadline that makes the core campaign in the current step."""
 FULL_DISK_TIMEOUTS = 4
 """Election timeouts that a member with a full disk skips before it campaigns."""
@@ -61,16 +61,16 @@ class Elections:
         self._rng = rng
         self._settings = settings
         self._now = now
-        self._heard_at = AT_ONCE
+        self._leader_contact_at = IMMEDIATELY
         self._broken: set[str] = set()
         """Peers whose links are down."""
-        self._doubted: str | None = None
+        self._suspected: str | None = None
         """The leader whose broken link has already shortened the election timeout."""
         self._round = 0
         self._granted: set[str] | None = None
         """The members that granted a pre-vote, or None if no pre-vote is in progress."""
         self._voters: set[str] = set()
-        self._sent_by_leader = False
+        self._is_transfer = False
         self._skipped = 0
         """Election timeouts skipped because of a full disk since the last leader contact."""
         self._polled: set[str] = set()
@@ -81,13 +81,13 @@ class Elections:
         """Return a randomized election timeout."""
         return self._rng.uniform(self._settings.election_min_s, self._settings.election_max_s)
 
-    def hears_leader(self) -> bool:
+    def has_live_leader(self) -> bool:
         """Return whether this member is the leader or is in recent contact with one."""
         if self.core.role is Role.LEADER:
             return True
-        lately = self._now() - self._heard_at < self._settings.election_min_s
+        is_recent = self._now() - self._leader_contact_at < self._settings.election_min_s
         leader = self.core.leader_id
-        return lately and leader is not None and leader not in self._broken
+        return is_recent and leader is not None and leader not in self._broken
 
     def link_changed(self, peer: str, *, up: bool) -> None:
         """Record that a link went up or down. `tick` acts on it."""
@@ -96,35 +96,35 @@ class Elections:
         else:
             self._broken.add(peer)
 
-    def heard_leader(self) -> None:
+    def record_leader_contact(self) -> None:
         """Record a frame from the leader of the current term."""
-        self._heard_at = self._now()
+        self._leader_contact_at = self._now()
         self._skipped = 0
         self._granted = None
-        self._sent_by_leader = False
+        self._is_transfer = False
 
-    def wait(self) -> None:
+    def reset_timer(self) -> None:
         """Restart the election timer with a full timeout."""
-        self.core.hold_election_at(self._now() + self.timeout_s())
+        self.core.set_election_deadline(self._now() + self.timeout_s())
 
     def tick(self) -> None:
         """Start a pre-vote if the election timeout has elapsed."""
         if self.core.role is Role.LEADER:
             return
         if not self._may_lead:
-            self.core.hold_election_at(NEVER)
+            self.core.set_election_deadline(NEVER)
             return
-        if self.core.election_at == NEVER:
-            self.wait()
-        self._doubt_lost_leader()
-        if not AT_ONCE < self.core.election_at < self._now():
+        if self.core.election_deadline == NEVER:
+            self.reset_timer()
+        self._suspect_disconnected_leader()
+        if not IMMEDIATELY < self.core.election_deadline < self._now():
             return
         if self._defers_to_others():
             self._skipped += 1
-            self.wait()
+            self.reset_timer()
             self.core.forget_leader()
         else:
-            self._ask_all()
+            self._start_pre_vote()
 
     def _defers_to_others(self) -> bool:
         if self._full_disk.blocks_log:
@@ -132,16 +132,16 @@ class Elections:
         is_alone = len(self._log.members) == 1
         return self._full_disk.is_full and not is_alone and self._skipped < FULL_DISK_TIMEOUTS
 
-    def _doubt_lost_leader(self) -> None:
+    def _suspect_disconnected_leader(self) -> None:
         """Shorten the election timeout, once each time the link to the leader breaks."""
         leader = self.core.leader_id
         if leader not in self._broken:
-            self._doubted = None
-        elif self._doubted != leader:
-            self._doubted = leader
+            self._suspected = None
+        elif self._suspected != leader:
+            self._suspected = leader
             settings = self._settings
             soon = self._rng.uniform(settings.lost_link_min_s, settings.lost_link_max_s)
-            self.core.hold_election_at(min(self.core.election_at, self._now() + soon))
+            self.core.set_election_deadline(min(self.core.election_deadline, self._now() + soon))
 
     @property
     def _may_lead(self) -> bool:
@@ -155,10 +155,10 @@ class Elections:
 
     # --- as a candidate
 
-    def _ask_all(self) -> None:
-        self.wait()
+    def _start_pre_vote(self) -> None:
+        self.reset_timer()
         self.core.forget_leader()
-        self._sent_by_leader = False
+        self._is_transfer = False
         self._round += 1
         self._granted = {self._node_id} & self._log.members.keys()
         request = RaftPreVoteRequest(
@@ -198,16 +198,16 @@ class Elections:
         assert self._granted is not None
         if len(self._granted) >= quorum_size(self._log.members):
             self._granted = None
-            self.core.hold_election_at(AT_ONCE)
+            self.core.set_election_deadline(IMMEDIATELY)
 
     def timeout_now(self, peer: str) -> None:
         """Campaign immediately, because the leader is transferring leadership to this member."""
-        is_asked = peer == self.core.leader_id and self._node_id in self._log.members
-        if is_asked and self._full_disk.has_room():
-            self._sent_by_leader = True
-            self.core.hold_election_at(AT_ONCE)
+        is_from_leader = peer == self.core.leader_id and self._node_id in self._log.members
+        if is_from_leader and self._full_disk.has_room():
+            self._is_transfer = True
+            self.core.set_election_deadline(IMMEDIATELY)
 
-    def ask_for_vote(self, peer: str) -> None:
+    def request_vote(self, peer: str) -> None:
         """Send a vote request for the core, after the new term and its own vote are durable.
 
         The core always counts its own vote. `vote_reply` compensates if this member is not a voter.
@@ -216,7 +216,7 @@ class Elections:
         request = RaftVoteRequest(
             last_index=self._log.last_index,
             last_term=self._log.last_term,
-            transfer=self._sent_by_leader,
+            transfer=self._is_transfer,
         )
         frame = RaftFrame(term=self.core.term, vote_request=request)
         self._send(peer, frame.SerializeToString())
@@ -240,7 +240,7 @@ class Elections:
             return
         last = (self._log.last_term, self._log.last_index)
         granted = (
-            not self.hears_leader()
+            not self.has_live_leader()
             and not self._full_disk.blocks_log
             and term > self.core.term
             and (request.last_term, request.last_index) >= last
@@ -250,7 +250,7 @@ class Elections:
         self._send(peer, frame.SerializeToString())
 
     def vote_request(self, peer: str, term: int, request: RaftVoteRequest) -> None:
-        if self.hears_leader() and not request.transfer:
+        if self.has_live_leader() and not request.transfer:
             return
         if term > self.core.term:
             self.core.adopt_term(term)

@@ -14,7 +14,7 @@ class Failures:
         self._first: Exception | None = None
 
     @property
-    def are_none(self) -> bool:
+    def is_empty(self) -> bool:
         return self._first is None
 
     async def raise_first(self) -> None:

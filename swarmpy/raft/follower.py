@@ -13,24 +13,24 @@ from swarmpy.pb.raft_pb2 import (
     RaftSnapshotChunk,
     RaftSnapshotReply,
 )
-from swarmpy.raft.append import Append, where_to_go_on, without_truncation
+from swarmpy.raft.append import Append, next_index_hint, without_truncation
 from swarmpy.raft.pysyncobj_adapter import Core
 from swarmpy.raft.replication import Send
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.snapshot_file import Snapshot
-from swarmpy.raft.transfer import Incoming
+from swarmpy.raft.transfer import IncomingSnapshot
 
 log = structlog.get_logger()
 
 
 @dataclass(slots=True)
-class _Held:
+class _PendingAck:
     """An acknowledgement that is waiting for a disk sync."""
 
     leader: str
     term: int
     match_index: int
-    told_index: int
+    acked_index: int
     """The index acknowledged so far. It advances as more entries become durable."""
 
 
@@ -42,7 +42,7 @@ class Follower:
         core: Core,
         log: RaftLog,
         send: Send,
-        incoming: Incoming,
+        incoming: IncomingSnapshot,
         on_snapshot: Callable[[str, Snapshot], None],
     ) -> None:
         self._core = core
@@ -50,54 +50,54 @@ class Follower:
         self._send = send
         self._incoming = incoming
         self._on_snapshot = on_snapshot
-        self._held: _Held | None = None
+        self._pending_ack: _PendingAck | None = None
 
-    def append(self, leader: str, wanted: Append) -> None:
+    def append(self, leader: str, received: Append) -> None:
         """Add entries to the log; they are acknowledged when they are durable."""
-        append, verified = without_truncation(self._log, wanted)
+        append, verified = without_truncation(self._log, received)
         prev = (append.prev_index, append.prev_term)
         term = self._core.term
         if not self._core.append(leader, term, prev, append.entries, append.commit_index):
-            self._reject(leader, wanted)
-        elif wanted.entries:
+            self._reject(leader, received)
+        elif received.entries:
             durable_index = self._log.durable_index
-            told_index = 0 if verified <= durable_index else durable_index
-            self._held = _Held(leader, term, verified, told_index)
+            acked_index = 0 if verified <= durable_index else durable_index
+            self._pending_ack = _PendingAck(leader, term, verified, acked_index)
             self.acknowledge()
         else:
             self.confirm(leader, min(verified, self._log.durable_index))
 
     def acknowledge(self) -> None:
         """Acknowledge the entries that have become durable."""
-        held = self._held
-        if held is None:
+        pending = self._pending_ack
+        if pending is None:
             return
-        if held.term != self._core.term:
-            self._held = None
+        if pending.term != self._core.term:
+            self._pending_ack = None
             return
-        match_index = min(held.match_index, self._log.durable_index)
-        if match_index > held.told_index:
-            held.told_index = match_index
-            self.confirm(held.leader, match_index)
-        if match_index == held.match_index:
-            self._held = None
+        match_index = min(pending.match_index, self._log.durable_index)
+        if match_index > pending.acked_index:
+            pending.acked_index = match_index
+            self.confirm(pending.leader, match_index)
+        if match_index == pending.match_index:
+            self._pending_ack = None
 
     def confirm(self, leader: str, match_index: int) -> None:
         """Report that the log is durable and matches the leader's up to `match_index`."""
         self._reply(leader, RaftAppendReply(success=True, match_index=match_index))
 
-    def refuse(self, leader: str) -> None:
+    def reject_stale_leader(self, leader: str) -> None:
         """Reject a leader of an older term, which makes it step down."""
         self._reply(leader, RaftAppendReply(success=False))
 
     def chunk(self, leader: str, chunk: RaftSnapshotChunk) -> None:
         """Accept a snapshot chunk and request the next one."""
-        self._core.hear_leader(leader, self._core.term)
+        self._core.receive_heartbeat(leader, self._core.term)
         index = chunk.header.index
         if index <= self._core.applied_index:
             self.confirm(leader, min(index, self._log.durable_index))
             return
-        next_offset = self._incoming.take(chunk)
+        next_offset = self._incoming.add_chunk(chunk)
         reply = RaftSnapshotReply(index=index, next_offset=next_offset)
         frame = RaftFrame(term=self._core.term, snapshot_reply=reply)
         self._send(leader, frame.SerializeToString())
@@ -109,7 +109,7 @@ class Follower:
                 self._on_snapshot(leader, snapshot)
 
     def _reject(self, leader: str, append: Append) -> None:
-        next_index = where_to_go_on(self._log, append, self._core.commit_index)
+        next_index = next_index_hint(self._log, append, self._core.commit_index)
         reply = RaftAppendReply(
             success=False, rejected_prev_index=append.prev_index, next_index=next_index
         )

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 from swarmpy.interfaces import Leadership
 
-REMEMBERED = 64
+QUEUE_MAX = 64
 """Changes queued for a slow watcher. Beyond that, the oldest are dropped, never the newest."""
 
 
@@ -16,14 +16,14 @@ class LeadershipWatch:
     """Holds the current leadership and a queue for each watcher."""
 
     def __init__(self, term: int) -> None:
-        self.now = Leadership(term=term, leader_id=None, is_self=False)
+        self.current = Leadership(term=term, leader_id=None, is_self=False)
         self._watchers: dict[asyncio.Event, deque[Leadership]] = {}
 
     def publish(self, leadership: Leadership) -> bool:
         """Notify all watchers. Returns False if nothing has changed."""
-        if leadership == self.now:
+        if leadership == self.current:
             return False
-        self.now = leadership
+        self.current = leadership
         for event, changes in self._watchers.items():
             changes.append(leadership)
             event.set()
@@ -32,7 +32,7 @@ class LeadershipWatch:
     async def watch(self) -> AsyncIterator[Leadership]:
         """Yield the current leadership, then every change."""
         event = asyncio.Event()
-        changes = deque([self.now], maxlen=REMEMBERED)
+        changes = deque([self.current], maxlen=QUEUE_MAX)
         self._watchers[event] = changes
         try:
             while True:

@@ -17,21 +17,21 @@ import structlog
 from swarmpy.errors import NotLeader, Unavailable
 from swarmpy.interfaces import Clock
 from swarmpy.raft.commit import quorum_size
-from swarmpy.raft.member import Member
+from swarmpy.raft.member import Replica
 from swarmpy.raft.pysyncobj_adapter import Role
 from swarmpy.raft.settings import RaftSettings
 
 log = structlog.get_logger()
 
 
-class Handover:
+class LeadershipTransfer:
     """Transfers the leadership of one member."""
 
-    def __init__(self, member: Member, clock: Clock, settings: RaftSettings) -> None:
+    def __init__(self, member: Replica, clock: Clock, settings: RaftSettings) -> None:
         self._member = member
         self._clock = clock
         self._settings = settings
-        self._one_at_a_time = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def transfer(self) -> None:
         """Transfer leadership to the most up-to-date follower that has disk space.
@@ -40,10 +40,10 @@ class Handover:
             NotLeader: this member is not the leader.
             Unavailable: no follower could take over; this member is still the leader.
         """
-        if not self._member.core.leads_fully:
+        if not self._member.core.is_established_leader:
             raise NotLeader.ask(self._member.leader_address)
         await self._transfer()
-        if self._leads():
+        if self._is_leader():
             raise Unavailable(
                 "no other manager could take over leadership",
                 remedy="check that the other managers are up and have disk space, then repeat",
@@ -56,25 +56,25 @@ class Handover:
         while True:
             await member.leads_with_full_disk.wait()
             term = member.core.term
-            if self._leads() and member.full_disk.is_full:
+            if self._is_leader() and member.full_disk.is_full:
                 await self._transfer()
-                if self._leads() and refused_in_term != term:
+                if self._is_leader() and refused_in_term != term:
                     refused_in_term = term
                     log.error(
                         "raft_leadership_not_transferred",
                         **member.full_disk.fields,
                         reason="its disk is full, and no quorum of other managers has disk space",
                     )
-                if self._leads():
+                if self._is_leader():
                     await self._clock.sleep(self._settings.space_check_s)
             member.leads_with_full_disk.clear()
 
     async def _transfer(self) -> None:
-        async with self._one_at_a_time:
-            if self._leads():
-                await self._poll_and_hand_over()
+        async with self._lock:
+            if self._is_leader():
+                await self._poll_and_transfer()
 
-    async def _poll_and_hand_over(self) -> None:
+    async def _poll_and_transfer(self) -> None:
         member = self._member
         # With a full disk the poll can fail for a long time, so keep rejecting writes instead of
         # pausing.
@@ -82,7 +82,7 @@ class Handover:
         try:
             if candidates := await self._candidates():
                 member.proposals.paused = True
-                await self._hand_over_to_one_of(candidates)
+                await self._transfer_to_one_of(candidates)
         finally:
             member.proposals.paused = False
 
@@ -92,15 +92,15 @@ class Handover:
         needed = quorum_size(member.log.members) if member.full_disk.is_full else 1
         if len(member.log.members.keys() - {member.node_id}) < needed:
             return set()
-        answered = member.elections.poll_followers()
+        responders = member.elections.poll_followers()
         timeout_s = self._settings.election_min_s
         if not await member.poll_while_leader(
-            lambda: len(answered) >= needed, self._clock, timeout_s
+            lambda: len(responders) >= needed, self._clock, timeout_s
         ):
             return set()
-        return answered
+        return responders
 
-    async def _hand_over_to_one_of(self, candidates: set[str]) -> None:
+    async def _transfer_to_one_of(self, candidates: set[str]) -> None:
         member, replication = self._member, self._member.replication
 
         def successor() -> str | None:
@@ -117,10 +117,10 @@ class Handover:
         if member.full_disk.is_full:
             fields = member.full_disk.fields
             log.warning("raft_leadership_transfer", **fields, to=peer, reason="its disk is full")
-        replication.hand_over(peer, member.core.term)
+        replication.send_timeout_now(peer, member.core.term)
         await member.poll_while_leader(
-            lambda: not self._leads(), self._clock, self._settings.election_max_s
+            lambda: not self._is_leader(), self._clock, self._settings.election_max_s
         )
 
-    def _leads(self) -> bool:
+    def _is_leader(self) -> bool:
         return self._member.core.role is Role.LEADER

@@ -25,19 +25,19 @@ class LogIds:
     def __init__(self, node_id: str, raft_log: RaftLog) -> None:
         self._node_id = node_id
         self._log = raft_log
-        self._heard: dict[str, int] = {node_id: raft_log.log_id}
+        self._received: dict[str, int] = {node_id: raft_log.log_id}
         self._refused: dict[str, int] = {}
-        self._mark = RaftFrame(log_id=raft_log.log_id).SerializeToString()
+        self._suffix = RaftFrame(log_id=raft_log.log_id).SerializeToString()
 
-    def marking(self, send: Send) -> Send:
+    def with_log_id(self, send: Send) -> Send:
         """Wrap `send` to append this member's log id, which works because protobuf merges
         concatenated messages. Source: protobuf.dev/programming-guides/encoding, "Last One Wins".
         """
-        return lambda peer, frame: send(peer, frame + self._mark)
+        return lambda peer, frame: send(peer, frame + self._suffix)
 
-    def believes(self, peer: str, frame: RaftFrame) -> bool:
+    def accepts(self, peer: str, frame: RaftFrame) -> bool:
         """Record a frame's log id and return whether it matches the sender's membership."""
-        self._heard[peer] = frame.log_id
+        self._received[peer] = frame.log_id
         voter = self._log.members.get(peer)
         if voter is None or voter.log_id in {0, frame.log_id}:
             self._refused.pop(peer, None)
@@ -47,15 +47,15 @@ class LogIds:
             log.error("raft_peer_lost_its_log", node=self._node_id, peer=peer)
         return False
 
-    def has_lost(self, peer: str) -> bool:
+    def has_lost_log(self, peer: str) -> bool:
         """Return whether a member uses a different log than the one it joined with."""
         return peer in self._refused
 
     def of(self, peer: str) -> int:
         """Return the last log id received from a node, or 0."""
-        return self._heard.get(peer, 0)
+        return self._received.get(peer, 0)
 
-    def noted(self, members: Members) -> Members:
+    def fill_in(self, members: Members) -> Members:
         """Return the members with missing log ids filled in from received frames."""
         return {
             node_id: voter if voter.log_id else replace(voter, log_id=self.of(node_id))

@@ -19,15 +19,15 @@ import structlog
 from swarmpy.errors import NotLeader
 from swarmpy.interfaces import Clock, Leadership, PeerNetwork, StateMachine
 from swarmpy.raft.commit import commit_up_to
-from swarmpy.raft.dispatch import Dispatch
+from swarmpy.raft.dispatch import FrameRouter
 from swarmpy.raft.elections import Elections
 from swarmpy.raft.follower import Follower
 from swarmpy.raft.leadership import LeadershipWatch
 from swarmpy.raft.log_ids import LogIds
 from swarmpy.raft.proposals import Proposals
 from swarmpy.raft.pysyncobj_adapter import Core, Role
-from swarmpy.raft.reachable import Reachable
-from swarmpy.raft.reads import Reads
+from swarmpy.raft.reachable import Reachability
+from swarmpy.raft.reads import ReadIndex
 from swarmpy.raft.replication import Replication
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.commands import TRANSACTION, Entry
@@ -35,14 +35,14 @@ from swarmpy.raft.storage.full_disk import FullDisk
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore
-from swarmpy.raft.transfer import Incoming
+from swarmpy.raft.transfer import IncomingSnapshot
 from swarmpy.raft.transport.frames import parse
 from swarmpy.raft.voters import Voters
 
 log = structlog.get_logger()
 
 
-class Member:
+class Replica:
     """Implements `pysyncobj_adapter.CoreOwner`. The log must already be recovered."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - dependencies are injected
@@ -51,7 +51,7 @@ class Member:
         raft_log: RaftLog,
         store: SnapshotStore,
         full_disk: FullDisk,
-        machine: StateMachine,
+        state_machine: StateMachine,
         network: PeerNetwork,
         rng: random.Random,
         settings: RaftSettings,
@@ -62,26 +62,26 @@ class Member:
         """`sync` is called after a write that must be made durable."""
         self.node_id = node_id
         self.log = raft_log
-        self._machine = machine
+        self._state_machine = state_machine
         self._settings = settings
         self._now = now
         self._inbox: deque[tuple[str, bytes]] = deque()
         self.full_disk = full_disk
         self.leads_with_full_disk = asyncio.Event()
         self.log_ids = LogIds(node_id, raft_log)
-        send = self.log_ids.marking(network.send)
+        send = self.log_ids.with_log_id(network.send)
         self.elections = Elections(node_id, raft_log, full_disk, send, rng, settings, self.now)
         self.core = Core(node_id, raft_log, self, settings)
         self.elections.core = self.core
         self.proposals = Proposals(raft_log, full_disk, settings)
-        self.reads = Reads(node_id, self.core, send)
+        self.reads = ReadIndex(node_id, self.core, send)
         self.replication = Replication(raft_log, store, send, settings, self.now)
         self.voters = Voters(node_id, raft_log, self.core, self.replication, network)
-        self.reachable = Reachable(send, settings.election_min_s)
+        self.reachable = Reachability(send, settings.election_min_s)
         self.leadership = LeadershipWatch(self.core.term)
-        incoming = Incoming(settings.snapshot_bytes)
+        incoming = IncomingSnapshot(settings.snapshot_bytes)
         self._follower = Follower(self.core, raft_log, send, incoming, on_snapshot)
-        self._dispatch = Dispatch(
+        self._dispatch = FrameRouter(
             self.core,
             self.elections,
             self._follower,
@@ -94,14 +94,14 @@ class Member:
 
     # --- inputs
 
-    def begin(self, snapshot: Snapshot | None) -> None:
+    def start(self, snapshot: Snapshot | None) -> None:
         """Start from the recovered state. A sole member elects itself immediately."""
         if snapshot is not None:
-            self._machine.restore(snapshot.state)
-            self.core.rest_on(snapshot.index)
-        self.voters.adopt()
+            self._state_machine.restore(snapshot.state)
+            self.core.set_applied(snapshot.index)
+        self.voters.refresh()
         if list(self.log.members) == [self.node_id]:
-            self.core.hold_election_at(self._now)
+            self.core.set_election_deadline(self._now)
 
     def deliver(self, peer: str, frame: bytes) -> None:
         """Queue a frame for the next step."""
@@ -118,11 +118,11 @@ class Member:
             return
         if snapshot.index > self.core.applied_index:
             if self.log.term_at(snapshot.index) == snapshot.term:
-                self.log.rest_on(snapshot.index, snapshot.members)
+                self.log.set_snapshot_base(snapshot.index, snapshot.members)
             else:
                 self.log.restart_at(snapshot.index, snapshot.term, snapshot.members)
-            self._machine.restore(snapshot.state)
-            self.core.rest_on(snapshot.index)
+            self._state_machine.restore(snapshot.state)
+            self.core.set_applied(snapshot.index)
             log.info("raft_snapshot_installed", index=snapshot.index, leader=leader)
         self._follower.confirm(leader, min(snapshot.index, self.log.durable_index))
 
@@ -132,17 +132,17 @@ class Member:
         term = self.log.term_at(index)
         members = self.log.members_at(index)
         assert term is not None
-        return Snapshot(index, term, members, await self._machine.snapshot())
+        return Snapshot(index, term, members, await self._state_machine.snapshot())
 
     def snapshot_saved(self, snapshot: Snapshot) -> None:
         """Compact the log up to a durable snapshot, keeping the last `snapshot_keep` entries."""
-        self.log.rest_on(snapshot.index, snapshot.members)
+        self.log.set_snapshot_base(snapshot.index, snapshot.members)
         keep_from = snapshot.index - self._settings.snapshot_keep
-        self.log.forget_below(max(self.log.first_index, keep_from))
+        self.log.compact(max(self.log.first_index, keep_from))
 
     # --- the step
 
-    def turn(self, now: float) -> None:
+    def step(self, now: float) -> None:
         """Process all pending input.
 
         Raises:
@@ -161,8 +161,8 @@ class Member:
             self.replication.send_new(self.core.term, self.core.commit_index)
         with self.full_disk:
             self.core.tick()
-        self.voters.adopt()
-        self._lead()
+        self.voters.refresh()
+        self._run_leader_work()
         self._write()
         self._follower.acknowledge()
         self.publish()
@@ -193,26 +193,28 @@ class Member:
         self.reachable.ping_if_due(self.voters.others, self.core.term, now)
 
     @property
-    def has_untold(self) -> bool:
+    def has_unsent_commit(self) -> bool:
         """Whether some follower has not been sent a commit index that covers the whole log."""
-        return not self.replication.has_told(self.log.last_index)
+        return not self.replication.has_sent_commit(self.log.last_index)
 
-    def tell_commit(self, index: int) -> None:
+    def send_commit(self, index: int) -> None:
         """Send the commit index to followers, unless appends have already carried `index`."""
-        if not self.replication.has_told(index):
-            self.replication.tell_commit(self.core.term, self.core.commit_index)
+        if not self.replication.has_sent_commit(index):
+            self.replication.send_commit(self.core.term, self.core.commit_index)
 
     def publish(self) -> None:
         """Publish the leadership if it has changed."""
-        was, core = self.leadership.now, self.core
-        term, leader, leads = core.term, core.leader_id, core.leads_fully
-        if (term, leader, leads) != (was.term, was.leader_id, was.is_self):
-            self.leadership.publish(Leadership(term, leader, leads))
-            log.info("raft_leadership", node=self.node_id, term=term, leader=leader, is_self=leads)
+        previous, core = self.leadership.current, self.core
+        term, leader, is_leader = core.term, core.leader_id, core.is_established_leader
+        if (term, leader, is_leader) != (previous.term, previous.leader_id, previous.is_self):
+            self.leadership.publish(Leadership(term, leader, is_leader))
+            log.info(
+                "raft_leadership", node=self.node_id, term=term, leader=leader, is_self=is_leader
+            )
 
     def stop(self) -> None:
         """Fail all pending proposals and reads. Nothing is sent or written afterwards."""
-        self._end_lead()
+        self._end_leadership()
         self.leadership.publish(Leadership(self.core.term, None, is_self=False))
 
     @property
@@ -241,8 +243,8 @@ class Member:
     def election_timeout_s(self) -> float:
         return self.elections.timeout_s()
 
-    def ask_for_vote(self, peer: str) -> None:
-        self.elections.ask_for_vote(peer)
+    def request_vote(self, peer: str) -> None:
+        self.elections.request_vote(peer)
 
     def grant_vote(self, peer: str) -> None:
         self.elections.grant_vote(peer)
@@ -259,40 +261,40 @@ class Member:
         return commit_up_to(self.log, self.core.term, durable, wanted, committed)
 
     def apply(self, entries: list[Entry]) -> None:
-        apply = self._machine.apply
+        apply = self._state_machine.apply
         for command, index, _ in entries:
             if command[0] == TRANSACTION:
                 apply(index, command[1:])
         self.proposals.applied(entries[0][1], entries[-1][1])
 
-    def role_changed(self, was: Role, role: Role) -> None:
+    def role_changed(self, previous: Role, role: Role) -> None:
         if role is Role.LEADER:
             self.voters.start_leading()
-        elif was is Role.LEADER:
-            self._end_lead()
-            self.elections.wait()
+        elif previous is Role.LEADER:
+            self._end_leadership()
+            self.elections.reset_timer()
 
     # --- internals
 
     def _receive(self, peer: str, data: bytes) -> None:
-        heard = parse(data)
-        if heard is None:
+        parsed = parse(data)
+        if parsed is None:
             log.warning("raft_frame_dropped", peer=peer, bytes=len(data))
             return
-        if not self.log_ids.believes(peer, heard.frame):
+        if not self.log_ids.accepts(peer, parsed.frame):
             return
-        self.reachable.heard(peer, self._now)
+        self.reachable.record_contact(peer, self._now)
         with self.full_disk:
-            self._dispatch.receive(peer, heard)
-        self.voters.adopt()
+            self._dispatch.receive(peer, parsed)
+        self.voters.refresh()
 
     def _append_proposals(self) -> None:
         if self.core.role is Role.LEADER and self.proposals.has_more:
             with self.full_disk:
                 self.proposals.append_group(self.core.term)
-            self.voters.adopt()
+            self.voters.refresh()
 
-    def _lead(self) -> None:
+    def _run_leader_work(self) -> None:
         """Serve pending reads, and step down once this member's removal is committed."""
         if self.core.role is not Role.LEADER:
             return
@@ -301,12 +303,12 @@ class Member:
         is_removed = self.node_id not in self.log.members
         if is_removed and self.core.commit_index >= self.log.members_index:
             successor = self.replication.most_advanced(self.log.members)
-            self.tell_commit(self.core.commit_index)
+            self.send_commit(self.core.commit_index)
             if successor is not None:
-                self.replication.hand_over(successor, self.core.term)
+                self.replication.send_timeout_now(successor, self.core.term)
             self.core.step_down()
 
-    def _end_lead(self) -> None:
+    def _end_leadership(self) -> None:
         self.proposals.fail_all("")
         self.proposals.paused = False
         self.reads.fail_all(NotLeader.ask(""))

@@ -19,8 +19,8 @@ import structlog
 from swarmpy.errors import InvalidInput, NotLeader, StorageCorrupt, SwarmPyError
 from swarmpy.interfaces import Clock, Disk, Leadership, PeerNetwork, StateMachine
 from swarmpy.raft.failures import Failures
-from swarmpy.raft.leadership_transfer import Handover
-from swarmpy.raft.member import Member
+from swarmpy.raft.leadership_transfer import LeadershipTransfer
+from swarmpy.raft.member import Replica
 from swarmpy.raft.membership import Membership
 from swarmpy.raft.pysyncobj_adapter import Role
 from swarmpy.raft.settings import RaftSettings
@@ -30,7 +30,7 @@ from swarmpy.raft.storage.group_commit import GroupCommit
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.recovery import bootstrap as begin_log
 from swarmpy.raft.storage.recovery import recover
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshot_writer import SnapshotWriter
@@ -38,42 +38,42 @@ from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.task_group import TaskGroup
 
 
-class Turns:
+class StepScheduler:
     """Runs steps one at a time between `start` and `stop`, and none after a failure."""
 
-    def __init__(self, turn: Callable[[], None], failures: Failures) -> None:
-        self._turn = turn
+    def __init__(self, step: Callable[[], None], failures: Failures) -> None:
+        self._step = step
         self._failures = failures
         self._loop: asyncio.AbstractEventLoop | None = None
         """None while stopped."""
-        self._is_due = False
-        self._is_taken = False
+        self._is_scheduled = False
+        self._is_running = False
 
-    def begin(self) -> None:
+    def start(self) -> None:
         self._loop = asyncio.get_running_loop()
         self.soon()
 
-    def end(self) -> None:
+    def stop(self) -> None:
         self._loop = None
 
     def soon(self) -> None:
         """Schedule one step for the next loop iteration, shared by all callers until then."""
-        if self._loop is not None and not self._is_due:
-            self._is_due = True
-            self._loop.call_soon(self._take_due)
+        if self._loop is not None and not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.call_soon(self._run_scheduled)
 
     def now(self) -> None:
         """Run a step immediately, or schedule one if a step is already running."""
-        if self._is_taken:
+        if self._is_running:
             self.soon()
-        elif self._loop is not None and self._failures.are_none:
-            self._is_taken = True
+        elif self._loop is not None and self._failures.is_empty:
+            self._is_running = True
             with self._failures:
-                self._turn()
-            self._is_taken = False
+                self._step()
+            self._is_running = False
 
-    def _take_due(self) -> None:
-        self._is_due = False
+    def _run_scheduled(self) -> None:
+        self._is_scheduled = False
         self.now()
 
 
@@ -96,7 +96,7 @@ class RaftNode:
         directory: Path,
         clock: Clock,
         rng: random.Random,
-        sealing: Sealing,
+        encryption: Encryption,
         settings: RaftSettings | None = None,
         *,
         hostname: str = "",
@@ -110,23 +110,23 @@ class RaftNode:
         self._settings = settings or RaftSettings()
         self._directory = directory
         self._store = SnapshotStore(
-            disk, directory / "snapshots", clock, self._settings.snapshot_chunk_bytes, sealing
+            disk, directory / "snapshots", clock, self._settings.snapshot_chunk_bytes, encryption
         )
         self._log = RaftLog(
             Segments(
                 disk,
                 directory / "log",
                 self._settings.segment_bytes,
-                sealing,
+                encryption,
                 self._settings.log_ahead_bytes,
             )
         )
         self._full_disk = FullDisk(
             node_id, hostname, disk, directory, self._log, self._settings, clock.monotonic
         )
-        self._untold = asyncio.Event()
+        self._commit_unsent = asyncio.Event()
         self._failures = Failures()
-        self._turns = Turns(self._take_turn, self._failures)
+        self._steps = StepScheduler(self._step, self._failures)
         self._commit = GroupCommit(self._log, self._on_durable, self._failures)
         self._running = False
 
@@ -144,7 +144,7 @@ class RaftNode:
         snapshot = recover(self._log, self._store, self._settings.snapshot_keep)
         if bootstrap is not None:
             begin_log(self._log, bootstrap)
-        self._member = Member(
+        self._member = Replica(
             self._node_id,
             self._log,
             self._store,
@@ -158,13 +158,13 @@ class RaftNode:
             self._commit.sync,
         )
         self._snapshots = SnapshotWriter(
-            self._member, self._store, self._clock, self._settings, self._turns.soon
+            self._member, self._store, self._clock, self._settings, self._steps.soon
         )
-        self._membership = Membership(self._member, self._proposed, self._clock, self._settings)
-        self._handover = Handover(self._member, self._clock, self._settings)
+        self._membership = Membership(self._member, self._enqueue, self._clock, self._settings)
+        self._leadership_transfer = LeadershipTransfer(self._member, self._clock, self._settings)
         self._network.set_handlers(self._on_frames, self._on_link)
         await self._network.start()
-        self._member.begin(snapshot)
+        self._member.start(snapshot)
 
     async def run(self) -> None:
         """Run Raft until cancelled.
@@ -174,21 +174,21 @@ class RaftNode:
                 considers written may be lost.
         """
         self._running = True
-        self._turns.begin()
+        self._steps.start()
         try:
             async with TaskGroup() as tasks:
                 tasks.create_task(self._failures.raise_first())
                 tasks.create_task(self._tick())
-                tasks.create_task(self._tell_the_rest())
+                tasks.create_task(self._send_delayed_commits())
                 tasks.create_task(self._snapshots.run())
-                tasks.create_task(self._handover.run())
-                tasks.create_task(self._membership.note_log_ids())
+                tasks.create_task(self._leadership_transfer.run())
+                tasks.create_task(self._membership.record_log_ids())
         except BaseExceptionGroup as failures:
-            raise self._first(failures) from failures
+            raise self._root_cause(failures) from failures
         finally:
             self._running = False
-            self._turns.end()
-            self._commit.end()
+            self._steps.stop()
+            self._commit.stop()
             self._member.stop()
 
     async def close(self) -> None:
@@ -205,7 +205,7 @@ class RaftNode:
 
     @property
     def leadership(self) -> Leadership:
-        return self._member.leadership.now
+        return self._member.leadership.current
 
     def watch_leadership(self) -> AsyncIterator[Leadership]:
         return self._member.leadership.watch()
@@ -214,8 +214,8 @@ class RaftNode:
         return addresses_of(self._log.members)
 
     def reachable(self) -> frozenset[str]:
-        heard = self._member.reachable.among(self._log.members, self._clock.monotonic())
-        return heard | ({self._node_id} & self._log.members.keys())
+        reachable_peers = self._member.reachable.among(self._log.members, self._clock.monotonic())
+        return reachable_peers | ({self._node_id} & self._log.members.keys())
 
     async def propose(self, entry: bytes) -> int:
         if len(entry) > self._settings.proposal_bytes:
@@ -225,14 +225,14 @@ class RaftNode:
                 remedy="split it into several smaller changes",
             )
         proposals = self._member.proposals
-        while proposals.are_full:
-            await proposals.room()
-        return await self._proposed(transaction(entry))
+        while proposals.is_full:
+            await proposals.wait_for_capacity()
+        return await self._enqueue(transaction(entry))
 
     async def read_barrier(self) -> None:
-        if not (self._running and self._member.core.leads_fully):
+        if not (self._running and self._member.core.is_established_leader):
             raise NotLeader.ask(self._member.leader_address)
-        self._turns.soon()
+        self._steps.soon()
         await self._member.reads.barrier()
 
     async def add_member(self, node_id: str, address: str) -> None:
@@ -242,11 +242,11 @@ class RaftNode:
         await self._membership.remove(node_id)
 
     async def transfer_leadership(self) -> None:
-        await self._handover.transfer()
+        await self._leadership_transfer.transfer()
 
     # --- internals
 
-    def _proposed(self, command: bytes) -> asyncio.Future[int]:
+    def _enqueue(self, command: bytes) -> asyncio.Future[int]:
         """Queue a command and return a future for its index.
 
         This is not a coroutine: a membership change must be queued in the state that it was based
@@ -258,17 +258,17 @@ class RaftNode:
         joins_others = proposals.has_more
         applied = proposals.add(command)
         if not joins_others:
-            (self._turns.now if proposals.is_lone else self._turns.soon)()
+            (self._steps.now if proposals.is_unbatched else self._steps.soon)()
         return applied
 
     def _on_frames(self, peer: str, frames: Sequence[bytes]) -> None:
         for frame in frames:
             self._member.deliver(peer, frame)
-        self._turns.now()
+        self._steps.now()
 
     def _on_durable(self) -> None:
         if self._member.became_durable():
-            self._turns.now()
+            self._steps.now()
 
     def _on_link(self, peer: str, up: bool) -> None:
         log.info("raft_link", node=self._node_id, peer=peer, up=up)
@@ -277,30 +277,30 @@ class RaftNode:
     def _received_snapshot(self, leader: str, snapshot: Snapshot) -> None:
         self._snapshots.received(leader, snapshot)
 
-    def _take_turn(self) -> None:
-        self._member.turn(self._clock.monotonic())
-        if not self._untold.is_set() and self._member.has_untold:
-            self._untold.set()
+    def _step(self) -> None:
+        self._member.step(self._clock.monotonic())
+        if not self._commit_unsent.is_set() and self._member.has_unsent_commit:
+            self._commit_unsent.set()
         self._snapshots.take_if_due()
         if self._member.proposals.has_more:
-            self._turns.soon()
+            self._steps.soon()
 
     async def _tick(self) -> None:
         while True:
             self._member.tick(self._clock.monotonic())
-            self._turns.now()
+            self._steps.now()
             await self._clock.sleep(self._settings.tick_s)
 
-    async def _tell_the_rest(self) -> None:
+    async def _send_delayed_commits(self) -> None:
         while True:
-            await self._untold.wait()
-            untold_index = self._member.core.commit_index
+            await self._commit_unsent.wait()
+            unsent_index = self._member.core.commit_index
             await self._clock.sleep(self._settings.linger_s)
-            self._untold.clear()
-            self._turns.now()
-            self._member.tell_commit(untold_index)
+            self._commit_unsent.clear()
+            self._steps.now()
+            self._member.send_commit(unsent_index)
 
-    def _first(self, failures: BaseExceptionGroup[BaseException]) -> BaseException:
+    def _root_cause(self, failures: BaseExceptionGroup[BaseException]) -> BaseException:
         """Return the first cause of a `run` failure, converting disk errors to StorageCorrupt."""
         failure: BaseException = failures
         while isinstance(failure, BaseExceptionGroup):

@@ -14,7 +14,7 @@ from typing import TypeAlias
 
 from swarmpy.errors import NotLeader, OutcomeUnknown
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.storage.commands import numbered
+from swarmpy.raft.storage.commands import as_entries
 from swarmpy.raft.storage.full_disk import FullDisk, is_out_of_space
 from swarmpy.raft.storage.log import RaftLog
 
@@ -34,20 +34,20 @@ class Proposals:
         self._settings = settings
         self._queue: deque[_Proposal] = deque()
         self._appended: dict[int, asyncio.Future[int]] = {}
-        self._want_room: list[asyncio.Future[None]] = []
+        self._capacity_waiters: list[asyncio.Future[None]] = []
         self._last_group = 0
         """The number of commands in the last appended group."""
 
     @property
-    def are_full(self) -> bool:
+    def is_full(self) -> bool:
         """Whether the limit of pending proposals is reached."""
         return len(self._queue) + len(self._appended) >= self._settings.proposals_waiting
 
-    def room(self) -> asyncio.Future[None]:
+    def wait_for_capacity(self) -> asyncio.Future[None]:
         """Return a future that resolves when there may be capacity. Check `is_full` again then."""
-        room: asyncio.Future[None] = self._loop.create_future()
-        self._want_room.append(room)
-        return room
+        waiter: asyncio.Future[None] = self._loop.create_future()
+        self._capacity_waiters.append(waiter)
+        return waiter
 
     @property
     def has_more(self) -> bool:
@@ -55,7 +55,7 @@ class Proposals:
         return bool(self._queue) and not self.paused
 
     @property
-    def is_lone(self) -> bool:
+    def is_unbatched(self) -> bool:
         """Whether waiting for a batch is unlikely to help: one command is queued, none is in
         flight, and the last group had at most one.
         """
@@ -78,7 +78,7 @@ class Proposals:
         first_index = self._log.last_index + 1
         commands, waiting = zip(*self._take_group(), strict=True)
         self._last_group = len(commands)
-        self._log.extend(numbered(commands, first_index, term))
+        self._log.extend(as_entries(commands, first_index, term))
         self._appended.update(enumerate(waiting, first_index))
         try:
             self._log.write_out()
@@ -86,10 +86,10 @@ class Proposals:
             if not is_out_of_space(error):
                 raise
             last_index = self._log.last_index
-            self._log.take_back_from(first_index)
+            self._log.discard_unwritten_from(first_index)
             for index in range(first_index, last_index + 1):
                 _fail(self._appended.pop(index), self._full_disk.error())
-            self._tell_room()
+            self._wake_capacity_waiters()
             raise
 
     def applied(self, first_index: int, last_index: int) -> None:
@@ -100,8 +100,8 @@ class Proposals:
                 waiting = take(index, None)
                 if waiting is not None and not waiting.done():
                     waiting.set_result(index)
-        if self._want_room:
-            self._tell_room()
+        if self._capacity_waiters:
+            self._wake_capacity_waiters()
 
     def fail_all(self, leader_address: str) -> None:
         """Fail all pending proposals after losing leadership."""
@@ -110,13 +110,13 @@ class Proposals:
         for waiting in self._appended.values():
             _fail(waiting, _outcome_unknown())
         self._appended.clear()
-        self._tell_room()
+        self._wake_capacity_waiters()
 
-    def _tell_room(self) -> None:
-        for room in self._want_room:
-            if not room.done():
-                room.set_result(None)
-        self._want_room.clear()
+    def _wake_capacity_waiters(self) -> None:
+        for waiter in self._capacity_waiters:
+            if not waiter.done():
+                waiter.set_result(None)
+        self._capacity_waiters.clear()
 
     def _take_group(self) -> list[_Proposal]:
         group: list[_Proposal] = []

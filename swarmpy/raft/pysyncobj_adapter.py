@@ -12,7 +12,7 @@ from typing import Any, NoReturn, Protocol
 
 from swarmpy.raft.audited import private_copy
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.stand_ins import Journal, PeerNode, Wire
+from swarmpy.raft.stand_ins import CallbackTransport, Journal, PeerNode
 from swarmpy.raft.storage.commands import Entry
 from swarmpy.raft.storage.log import RaftLog
 
@@ -31,7 +31,7 @@ class CoreOwner(Protocol):
 
     def election_timeout_s(self) -> float: ...
 
-    def ask_for_vote(self, peer: str) -> None: ...
+    def request_vote(self, peer: str) -> None: ...
 
     def grant_vote(self, peer: str) -> None: ...
 
@@ -44,7 +44,7 @@ class CoreOwner(Protocol):
     def apply(self, entries: list[Entry]) -> None:
         """Apply the next committed entries."""
 
-    def role_changed(self, was: Role, role: Role) -> None: ...
+    def role_changed(self, previous: Role, role: Role) -> None: ...
 
 
 class Core:
@@ -60,7 +60,7 @@ class Core:
         self._matched: list[bool] = []
         self._committed = log.first_index
         self._ticked_at = float("-inf")
-        self._answered_at: dict[str, float] = {}  # not yet passed to pysyncobj
+        self._responded_at: dict[str, float] = {}  # not yet passed to pysyncobj
         module = private_copy(owner.now)
         core_class = type("AuditedCore", (module.SyncObj,), self._replacements())
         self._core: Any = core_class(
@@ -73,7 +73,7 @@ class Core:
         self._set("raftLog", Journal(log, self))
         self._set("raftCurrentTerm", log.term)
         self._set("votedForNodeId", log.voted_for)
-        self.rest_on(log.first_index)
+        self.set_applied(log.first_index)
 
     def _conf(self, conf_class: Callable[..., Any]) -> Any:
         settings = self._settings
@@ -89,14 +89,14 @@ class Core:
             onStateChanged=self._role_changed,
         )
 
-    def _wire(self) -> Wire:
+    def _wire(self) -> CallbackTransport:
         def keep_answer(_peer: str, message: Mapping[str, Any]) -> None:
             self._matched.append(message["success"])
 
-        return Wire(
+        return CallbackTransport(
             {
                 "next_node_idx": keep_answer,
-                "request_vote": lambda peer, _message: self._owner.ask_for_vote(peer),
+                "request_vote": lambda peer, _message: self._owner.request_vote(peer),
                 "response_vote": lambda peer, _message: self._owner.grant_vote(peer),
             }
         )
@@ -137,12 +137,12 @@ class Core:
         return self._core._SyncObj__raftLastApplied  # type: ignore[no-any-return]  # noqa: SLF001
 
     @property
-    def leads_fully(self) -> bool:
+    def is_established_leader(self) -> bool:
         """Whether this member is the leader and has applied the no-op entry of its term."""
         return self.role is Role.LEADER and self.applied_index >= self._get("noopIDx")
 
     @property
-    def election_at(self) -> float:
+    def election_deadline(self) -> float:
         """The election deadline, in monotonic seconds."""
         return float(self._get("raftElectionDeadline"))
 
@@ -157,9 +157,9 @@ class Core:
         self._apply()
         now = self._owner.now()
         is_late = now >= self._ticked_at + self._settings.tick_s / 2
-        if is_late or (self.election_at < now and self.role is not Role.LEADER):
+        if is_late or (self.election_deadline < now and self.role is not Role.LEADER):
             self._ticked_at = now
-            self._pass_on_notes()
+            self._flush_response_times()
             self._core.doTick(0.0)
 
     def commit(self) -> bool:
@@ -181,12 +181,12 @@ class Core:
             self._core._SyncObj__raftLastApplied = committed  # noqa: SLF001
         return False
 
-    def _pass_on_notes(self) -> None:
-        answered_at = self._get("lastResponseTime")
-        answered_at.update({PeerNode(peer): at for peer, at in self._answered_at.items()})
-        self._answered_at.clear()
+    def _flush_response_times(self) -> None:
+        responded_at = self._get("lastResponseTime")
+        responded_at.update({PeerNode(peer): at for peer, at in self._responded_at.items()})
+        self._responded_at.clear()
 
-    def hold_election_at(self, when: float) -> None:
+    def set_election_deadline(self, when: float) -> None:
         self._set("raftElectionDeadline", when)
 
     def set_voters(self, others: Iterable[str]) -> None:
@@ -198,15 +198,15 @@ class Core:
             if node not in known:
                 self._get("lastResponseTime")[node] = self._owner.now()
 
-    def rest_on(self, index: int) -> None:
+    def set_applied(self, index: int) -> None:
         """Record that the state machine contains all entries up to the committed `index`."""
         self._set("raftLastApplied", index)
         self._committed = max(self.commit_index, index)
         self._set("raftCommitIndex", self._committed)
 
-    def note_answer(self, peer: str) -> None:
+    def record_response(self, peer: str) -> None:
         """Record a follower's response. A leader steps down without responses from a majority."""
-        self._answered_at[peer] = self._owner.now()
+        self._responded_at[peer] = self._owner.now()
 
     def adopt_term(self, term: int) -> None:
         """Move to a newer term as a follower without a leader.
@@ -226,7 +226,7 @@ class Core:
     def forget_leader(self) -> None:
         self._set("raftLeader", None)
 
-    def hear_leader(self, peer: str, term: int) -> None:
+    def receive_heartbeat(self, peer: str, term: int) -> None:
         """Record a heartbeat from the leader."""
         self._receive(peer, {"type": "append_entries", "term": term, "commit_index": 0})
 
@@ -234,8 +234,8 @@ class Core:
         self, peer: str, term: int, prev: tuple[int, int], entries: list[Entry], commit_index: int
     ) -> bool:
         """Append entries after `prev` (index, term). Returns False if `prev` is not in the log."""
-        said = {"type": "append_entries", "term": term, "commit_index": commit_index}
-        self._receive(peer, {**said, "prevLogIdx": prev[0], "prevLogTerm": prev[1]})
+        message = {"type": "append_entries", "term": term, "commit_index": commit_index}
+        self._receive(peer, {**message, "prevLogIdx": prev[0], "prevLogTerm": prev[1]})
         if not self._matched.pop():
             return False
         if entries:
@@ -268,9 +268,9 @@ class Core:
         self._set("raftCommitIndex", index)
         self._committed = index
 
-    def _role_changed(self, was: int, role: int) -> None:
+    def _role_changed(self, previous: int, role: int) -> None:
         self.role = Role(role)
-        self._owner.role_changed(Role(was), self.role)
+        self._owner.role_changed(Role(previous), self.role)
 
     def _heartbeat(self) -> None:
         self._set("newAppendEntriesTime", self._owner.now() + self._settings.heartbeat_s)

@@ -27,7 +27,7 @@ class _Barrier:
     done: asyncio.Future[None]
 
 
-class Reads:
+class ReadIndex:
     """The pending read barriers. Only a leader has any."""
 
     def __init__(self, node_id: str, core: Core, send: Send) -> None:
@@ -36,7 +36,7 @@ class Reads:
         self._send = send
         self._round = 0
         self._waiting: deque[_Barrier] = deque()
-        self._answered: dict[str, int] = {}
+        self._confirmed_rounds: dict[str, int] = {}
         """The last round that each member confirmed."""
 
     def barrier(self) -> asyncio.Future[None]:
@@ -57,7 +57,7 @@ class Reads:
 
     def _begin_round(self, members: Members) -> None:
         self._round += 1
-        self._answered[self._node_id] = self._round
+        self._confirmed_rounds[self._node_id] = self._round
         frame = RaftFrame(term=self._core.term, read_probe=RaftReadProbe(round=self._round))
         data = frame.SerializeToString()
         for peer in members:
@@ -73,14 +73,14 @@ class Reads:
         if self._waiting and self._waiting[0].round <= self._round:
             self._begin_round(members)
 
-    def answered(self, peer: str, reply: RaftReadReply) -> None:
-        self._answered[peer] = max(reply.round, self._answered.get(peer, 0))
+    def handle_reply(self, peer: str, reply: RaftReadReply) -> None:
+        self._confirmed_rounds[peer] = max(reply.round, self._confirmed_rounds.get(peer, 0))
 
     def release(self, members: Members) -> None:
         """Resolve every barrier that a majority has confirmed."""
         if not self._waiting:
             return
-        confirmed = quorum_index(members, self._answered)
+        confirmed = quorum_index(members, self._confirmed_rounds)
         while self._waiting:
             barrier = self._waiting[0]
             if barrier.round > confirmed or barrier.index > self._core.applied_index:
@@ -91,7 +91,7 @@ class Reads:
 
     def fail_all(self, error: NotLeader) -> None:
         """Fail all pending reads and discard the confirmations after losing leadership."""
-        self._answered.clear()
+        self._confirmed_rounds.clear()
         while self._waiting:
             done = self._waiting.popleft().done
             if not done.done():

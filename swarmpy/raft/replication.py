@@ -15,7 +15,7 @@ from swarmpy.raft.commit import quorum_size
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.snapshots import SnapshotStore
-from swarmpy.raft.transfer import Outgoing
+from swarmpy.raft.transfer import OutgoingSnapshot
 from swarmpy.raft.transport.frames import encode_append
 
 
@@ -30,36 +30,36 @@ class Progress:
     next_index: int
     match_index: int = 0
     probing: bool = True
-    waiting: deque[int] = field(default_factory=deque)
+    in_flight: deque[int] = field(default_factory=deque)
     """The last index of each unacknowledged append, oldest first."""
-    snapshot: Outgoing | None = None
+    snapshot: OutgoingSnapshot | None = None
     lost_entries: bool = False
-    told_commit: int = 0
+    sent_commit: int = 0
     sent_at: float = -math.inf
     """When entries were last sent, in monotonic seconds."""
     stalled_since: float | None = None
     """Since when the follower has been replying without storing the entries sent to it."""
     stall_reported: bool = False
-    place: tuple[int, float] = (0, 0.0)
+    rank: tuple[int, float] = (0, 0.0)
     """Sort key: lower for the follower that has more entries, or that got them earlier."""
 
-    def has_room(self, window_frames: int) -> bool:
-        return len(self.waiting) < (1 if self.probing else window_frames)
+    def can_send(self, window_frames: int) -> bool:
+        return len(self.in_flight) < (1 if self.probing else window_frames)
 
     def sent(self, last_index: int, now: float) -> None:
         """Record that entries up to `last_index` are in flight."""
-        self.waiting.append(last_index)
+        self.in_flight.append(last_index)
         self.next_index, self.sent_at = last_index + 1, now
 
     def matched(self, index: int, now: float) -> None:
         """Record that all entries up to `index` are durable on the follower."""
         if index > self.match_index:
-            self.match_index, self.place = index, (-index, now)
+            self.match_index, self.rank = index, (-index, now)
             self.stalled_since, self.stall_reported = None, False
         self.next_index = max(self.next_index, self.match_index + 1)
         self.probing = False
-        while self.waiting and self.waiting[0] <= self.match_index:
-            self.waiting.popleft()
+        while self.in_flight and self.in_flight[0] <= self.match_index:
+            self.in_flight.popleft()
 
     def rejected(self, reply: RaftAppendReply) -> bool:
         """Back up to the index that the follower requests. Returns False for a stale rejection.
@@ -70,8 +70,8 @@ class Progress:
             return False
         if self.probing and reply.rejected_prev_index >= self.next_index:
             return False
-        asked = min(reply.next_index, reply.rejected_prev_index)
-        self.next_index = max(asked, self.match_index + 1)
+        requested = min(reply.next_index, reply.rejected_prev_index)
+        self.next_index = max(requested, self.match_index + 1)
         self.start_probing()
         return True
 
@@ -79,7 +79,7 @@ class Progress:
         """Discard the in-flight appends and probe again, for example after a lost connection."""
         self.probing = True
         self.stalled_since = None
-        self.waiting.clear()
+        self.in_flight.clear()
 
 
 log = structlog.get_logger()
@@ -105,8 +105,8 @@ class Replication:
         self._now = now
         self._progress: dict[str, Progress] = {}
         self._linked: set[str] = set()
-        self._made_for: tuple[int, ...] = ()
-        self._made: tuple[bytes, int] = (b"", 0)
+        self._cache_key: tuple[int, ...] = ()
+        self._cached_append: tuple[bytes, int] = (b"", 0)
         """The last encoded append and its last index, reused for followers at the same position."""
 
     @property
@@ -117,20 +117,20 @@ class Replication:
         """Return the highest durable index of each follower."""
         return {peer: progress.match_index for peer, progress in self._progress.items()}
 
-    def has_told(self, commit_index: int) -> bool:
+    def has_sent_commit(self, commit_index: int) -> bool:
         """Return whether all connected followers have been sent at least this commit index."""
-        return all(progress.told_commit >= commit_index for _, progress in self._in_reach())
+        return all(progress.sent_commit >= commit_index for _, progress in self._connected())
 
     def most_advanced(self, voters: Iterable[str]) -> str | None:
         """Return the voting follower with the highest match index."""
-        held = {
+        match_indexes = {
             peer: self._progress[peer].match_index
             for peer in sorted(voters)
             if peer in self._progress
         }
-        return max(held, key=lambda peer: held[peer], default=None)
+        return max(match_indexes, key=lambda peer: match_indexes[peer], default=None)
 
-    def hand_over(self, peer: str, term: int) -> None:
+    def send_timeout_now(self, peer: str, term: int) -> None:
         """Send TimeoutNow, which makes an up-to-date follower campaign immediately."""
         self._send(peer, RaftFrame(term=term, timeout_now=RaftTimeoutNow()).SerializeToString())
 
@@ -165,33 +165,33 @@ class Replication:
         Source: Moraru et al. 2013, Egalitarian Paxos, "thrifty".
         """
         last_index, voters = self._log.last_index, self._log.members
-        lately = self._now() - self._settings.linger_s
+        linger_start = self._now() - self._settings.linger_s
         needed = quorum_size(voters) - 1
-        for peer, progress in sorted(self._in_reach(), key=lambda one: one[1].place):
-            if needed <= 0 and progress.sent_at > lately:
+        for peer, progress in sorted(self._connected(), key=lambda one: one[1].rank):
+            if needed <= 0 and progress.sent_at > linger_start:
                 continue
             needed -= peer in voters
             while progress.next_index <= last_index and progress.snapshot is None:
-                if not progress.has_room(self._settings.window_frames):
+                if not progress.can_send(self._settings.window_frames):
                     break
                 if not self._send_entries(peer, progress, term, commit_index):
                     break
 
     def heartbeat(self, term: int, commit_index: int) -> None:
         """Send every follower a heartbeat with the commit index, and a snapshot if needed."""
-        for peer, progress in self._in_reach():
+        for peer, progress in self._connected():
             if progress.snapshot is not None:
                 self._push_snapshot(peer, progress, progress.snapshot, term)
             elif progress.next_index <= self._log.first_index:
                 self._start_snapshot(peer, progress, term)
-            self._send_sign_of_life(peer, progress, term, commit_index)
+            self._send_empty_append(peer, progress, term, commit_index)
 
-    def tell_commit(self, term: int, commit_index: int) -> None:
+    def send_commit(self, term: int, commit_index: int) -> None:
         """Send the commit index in an empty append, when there are no entries to carry it."""
-        for peer, progress in self._in_reach():
-            self._send_sign_of_life(peer, progress, term, commit_index)
+        for peer, progress in self._connected():
+            self._send_empty_append(peer, progress, term, commit_index)
 
-    def _in_reach(self) -> list[tuple[str, Progress]]:
+    def _connected(self) -> list[tuple[str, Progress]]:
         return [(peer, p) for peer, p in self._progress.items() if peer in self._linked]
 
     def _send_entries(self, peer: str, progress: Progress, term: int, commit_index: int) -> bool:
@@ -200,38 +200,41 @@ class Replication:
         prev_term = self._log.term_at(prev_index)
         if prev_term is None:
             return False
-        made_for = (prev_index, prev_term, self._log.last_index, term, commit_index)
-        if self._made_for != made_for:
+        cache_key = (prev_index, prev_term, self._log.last_index, term, commit_index)
+        if self._cache_key != cache_key:
             entries = self._log.slice(progress.next_index, self._settings.append_bytes)
             append = Append(prev_index, prev_term, entries, commit_index)
-            self._made_for, self._made = made_for, (encode_append(term, append), entries[-1][1])
-        frame, last_index = self._made
+            self._cache_key, self._cached_append = (
+                cache_key,
+                (encode_append(term, append), entries[-1][1]),
+            )
+        frame, last_index = self._cached_append
         if not self._send(peer, frame):
             return False
         progress.sent(last_index, self._now())
-        progress.told_commit = commit_index
+        progress.sent_commit = commit_index
         return True
 
-    def _send_sign_of_life(
+    def _send_empty_append(
         self, peer: str, progress: Progress, term: int, commit_index: int
     ) -> None:
         """Send an append without entries. A rejection reveals the follower's position."""
         prev_index = max(progress.next_index - 1, self._log.first_index)
         prev_term = self._log.term_at(prev_index)
         assert prev_term is not None, (prev_index, self._log.last_index)
-        progress.told_commit = commit_index
+        progress.sent_commit = commit_index
         self._send(peer, encode_append(term, Append(prev_index, prev_term, [], commit_index)))
 
     # --- replies
 
-    def answered(self, peer: str, reply: RaftAppendReply) -> bool:
+    def handle_append_reply(self, peer: str, reply: RaftAppendReply) -> bool:
         """Handle an append reply. Returns False if the peer is not a follower."""
         progress = self._progress.get(peer)
         if progress is None:
             return False
         if reply.success:
             progress.matched(reply.match_index, self._now())
-            if progress.waiting:
+            if progress.in_flight:
                 self._report_stall(peer, progress)
         elif not progress.rejected(reply) and reply.next_index <= progress.match_index:
             self._report_loss(peer, progress)
@@ -266,13 +269,13 @@ class Replication:
 
     # --- snapshots
 
-    def chunk_answered(self, peer: str, reply: RaftSnapshotReply, term: int) -> None:
+    def handle_snapshot_reply(self, peer: str, reply: RaftSnapshotReply, term: int) -> None:
         """Send the snapshot chunk that a follower requests."""
         progress = self._progress.get(peer)
         if progress is None or progress.snapshot is None:
             return
         outgoing = progress.snapshot
-        if reply.index == outgoing.index and outgoing.asked_for(reply.next_offset):
+        if reply.index == outgoing.index and outgoing.seek(reply.next_offset):
             self._send_chunk(peer, outgoing, term)
 
     def _start_snapshot(self, peer: str, progress: Progress, term: int) -> None:
@@ -281,26 +284,28 @@ class Replication:
             return
         size = stored.header.state_bytes
         log.info("raft_snapshot_sent", peer=peer, index=stored.header.index, bytes=size)
-        progress.snapshot = Outgoing(stored, self._settings.snapshot_chunk_bytes)
+        progress.snapshot = OutgoingSnapshot(stored, self._settings.snapshot_chunk_bytes)
         self._send_chunk(peer, progress.snapshot, term)
 
-    def _resume(self, progress: Progress, outgoing: Outgoing) -> None:
+    def _resume(self, progress: Progress, outgoing: OutgoingSnapshot) -> None:
         """Resume a snapshot transfer after a link change, unless a newer snapshot exists."""
         if outgoing.index == self._snapshots.index:
             outgoing.link_broke()
         else:
             progress.snapshot = None
 
-    def _push_snapshot(self, peer: str, progress: Progress, outgoing: Outgoing, term: int) -> None:
+    def _push_snapshot(
+        self, peer: str, progress: Progress, outgoing: OutgoingSnapshot, term: int
+    ) -> None:
         """Resend an unacknowledged chunk, or start over if the snapshot was never installed."""
         waited_s = self._now() - outgoing.sent_at
-        if not outgoing.is_over and waited_s > self._settings.election_min_s:
+        if not outgoing.is_complete and waited_s > self._settings.election_min_s:
             self._send_chunk(peer, outgoing, term)
         elif waited_s > self._settings.catch_up_s:
             progress.snapshot = None
 
-    def _send_chunk(self, peer: str, outgoing: Outgoing, term: int) -> None:
+    def _send_chunk(self, peer: str, outgoing: OutgoingSnapshot, term: int) -> None:
         outgoing.sent_at = self._now()
-        if not outgoing.is_over:
+        if not outgoing.is_complete:
             frame = RaftFrame(term=term, snapshot_chunk=outgoing.chunk())
             self._send(peer, frame.SerializeToString())

@@ -58,19 +58,19 @@ class Journal:
     def deleteEntriesFrom(self, position: int) -> None:  # noqa: N802 - pysyncobj's name
         index = self._log.first_index + position
         assert index > self._gate.commit_index, f"a leader would truncate committed entry {index}"
-        self._log.cut_from(index)
+        self._log.truncate_from(index)
 
     def setRaftCommitIndex(self, index: int) -> None:  # noqa: N802 - pysyncobj's name
         self._gate.commit_moved(index)
 
     def setCurrentTerm(self, term: int, voted_for: str | None) -> None:  # noqa: N802
-        self._log.set_ballot(term, voted_for)
+        self._log.set_hard_state(term, voted_for)
 
     def onOneSecondTimer(self) -> None:  # noqa: N802 - pysyncobj's name
         pass
 
 
-class Wire(Transport):  # type: ignore[misc]
+class CallbackTransport(Transport):  # type: ignore[misc]
     """Forwards the three message types that pysyncobj still sends."""
 
     ready = True

@@ -17,7 +17,7 @@ from swarmpy.raft.storage.snapshot_file import Snapshot, StoredSnapshot, crc_of
 
 
 @dataclass(slots=True)
-class Outgoing:
+class OutgoingSnapshot:
     """A snapshot that is being sent to one follower."""
 
     stored: StoredSnapshot
@@ -34,7 +34,7 @@ class Outgoing:
         data = self.stored.piece(self.offset, self.chunk_bytes)
         return RaftSnapshotChunk(offset=self.offset, data=data, header=self.stored.header)
 
-    def asked_for(self, next_offset: int) -> bool:
+    def seek(self, next_offset: int) -> bool:
         """Move to the requested offset. Returns False if it is unchanged or out of range."""
         if next_offset == self.offset or next_offset > self.stored.header.state_bytes:
             return False
@@ -43,18 +43,18 @@ class Outgoing:
 
     def link_broke(self) -> None:
         """Mark the in-flight chunk to be resent immediately."""
-        if not self.is_over:
+        if not self.is_complete:
             self.sent_at = float("-inf")
 
     @property
-    def is_over(self) -> bool:
+    def is_complete(self) -> bool:
         """Whether the follower has acknowledged the whole snapshot."""
         was_sent = self.sent_at > float("-inf")
         return was_sent and self.offset >= self.stored.header.state_bytes
 
 
 @dataclass(slots=True)
-class Incoming:
+class IncomingSnapshot:
     """A snapshot that is being received. A chunk of a different snapshot replaces it."""
 
     max_bytes: int
@@ -63,10 +63,10 @@ class Incoming:
     pieces: list[bytes] = field(default_factory=list)
     size: int = 0
 
-    def take(self, chunk: RaftSnapshotChunk) -> int:
+    def add_chunk(self, chunk: RaftSnapshotChunk) -> int:
         """Add a chunk and return the next offset to request."""
         if self.header != chunk.header:
-            self._begin(chunk.header)
+            self._reset(chunk.header)
         fits = self.size + len(chunk.data) <= min(chunk.header.state_bytes, self.max_bytes)
         if chunk.offset == self.size and chunk.data and fits:
             self.pieces.append(chunk.data)
@@ -77,12 +77,12 @@ class Incoming:
         """Return the complete snapshot, or None if its checksum is wrong, and reset."""
         header, pieces = self.header, self.pieces
         assert header is not None
-        self._begin(None)
+        self._reset(None)
         if crc_of(pieces) != header.state_crc32c:
             return None
         return Snapshot.of(header, pieces)
 
-    def _begin(self, header: RaftSnapshotHeader | None) -> None:
+    def _reset(self, header: RaftSnapshotHeader | None) -> None:
         self.header = header
         self.pieces = []
         self.size = 0

@@ -36,7 +36,7 @@ class Voters:
         self._replication = replication
         self._network = network
         self._learners: dict[str, str] = {}
-        self._adopted: Members = {}
+        self._applied_members: Members = {}
         self._linked: tuple[Mapping[str, str], bool] | None = None
         """The last peer set given to the network. While None, any manager may connect."""
         self._seen: tuple[Members, Role, str | None] | None = None
@@ -53,16 +53,16 @@ class Voters:
         known.pop(self._node_id, None)
         return known
 
-    def teach(self, node_id: str, address: str) -> None:
+    def add_learner(self, node_id: str, address: str) -> None:
         """Replicate to a node that is not a voter yet or is no longer one."""
         self._learners[node_id] = address
         self._seen = None
-        self.adopt()
+        self.refresh()
 
-    def stop_teaching(self, node_id: str) -> None:
+    def remove_learner(self, node_id: str) -> None:
         self._learners.pop(node_id, None)
         self._seen = None
-        self.adopt()
+        self.refresh()
 
     def stop_leading(self) -> None:
         self._learners.clear()
@@ -72,7 +72,7 @@ class Voters:
     def start_leading(self) -> None:
         self._replication.set_followers(self.others)
 
-    def adopt(self) -> None:
+    def refresh(self) -> None:
         """Apply changes in the membership or the learners. Cheap if nothing has changed."""
         members, role, leader = self._log.members, self._core.role, self._core.leader_id
         seen = self._seen
@@ -83,17 +83,17 @@ class Voters:
         others = self.others
         if role is Role.LEADER:
             self._replication.set_followers(others)
-        if members is not self._adopted:
-            self._adopted = members
+        if members is not self._applied_members:
+            self._applied_members = members
             log.info("raft_members", node=self._node_id, members=sorted(members))
             self._core.set_voters(peer for peer in sorted(members) if peer != self._node_id)
-        linked = (others, self._seeks_leader)
+        linked = (others, self._leader_may_be_unknown)
         if linked != self._linked and members:
             self._linked = linked
-            self._network.set_peers(others, open_to_others=self._seeks_leader)
+            self._network.set_peers(others, open_to_others=self._leader_may_be_unknown)
 
     @property
-    def _seeks_leader(self) -> bool:
+    def _leader_may_be_unknown(self) -> bool:
         """Whether the leader might have joined while this member was disconnected."""
         leader = self._core.leader_id
         return leader is None or leader not in (*self._log.members, self._node_id)

@@ -56,7 +56,7 @@ def _is_name(value: object) -> bool:
 @contextmanager
 def attached(key: str, value: str) -> Iterator[None]:
     """Send a metadata item with every SDK call made in the block."""
-    token = _CURRENT.set((*(one for one in _CURRENT.get() if one[0] != key), (key, value)))
+    token = _CURRENT.set((*(item for item in _CURRENT.get() if item[0] != key), (key, value)))
     try:
         yield
     finally:

@@ -13,7 +13,7 @@ import structlog
 
 log = structlog.get_logger()
 
-END_S: Final = 3.0
+EXIT_TIMEOUT_S: Final = 3.0
 """How long the child may take to exit after its socket is closed."""
 
 
@@ -29,28 +29,28 @@ async def child_process(
     The daemon does not fork: with closed descriptors and no preexec hook, subprocess uses vfork and
     exec, so gRPC's threads and fork handlers are not affected.
     """
-    ours, theirs = socket.socketpair()
-    ours.setblocking(False)
-    with theirs:
+    parent_end, child_end = socket.socketpair()
+    parent_end.setblocking(False)
+    with child_end:
         process = await asyncio.create_subprocess_exec(
             sys.executable, "-m", module, "0",
-            stdin=theirs.fileno(), stdout=asyncio.subprocess.DEVNULL,
+            stdin=child_end.fileno(), stdout=asyncio.subprocess.DEVNULL,
         )  # fmt: skip
     try:
-        reader, writer = await asyncio.open_connection(sock=ours)
+        reader, writer = await asyncio.open_connection(sock=parent_end)
         try:
-            yield ours, reader, writer
+            yield parent_end, reader, writer
         finally:
             writer.transport.abort()
     finally:
-        ours.close()
-        await _ended(process, module)
+        parent_end.close()
+        await _wait_for_exit(process, module)
 
 
-async def _ended(process: asyncio.subprocess.Process, module: str) -> None:
+async def _wait_for_exit(process: asyncio.subprocess.Process, module: str) -> None:
     """Wait for the process to exit. Kill and reap it on timeout or cancellation."""
     try:
-        async with asyncio.timeout(END_S):
+        async with asyncio.timeout(EXIT_TIMEOUT_S):
             await process.wait()
     except TimeoutError:
         log.warning("child_process_exit_timeout", module=module, pid=process.pid)

@@ -18,9 +18,9 @@ from cryptography import x509
 
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.rpc.address import join_address, split_address
-from swarmpy.rpc.dial import hang_up, open_tls, without_delay
+from swarmpy.rpc.dial import close_connection, open_tls, set_no_delay
 from swarmpy.rpc.peer import Peer, peer_of_certificate
-from swarmpy.rpc.tls_transport import TlsTransport, shake_hands
+from swarmpy.rpc.tls_transport import TlsTransport, tls_handshake
 from swarmpy.security.names import node_name
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.tls_context import client_context, server_context
@@ -33,11 +33,11 @@ HANDSHAKE_TIMEOUT_S: Final = 5.0
 ACCEPT_PAUSE_S: Final = 0.1
 CONNECTIONS_MAX: Final = 512
 """Maximum concurrent connections. Further ones are closed before the TLS handshake."""
-STRANGERS_MAX: Final = 64
+UNAUTHENTICATED_MAX: Final = 64
 """Maximum connections without a certificate or still in the handshake, so that a flood of joins
 cannot lock managers out.
 """
-STRANGER_TIMEOUT_S: Final = 60.0
+UNAUTHENTICATED_TIMEOUT_S: Final = 60.0
 """Twice the join timeout."""
 
 Handler: TypeAlias = Callable[[asyncio.Transport, Peer | None], Awaitable[None]]
@@ -62,7 +62,7 @@ class ClusterPort:
         self._listener: socket.socket | None = None
         self._context: tuple[NodeIdentity, int, ssl.SSLContext] | None = None
         self._connections = 0
-        self._strangers = 0
+        self._unauthenticated = 0
 
     def register(self, protocol: str, handler: Handler, *, needs_certificate: bool = True) -> None:
         """Register the handler for an ALPN protocol. The port may already be open."""
@@ -92,17 +92,17 @@ class ClusterPort:
     async def run(self) -> None:
         """Serve until cancelled; then every connection is closed."""
         assert self._listener is not None, "call bind() first"
-        untaken: set[socket.socket] = set()
+        pending: set[socket.socket] = set()
         try:
             async with TaskGroup() as connections:
                 while True:
                     sock = await self._accept(self._listener)
                     if sock is None:
                         continue
-                    untaken.add(sock)
-                    connections.create_task(self._serve(sock, untaken))
+                    pending.add(sock)
+                    connections.create_task(self._serve(sock, pending))
         finally:
-            for sock in untaken:  # accepted, but cancelled before their task started
+            for sock in pending:  # accepted, but cancelled before their task started
                 sock.close()
 
     async def _accept(self, listener: socket.socket) -> socket.socket | None:
@@ -112,14 +112,14 @@ class ClusterPort:
             log.warning("cluster_port_accept_failed", error=str(error))
             await asyncio.sleep(ACCEPT_PAUSE_S)
             return None
-        if self._connections >= CONNECTIONS_MAX or self._strangers >= STRANGERS_MAX:
+        if self._connections >= CONNECTIONS_MAX or self._unauthenticated >= UNAUTHENTICATED_MAX:
             sock.close()
             return None
-        without_delay(sock)
+        set_no_delay(sock)
         # Count here: the connection's task starts later, and a flood could exceed the limits by
         # then.
         self._connections += 1
-        self._strangers += 1
+        self._unauthenticated += 1
         return sock
 
     def close(self) -> None:
@@ -137,38 +137,38 @@ class ClusterPort:
         context = client_context(self._identity(), protocol)
         return await open_tls(address, context, protocol, node_name(expected_node_id))
 
-    async def _serve(self, sock: socket.socket, untaken: set[socket.socket]) -> None:
-        untaken.discard(sock)
-        known = False
+    async def _serve(self, sock: socket.socket, pending: set[socket.socket]) -> None:
+        pending.discard(sock)
+        authenticated = False
         try:
-            transport = await self._shake_hands(sock)
+            transport = await self._handshake(sock)
             if transport is None:
                 return
             try:
-                protocol, peer = self._agreed(transport)
-                known = peer is not None
-                self._strangers -= known
-                async with asyncio.timeout(None if known else STRANGER_TIMEOUT_S):
+                protocol, peer = self._negotiated(transport)
+                authenticated = peer is not None
+                self._unauthenticated -= authenticated
+                async with asyncio.timeout(None if authenticated else UNAUTHENTICATED_TIMEOUT_S):
                     await protocol.handler(transport, peer)
             finally:
-                await hang_up(transport)
+                await close_connection(transport)
         except (SwarmPyError, OSError, asyncio.IncompleteReadError) as error:
             log.info("cluster_connection_failed", error=str(error) or type(error).__name__)
         except Exception:  # a bug in one connection must not close the others
             log.exception("cluster_connection_crashed")
         finally:
             self._connections -= 1
-            self._strangers -= not known
+            self._unauthenticated -= not authenticated
 
-    async def _shake_hands(self, sock: socket.socket) -> TlsTransport | None:
+    async def _handshake(self, sock: socket.socket) -> TlsTransport | None:
         try:
             async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
-                return await shake_hands(sock, self._server_context(), server_side=True)
+                return await tls_handshake(sock, self._server_context(), server_side=True)
         except OSError as error:
             log.info("cluster_handshake_failed", error=str(error) or type(error).__name__)
             return None
 
-    def _agreed(self, transport: TlsTransport) -> tuple[_Protocol, Peer | None]:
+    def _negotiated(self, transport: TlsTransport) -> tuple[_Protocol, Peer | None]:
         tls: ssl.SSLObject = transport.get_extra_info("ssl_object")
         name = tls.selected_alpn_protocol()
         protocol = self._protocols.get(name or "")

@@ -10,10 +10,10 @@ from typing import Final
 
 from swarmpy.errors import Unavailable
 from swarmpy.rpc.address import split_address
-from swarmpy.rpc.tls_transport import TlsTransport, shake_hands
+from swarmpy.rpc.tls_transport import TlsTransport, tls_handshake
 
 DIAL_TIMEOUT_S: Final = 5.0
-HANG_UP_TIMEOUT_S: Final = 1.0
+CLOSE_TIMEOUT_S: Final = 1.0
 
 
 class ProtocolNotSupported(Unavailable):
@@ -34,16 +34,16 @@ async def open_tls(
     try:
         async with asyncio.timeout(DIAL_TIMEOUT_S):
             sock = await _connect(host, port)
-            transport = await shake_hands(sock, context, server_name=server_name)
+            transport = await tls_handshake(sock, context, server_name=server_name)
     except TimeoutError as error:
         raise _unavailable(address, f"no response within {DIAL_TIMEOUT_S:g} s") from error
     except ssl.SSLCertVerificationError as error:
         raise _unavailable(address, f"untrusted certificate: {error.verify_message}") from error
     except OSError as error:
-        raise _unavailable(address, _words(error)) from error
+        raise _unavailable(address, _error_text(error)) from error
     tls: ssl.SSLObject = transport.get_extra_info("ssl_object")
     if tls.selected_alpn_protocol() != protocol:
-        await hang_up(transport)
+        await close_connection(transport)
         raise ProtocolNotSupported(
             f"cannot connect to {address}: it does not support {protocol}",
             remedy="check that this is the node's cluster port, and which release the node runs",
@@ -55,14 +55,14 @@ async def _connect(host: str, port: int) -> socket.socket:
     """Try every address of a host in turn. Raises the last one's OSError."""
     loop = asyncio.get_running_loop()
     failure = OSError(f"{host} has no address")
-    for family, kind, number, _, where in await loop.getaddrinfo(
+    for family, kind, number, _, sockaddr in await loop.getaddrinfo(
         host, port, type=socket.SOCK_STREAM
     ):
         sock = socket.socket(family, kind, number)
         try:
             sock.setblocking(False)
-            without_delay(sock)
-            await loop.sock_connect(sock, where)
+            set_no_delay(sock)
+            await loop.sock_connect(sock, sockaddr)
         except OSError as error:
             sock.close()
             failure = error
@@ -74,23 +74,23 @@ async def _connect(host: str, port: int) -> socket.socket:
     raise failure
 
 
-def without_delay(sock: socket.socket) -> None:
+def set_no_delay(sock: socket.socket) -> None:
     """Set TCP_NODELAY. Otherwise a small frame waits 40 ms for the peer's delayed ACK."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 
-def _words(error: OSError) -> str:
+def _error_text(error: OSError) -> str:
     """Return the OS error text. asyncio's own message repeats the address as a Python tuple."""
     if error.errno is None or isinstance(error, socket.gaierror):
         return error.strerror or str(error)
     return os.strerror(error.errno)
 
 
-async def hang_up(connection: asyncio.StreamWriter | TlsTransport) -> None:
+async def close_connection(connection: asyncio.StreamWriter | TlsTransport) -> None:
     """Close a connection and wait for it to finish, aborting it after one second."""
     connection.close()
     try:
-        async with asyncio.timeout(HANG_UP_TIMEOUT_S):
+        async with asyncio.timeout(CLOSE_TIMEOUT_S):
             await connection.wait_closed()
     except (OSError, TimeoutError):
         if isinstance(connection, asyncio.StreamWriter):
@@ -99,8 +99,8 @@ async def hang_up(connection: asyncio.StreamWriter | TlsTransport) -> None:
             connection.abort()
 
 
-def _unavailable(address: str, why: str) -> Unavailable:
+def _unavailable(address: str, reason: str) -> Unavailable:
     return Unavailable(
-        f"cannot connect to {address}: {why}",
+        f"cannot connect to {address}: {reason}",
         remedy="check the address, and that the node's cluster port is open to this one",
     )

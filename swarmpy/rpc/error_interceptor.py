@@ -29,7 +29,7 @@ SUMMARY_MAX_CHARS: Final = 200
 """Limit for the plain status message, which is shown only by tools that ignore the details."""
 
 
-class ErrorsOnTheWire(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # stubs only
+class ErrorInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # stubs only
     """Wraps every handler of a server."""
 
     def __init__(self) -> None:
@@ -44,12 +44,12 @@ class ErrorsOnTheWire(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         if handler is None:
             return None
         kind = _kind_of(handler)
-        guarded = self._guard(str(handler_call_details.method), getattr(handler, kind))
+        guarded = self._wrap(str(handler_call_details.method), getattr(handler, kind))
         return getattr(grpc, f"{kind}_rpc_method_handler")(
             guarded, handler.request_deserializer, handler.response_serializer
         )
 
-    def _guard(self, method: str, behaviour: Callable[..., Any]) -> Callable[..., Any]:
+    def _wrap(self, method: str, behaviour: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap a handler to convert its errors. gRPC requires a generator to stay a generator."""
 
         async def answer(request: Any, context: Any) -> Any:
@@ -76,7 +76,7 @@ class ErrorsOnTheWire(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
     async def _abort(self, method: str, context: Any, error: Exception) -> NoReturn:
         if isinstance(error, grpc.aio.AbortError):
             raise error
-        expected = _expected(error)
+        expected = _as_swarmpy_error(error)
         if expected is None:
             number = next(self._requests)
             log.error("rpc_crashed", method=method, request=number, exc_info=error)
@@ -92,17 +92,17 @@ class ErrorsOnTheWire(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
 
 
 def _kind_of(handler: Any) -> str:
-    asks = "stream" if handler.request_streaming else "unary"
-    answers = "stream" if handler.response_streaming else "unary"
-    return f"{asks}_{answers}"
+    request_kind = "stream" if handler.request_streaming else "unary"
+    response_kind = "stream" if handler.response_streaming else "unary"
+    return f"{request_kind}_{response_kind}"
 
 
-def _expected(error: Exception) -> SwarmPyError | None:
+def _as_swarmpy_error(error: Exception) -> SwarmPyError | None:
     """Return the SwarmPyError in `error`, unwrapping exception groups; None for a bug."""
     if isinstance(error, SwarmPyError):
         return error
     if isinstance(error, ExceptionGroup):
-        parts = [_expected(part) for part in error.exceptions]
+        parts = [_as_swarmpy_error(part) for part in error.exceptions]
         if all(parts):
             return parts[0]
     return None

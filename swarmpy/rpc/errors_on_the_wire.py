@@ -25,7 +25,7 @@ from swarmpy.errors import (
 from swarmpy.pb.errors_pb2 import ErrorDetail, Status
 
 DETAILS_KEY: Final = "grpc-status-details-bin"
-BROKEN_OFF: Final = "Internal error from Core"
+WRITE_ABORTED: Final = "Internal error from Core"
 """The grpc.aio message when a stream is rejected during a write. The rejection's status is lost, so
 the only safe conclusion is that a retry may help.
 """
@@ -52,7 +52,7 @@ _IN_TRANSIT: Final = frozenset(
 
 
 @contextmanager
-def errors_from_the_wire() -> Iterator[None]:
+def convert_grpc_errors() -> Iterator[None]:
     """Convert gRPC errors raised in the block into SwarmPyErrors."""
     try:
         yield
@@ -75,7 +75,7 @@ def error_of(error: grpc.RpcError) -> SwarmPyError:
     return kind(detail.message, remedy=detail.remedy, fields=detail.fields)
 
 
-def leaves_outcome_open(error: grpc.aio.AioRpcError) -> bool:
+def is_outcome_unknown(error: grpc.aio.AioRpcError) -> bool:
     """Return whether a call ended in transit, so that its handler may or may not have run."""
     return _detail_of(error) is None and error.code() in _IN_TRANSIT
 
@@ -95,21 +95,21 @@ def _detail_of(error: grpc.aio.AioRpcError) -> ErrorDetail | None:
 
 
 def _transport_failure(error: grpc.aio.AioRpcError) -> SwarmPyError:
-    said = error.details() or error.code().name
+    details = error.details() or error.code().name
     match error.code():
-        case grpc.StatusCode.UNAVAILABLE if "unix:" in said:
+        case grpc.StatusCode.UNAVAILABLE if "unix:" in details:
             return DaemonUnreachable(
                 "no swarmpy daemon is running on this host",
                 remedy="start one with swarmpy init or swarmpy join; see also swarmpy doctor",
             )
         case grpc.StatusCode.UNIMPLEMENTED:
             return WrongState(
-                f"the node does not support this call: {said}",
+                f"the node does not support this call: {details}",
                 remedy="run the same version of swarmpy on both sides (swarmpy version)",
             )
         case grpc.StatusCode.DEADLINE_EXCEEDED:
             return TimedOut("the request timed out", remedy="try again or use a longer --timeout")
-        case grpc.StatusCode.INTERNAL if said == BROKEN_OFF:
+        case grpc.StatusCode.INTERNAL if details == WRITE_ABORTED:
             return Unavailable("the server closed the call while the request was being sent")
         case code:
-            return _CLASS_OF_STATUS.get(code, SwarmPyError)(said)
+            return _CLASS_OF_STATUS.get(code, SwarmPyError)(details)

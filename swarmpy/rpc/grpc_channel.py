@@ -15,7 +15,7 @@ REQUEST_MAX_BYTES: Final = 4 * 1024 * 1024
 """The largest request is a stack, built from a manifest of at most 1 MiB plus its configs. The
 limit keeps a client from exhausting the server's memory.
 """
-ANSWER_MAX_BYTES: Final = 64 * 1024 * 1024
+RESPONSE_MAX_BYTES: Final = 64 * 1024 * 1024
 """Responses come from a manager and can hold a whole swarm: 20,000 tasks of 2 KiB or more."""
 METADATA_MAX_BYTES: Final = 64 * 1024
 """Errors are sent in metadata, and a long message exceeds gRPC's default limit of 8 KiB."""
@@ -35,7 +35,7 @@ KEEPALIVE: Final[list[tuple[str, int]]] = [
 ]
 _CHANNEL: Final[list[tuple[str, int]]] = [
     ("grpc.max_send_message_length", REQUEST_MAX_BYTES),
-    ("grpc.max_receive_message_length", ANSWER_MAX_BYTES),
+    ("grpc.max_receive_message_length", RESPONSE_MAX_BYTES),
     *METADATA,
     *KEEPALIVE,
     # A frozen process still acknowledges TCP segments, and gRPC would wait 60 s for its ping reply.

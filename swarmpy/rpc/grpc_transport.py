@@ -16,12 +16,12 @@ from grpc_reflection.v1alpha import reflection
 from swarmpy.errors import WrongState
 from swarmpy.pb import control_pb2, dispatcher_pb2
 from swarmpy.rpc.address import SOCKET_PATH_MAX_BYTES
-from swarmpy.rpc.error_interceptor import ErrorsOnTheWire
+from swarmpy.rpc.error_interceptor import ErrorInterceptor
 from swarmpy.rpc.grpc_channel import (
-    ANSWER_MAX_BYTES,
     KEEPALIVE,
     METADATA,
     REQUEST_MAX_BYTES,
+    RESPONSE_MAX_BYTES,
     channel_to,
 )
 from swarmpy.security.node_identity import NodeIdentity
@@ -31,7 +31,7 @@ CALLS_MAX: Final = 4096
 
 _SERVER: Final[list[tuple[str, int]]] = [
     ("grpc.max_receive_message_length", REQUEST_MAX_BYTES),
-    ("grpc.max_send_message_length", ANSWER_MAX_BYTES),
+    ("grpc.max_send_message_length", RESPONSE_MAX_BYTES),
     *METADATA,
     *KEEPALIVE,
     ("grpc.http2.min_ping_interval_without_data_ms", 5_000),
@@ -98,19 +98,19 @@ class GrpcTransport:
         return GrpcServer(server, f"{address.rpartition(':')[0]}:{port}", healthy)
 
     def _server_credentials(self) -> grpc.ServerCredentials:
-        shown = self._identity()
+        served = self._identity()
 
         def newer() -> grpc.ServerCertificateConfiguration | None:
             # gRPC calls this from its own thread at every handshake. None keeps the certificate.
-            nonlocal shown
+            nonlocal served
             current = self._identity()
-            if current == shown:
+            if current == served:
                 return None
-            shown = current
+            served = current
             return _certificates(current)
 
         return grpc.dynamic_ssl_server_credentials(
-            _certificates(shown),
+            _certificates(served),
             newer,  # type: ignore[arg-type]  # the stubs do not allow None
             require_client_authentication=True,
         )
@@ -127,14 +127,14 @@ async def serve_local(path: Path, register: Register) -> GrpcServer:
             f"{path} is too long for a Unix socket path",
             remedy=f"choose a state directory of fewer than {SOCKET_PATH_MAX_BYTES} characters",
         )
-    if answers(path):
+    if is_listening(path):
         raise WrongState(
             f"a swarmpy daemon is already listening on {path}",
             remedy="use it, or stop it first; another node needs a state directory of its own",
         )
     server, healthy = _server(register)
     # Use a umask, because a later chmod would leave the socket briefly open to other users.
-    before = os.umask(0o177)
+    old_umask = os.umask(0o177)
     try:
         server.add_insecure_port(f"unix:{path}")
     except RuntimeError as error:
@@ -142,14 +142,14 @@ async def serve_local(path: Path, register: Register) -> GrpcServer:
             f"cannot listen on {path}", remedy="check that its directory exists and is writable"
         ) from error
     finally:
-        os.umask(before)
+        os.umask(old_umask)
     await server.start()
     return GrpcServer(server, f"unix:{path}", healthy)
 
 
 def _server(register: Register) -> tuple[grpc.aio.Server, HealthServicer]:
     server = grpc.aio.server(
-        interceptors=[ErrorsOnTheWire()], options=_SERVER, maximum_concurrent_rpcs=CALLS_MAX
+        interceptors=[ErrorInterceptor()], options=_SERVER, maximum_concurrent_rpcs=CALLS_MAX
     )
     register(server)
     healthy = HealthServicer()
@@ -166,7 +166,7 @@ def _certificates(identity: NodeIdentity) -> grpc.ServerCertificateConfiguration
     )
 
 
-def answers(path: Path) -> bool:
+def is_listening(path: Path) -> bool:
     """Return whether a process listens on a Unix socket. False for a stale or missing file."""
     with socket.socket(socket.AF_UNIX) as probe:
         try:

@@ -10,7 +10,7 @@ from typing import Final
 from swarmpy.pb.types_pb2 import HttpAction
 from swarmpy.rpc.address import join_address
 
-ANSWER_MAX_BYTES: Final = 8192
+STATUS_LINE_MAX_BYTES: Final = 8192
 """Read buffer limit for the response's status line."""
 
 
@@ -25,7 +25,7 @@ async def http_get(host: str, port: int, action: HttpAction) -> str:
     lines = [f"GET {action.path or '/'} HTTP/1.1", *(f"{k}: {v}" for k, v in headers.items())]
     request = "\r\n".join([*lines, "connection: close", "", ""]).encode()
     reader, writer = await asyncio.open_connection(
-        host, port, ssl=_unverified() if action.tls else None, limit=ANSWER_MAX_BYTES
+        host, port, ssl=_unverified() if action.tls else None, limit=STATUS_LINE_MAX_BYTES
     )
     with closing(writer):
         writer.write(request)

@@ -28,13 +28,13 @@ from swarmpy.errors import (
 )
 from swarmpy.pb.join_pb2 import JoinOffer, JoinRequest, JoinResponse
 from swarmpy.rpc.cluster_port import JOIN_PROTOCOL
-from swarmpy.rpc.dial import hang_up, open_tls
+from swarmpy.rpc.dial import close_connection, open_tls
 from swarmpy.rpc.frames import read_frame, write_frame
 from swarmpy.rpc.stream_pair import streams_of
 from swarmpy.security.certificates import digest_of, new_key_and_csr, read_certificate
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.possession import sign_request
-from swarmpy.security.tls import verify_offer
+from swarmpy.security.tls import verify_manager
 from swarmpy.security.tls_context import join_context
 from swarmpy.security.tokens import parse
 from swarmpy.security.trust import is_issued_by, split_roots
@@ -109,17 +109,17 @@ async def _exchange(address: str, ca_digests: list[str], request: JoinRequest) -
         async with asyncio.timeout(JOIN_TIMEOUT_S):
             reader, writer, leaf_der = await dial_join(address)
             try:
-                return await _converse(reader, writer, leaf_der, ca_digests, request)
+                return await _run_protocol(reader, writer, leaf_der, ca_digests, request)
             finally:
-                await hang_up(writer)
+                await close_connection(writer)
     except TimeoutError as error:
-        raise _broken_off(address, f"no response within {JOIN_TIMEOUT_S:g} s") from error
+        raise _interrupted(address, f"no response within {JOIN_TIMEOUT_S:g} s") from error
     except (OSError, asyncio.IncompleteReadError) as error:
-        raise _broken_off(address, "the manager closed the connection") from error
+        raise _interrupted(address, "the manager closed the connection") from error
 
 
 async def dial_join(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes]:
-    """Connect without verifying the server. Also return its DER certificate for `verify_offer`.
+    """Connect without verifying the server. Also return its DER certificate for `verify_manager`.
 
     Raises:
         Unavailable: the connection failed, or the server does not support the join protocol.
@@ -131,7 +131,7 @@ async def dial_join(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamW
     return *streams_of(transport), leaf_der
 
 
-async def _converse(
+async def _run_protocol(
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
     leaf_der: bytes,
@@ -146,7 +146,7 @@ async def _converse(
             remedy="check the address; if this node was removed and the CA was rotated since: "
             "swarmpy leave --force, then join again",
         )
-    verify_offer(
+    verify_manager(
         root or offer.ca_certificate_pem,
         digest_of(root) if root else ca_digests[0],
         leaf_der,
@@ -156,13 +156,13 @@ async def _converse(
     await write_frame(writer, request)
     response = await read_frame(reader, JoinResponse)
     if response.error:
-        raised = error_classes().get(response.error_class, TokenRefused)
-        if raised is TokenRefused and not request.token_id:  # it ignored the proof
+        error_class = error_classes().get(response.error_class, TokenRefused)
+        if error_class is TokenRefused and not request.token_id:  # it ignored the proof
             raise WrongState(
                 "the leader runs an older version that cannot renew expired certificates",
                 remedy="upgrade and restart the managers; this node then recovers by itself",
             )
-        raise raised(response.error, remedy=response.remedy)
+        raise error_class(response.error, remedy=response.remedy)
     response.ca_certificate_pem = response.trusted_pem or offer.ca_certificate_pem
     _check_issued(response.certificate_pem, request.csr_pem, response.ca_certificate_pem)
     return response
@@ -197,9 +197,9 @@ def _check_issued(certificate_pem: bytes, csr_pem: bytes, ca_pem: bytes) -> None
         raise InvalidInput("the manager returned a certificate that does not match this node's key")
 
 
-def _broken_off(address: str, why: str) -> Unavailable:
+def _interrupted(address: str, reason: str) -> Unavailable:
     return Unavailable(
-        f"joining through {address} was interrupted: {why}",
+        f"joining through {address} was interrupted: {reason}",
         remedy="try again; if the token is now used up, create another on a manager: "
         "swarmpy token create",
     )

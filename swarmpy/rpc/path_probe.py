@@ -13,7 +13,7 @@ from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeTarget
 from swarmpy.rpc.address import split_address
 
 PORT_TIMEOUT_S: Final = 2.0
-MTU_PATIENCE_S: Final = 0.3
+MTU_TIMEOUT_S: Final = 0.3
 """How long to wait for a router's ICMP "packet too big" error."""
 DISCARD_PORT: Final = 9
 HEADERS_BYTES: Final = {socket.AF_INET: 28, socket.AF_INET6: 48}
@@ -21,28 +21,28 @@ _IP_MTU_DISCOVER, _IP_PMTUDISC_DO, _IP_MTU = 10, 2, 14
 _IPV6_MTU_DISCOVER, _IPV6_MTU = 23, 24
 
 
-class MachineWays:
+class SocketPathProber:
     """Implements the path prober interface with this host's sockets."""
 
     async def try_port(self, target: ProbeTarget) -> PortProbe:
         """Connect to a port and return the time it took, or the error."""
         loop = asyncio.get_running_loop()
-        tried = PortProbe(address=target.address, purpose=target.purpose)
-        began = loop.time()
+        result = PortProbe(address=target.address, purpose=target.purpose)
+        started_at = loop.time()
         try:
             async with asyncio.timeout(PORT_TIMEOUT_S):
                 _, writer = await asyncio.open_connection(*split_address(target.address))
         except TimeoutError:
-            tried.error = NO_ANSWER
+            result.error = NO_ANSWER
         except OSError as error:
             refused = error.errno == errno.ECONNREFUSED
-            tried.error = REFUSED if refused else error.strerror or str(error)
+            result.error = REFUSED if refused else error.strerror or str(error)
         except InvalidInput as error:
-            tried.error = error.message
+            result.error = error.message
         else:
-            tried.stream_s = loop.time() - began
+            result.stream_s = loop.time() - started_at
             writer.transport.abort()
-        return tried
+        return result
 
     async def mtu_to(self, host: str) -> int:
         """Return the path MTU to `host`, or 0 if it cannot be determined.
@@ -63,7 +63,7 @@ class MachineWays:
                 sock.send(bytes(largest - HEADERS_BYTES[family]))
             except OSError:
                 return 0
-            await asyncio.sleep(MTU_PATIENCE_S)
+            await asyncio.sleep(MTU_TIMEOUT_S)
             try:
                 return min(sock.getsockopt(level, mtu), 65535)
             except OSError:

@@ -75,13 +75,13 @@ def peer_of(context: grpc.aio.ServicerContext[Any, Any]) -> Peer:
     Raises:
         PermissionDenied: the caller is unauthenticated or uses a TLS version before 1.3.
     """
-    proofs = context.auth_context()
-    if certificates := proofs.get("x509_pem_cert"):
-        if b"TLSv1.3" not in proofs.get("ssl_tls_version", ()):
+    auth = context.auth_context()
+    if certificates := auth.get("x509_pem_cert"):
+        if b"TLSv1.3" not in auth.get("ssl_tls_version", ()):
             raise PermissionDenied("this swarm requires TLS 1.3")
         return _peer_of_pem(bytes(next(iter(certificates))))
-    if "transport_security_type" not in proofs and NODE_ID_KEY in proofs:
-        return _peer_in_memory(proofs)
+    if "transport_security_type" not in auth and NODE_ID_KEY in auth:
+        return _peer_in_memory(auth)
     if str(context.peer()).startswith("unix:"):
         return LOCAL
     raise PermissionDenied("this call requires a client certificate")
@@ -92,8 +92,8 @@ def peer_of_certificate(certificate: x509.Certificate) -> Peer:
     subject, issuer = subject_of(certificate), issuer_name(certificate)
     if subject.role == NODE_ROLE_UNSPECIFIED:
         serial, expiry = credential_id(certificate.serial_number), certificate.not_valid_after_utc
-        shown = PeerCertificate(subject.node_id, serial, issuer, int(expiry.timestamp()))
-        return replace(account_peer(subject.node_id, subject.cluster_id), certificate=shown)
+        presented = PeerCertificate(subject.node_id, serial, issuer, int(expiry.timestamp()))
+        return replace(account_peer(subject.node_id, subject.cluster_id), certificate=presented)
     return Peer(
         subject.node_id,
         subject.role,
@@ -111,14 +111,14 @@ def _peer_of_pem(pem: bytes) -> Peer:
     return peer_of_certificate(read_certificate(pem))
 
 
-def _peer_in_memory(proofs: Mapping[str, Iterable[bytes]]) -> Peer:
+def _peer_in_memory(auth: Mapping[str, Iterable[bytes]]) -> Peer:
     """Return the identity asserted by the in-memory transport.
 
     A real gRPC connection cannot reach this: gRPC sets `transport_security_type` for every
     connection, encrypted or not, and callers cannot add or remove keys.
     """
     node_id, role, cluster_id = (
-        b"".join(proofs.get(key, ())).decode() for key in (NODE_ID_KEY, ROLE_KEY, CLUSTER_ID_KEY)
+        b"".join(auth.get(key, ())).decode() for key in (NODE_ID_KEY, ROLE_KEY, CLUSTER_ID_KEY)
     )
     is_manager = role.lower().endswith("manager")
     return Peer(node_id, NODE_ROLE_MANAGER if is_manager else NODE_ROLE_WORKER, cluster_id)

@@ -12,8 +12,8 @@ def streams_of(transport: asyncio.Transport) -> Streams:
     """Return streams for a transport that has not started reading."""
     loop = asyncio.get_running_loop()
     reader = asyncio.StreamReader(loop=loop)
-    lines = asyncio.StreamReaderProtocol(reader, loop=loop)
-    transport.set_protocol(lines)
-    lines.connection_made(transport)
+    protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
+    transport.set_protocol(protocol)
+    protocol.connection_made(transport)
     transport.resume_reading()
-    return reader, asyncio.StreamWriter(transport, lines, reader, loop)
+    return reader, asyncio.StreamWriter(transport, protocol, reader, loop)

@@ -24,7 +24,7 @@ PAUSE_BYTES: Final = 64 << 10
 """High-water mark of the write buffer, above which the protocol is paused."""
 
 
-async def shake_hands(
+async def tls_handshake(
     sock: socket.socket,
     context: ssl.SSLContext,
     *,
@@ -44,13 +44,13 @@ async def shake_hands(
         tls = context.wrap_bio(
             incoming, outgoing, server_side=server_side, server_hostname=server_name or None
         )
-        while not _has_shaken_hands(tls):
+        while not _advance_handshake(tls):
             await loop.sock_sendall(sock, outgoing.read())
-            incoming.write(await _some_of(sock))
+            incoming.write(await _receive_some(sock))
         await loop.sock_sendall(sock, outgoing.read())
         return TlsTransport(sock, tls, incoming, outgoing)
     except BaseException:
-        _send_last(sock, outgoing.read())  # the TLS alert with the reason
+        _send_best_effort(sock, outgoing.read())  # the TLS alert with the reason
         sock.close()
         raise
 
@@ -72,23 +72,23 @@ class TlsTransport(asyncio.Transport):
         self._incoming, self._outgoing = incoming, outgoing
         self._protocol: asyncio.Protocol = asyncio.Protocol()
         self._received = memoryview(bytearray(READ_BYTES))
-        self._waiting = bytearray()
+        self._write_buffer = bytearray()
         """Encrypted bytes that the socket has not accepted yet."""
-        self._reads = False
+        self._reading = False
         self._closing = False
-        self._asked_to_pause = False
-        self._ended: asyncio.Future[None] = self._loop.create_future()
-        self._facts = {
+        self._writing_paused = False
+        self._closed: asyncio.Future[None] = self._loop.create_future()
+        self._extra_info = {
             "socket": sock,
             "ssl_object": tls,
             "sslcontext": tls.context,
-            "peername": _name_of(sock),
+            "peername": _peer_name(sock),
         }
 
     # --- asyncio.Transport
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        return self._facts.get(name, default)
+        return self._extra_info.get(name, default)
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
         assert isinstance(protocol, asyncio.Protocol)
@@ -98,18 +98,18 @@ class TlsTransport(asyncio.Transport):
         return self._protocol
 
     def is_reading(self) -> bool:
-        return self._reads
+        return self._reading
 
     def pause_reading(self) -> None:
-        if self._reads:
-            self._reads = False
+        if self._reading:
+            self._reading = False
             self._loop.remove_reader(self._sock)
 
     def resume_reading(self) -> None:
-        if not self._reads and not self._closing:
-            self._reads = True
+        if not self._reading and not self._closing:
+            self._reading = True
             self._loop.add_reader(self._sock, self._read_ready)
-            self._loop.call_soon(self._open_received)  # data that arrived with the handshake
+            self._loop.call_soon(self._decrypt_received)  # data that arrived with the handshake
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
         """Encrypt and send, buffering whatever the socket does not accept now."""
@@ -118,7 +118,7 @@ class TlsTransport(asyncio.Transport):
         rest = memoryview(data)
         while rest:
             rest = rest[self._tls.write(rest) :]
-        self._send_sealed()
+        self._send_encrypted()
 
     def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
         self.write(b"".join(list_of_data))
@@ -127,7 +127,7 @@ class TlsTransport(asyncio.Transport):
         return False
 
     def get_write_buffer_size(self) -> int:
-        return len(self._waiting)
+        return len(self._write_buffer)
 
     def is_closing(self) -> bool:
         return self._closing
@@ -137,15 +137,15 @@ class TlsTransport(asyncio.Transport):
             return
         self.pause_reading()
         self._closing = True
-        if not self._waiting:
-            self._say_goodbye()
+        if not self._write_buffer:
+            self._shut_down()
 
     def abort(self) -> None:
-        self._end_soon(None)
+        self._close_socket(None)
 
     async def wait_closed(self) -> None:
         """Wait until the socket is closed and the protocol has been notified."""
-        await asyncio.shield(self._ended)
+        await asyncio.shield(self._closed)
 
     # --- receiving
 
@@ -155,124 +155,124 @@ class TlsTransport(asyncio.Transport):
         except (BlockingIOError, InterruptedError):
             return
         except OSError as error:
-            self._end_soon(error)
+            self._close_socket(error)
             return
         if count:
             self._incoming.write(self._received[:count])
-            self._open_received()
+            self._decrypt_received()
         else:
-            self._hear_end()
+            self._on_eof()
 
-    def _open_received(self) -> None:
+    def _decrypt_received(self) -> None:
         """Decrypt received data and deliver it. An error in the protocol aborts the transport."""
-        if not self._reads:
+        if not self._reading:
             return
         pieces: list[bytes] = []
         failure: OSError | None = None
-        is_over = False
+        at_eof = False
         try:
-            while not is_over and (self._incoming.pending or self._tls.pending()):
+            while not at_eof and (self._incoming.pending or self._tls.pending()):
                 pieces.append(self._tls.read(RECORD_BYTES))
-                is_over = not pieces[-1]
+                at_eof = not pieces[-1]
         except ssl.SSLWantReadError:
             pass  # the record is incomplete
         except OSError as error:
             failure = error
         if self._outgoing.pending:
-            self._send_sealed()
-        self._pass_on(pieces[0] if len(pieces) == 1 else b"".join(pieces))
+            self._send_encrypted()
+        self._deliver(pieces[0] if len(pieces) == 1 else b"".join(pieces))
         if failure is not None:
-            self._end_soon(failure)
-        elif is_over:
-            self._hear_end()
+            self._close_socket(failure)
+        elif at_eof:
+            self._on_eof()
 
-    def _pass_on(self, data: bytes) -> None:
+    def _deliver(self, data: bytes) -> None:
         if not data:
             return
-        is_well = False
+        delivered = False
         try:
             self._protocol.data_received(data)
-            is_well = True
+            delivered = True
         finally:
-            if not is_well:
+            if not delivered:
                 self.abort()
 
-    def _hear_end(self) -> None:
+    def _on_eof(self) -> None:
         if not self._closing:
             self._protocol.eof_received()
             self.close()
 
     # --- sending
 
-    def _send_sealed(self) -> None:
-        sealed = self._outgoing.read()
-        if self._waiting:
-            self._waiting += sealed
-            self._pace()
+    def _send_encrypted(self) -> None:
+        encrypted = self._outgoing.read()
+        if self._write_buffer:
+            self._write_buffer += encrypted
+            self._update_flow_control()
             return
         try:
-            sent = self._sock.send(sealed)
+            sent = self._sock.send(encrypted)
         except (BlockingIOError, InterruptedError):
             sent = 0
         except OSError as error:
-            self._end_soon(error)
+            self._close_socket(error)
             return
-        if sent < len(sealed):
-            self._waiting += memoryview(sealed)[sent:]
+        if sent < len(encrypted):
+            self._write_buffer += memoryview(encrypted)[sent:]
             self._loop.add_writer(self._sock, self._write_ready)
-            self._pace()
+            self._update_flow_control()
 
     def _write_ready(self) -> None:
         try:
-            sent = self._sock.send(self._waiting)
+            sent = self._sock.send(self._write_buffer)
         except (BlockingIOError, InterruptedError):
             return
         except OSError as error:
-            self._end_soon(error)
+            self._close_socket(error)
             return
-        del self._waiting[:sent]
-        self._pace()
-        if not self._waiting:
+        del self._write_buffer[:sent]
+        self._update_flow_control()
+        if not self._write_buffer:
             self._loop.remove_writer(self._sock)
             if self._closing:
-                self._say_goodbye()
+                self._shut_down()
 
-    def _pace(self) -> None:
+    def _update_flow_control(self) -> None:
         """Pause the protocol above the high-water mark, and resume it once the buffer is empty."""
-        if not self._asked_to_pause and len(self._waiting) > PAUSE_BYTES:
-            self._asked_to_pause = True
+        if not self._writing_paused and len(self._write_buffer) > PAUSE_BYTES:
+            self._writing_paused = True
             self._protocol.pause_writing()
-        elif self._asked_to_pause and not self._waiting:
-            self._asked_to_pause = False
+        elif self._writing_paused and not self._write_buffer:
+            self._writing_paused = False
             self._protocol.resume_writing()
 
     # --- closing
 
-    def _say_goodbye(self) -> None:
+    def _shut_down(self) -> None:
         """Send close_notify and close without waiting for the peer's."""
         with suppress(OSError):
             self._tls.unwrap()
-        _send_last(self._sock, self._outgoing.read())
-        self._end_soon(None)
+        _send_best_effort(self._sock, self._outgoing.read())
+        self._close_socket(None)
 
-    def _end_soon(self, error: OSError | None) -> None:
+    def _close_socket(self, error: OSError | None) -> None:
         """Close the socket now and notify the protocol in the next loop iteration."""
         self.pause_reading()
         self._closing = True
         if self._sock.fileno() < 0:
             return
         self._loop.remove_writer(self._sock)
-        self._waiting.clear()
+        self._write_buffer.clear()
         self._sock.close()
-        self._loop.call_soon(self._tell_end, error)
+        self._loop.call_soon(self._notify_closed, error)
 
-    def _tell_end(self, error: OSError | None) -> None:
-        if not self._ended.done():
-            self._ended.set_result(None)
+    def _notify_closed(self, error: OSError | None) -> None:
+        if not self._closed.done():
+            self._closed.set_result(None)
         self._protocol.connection_lost(error)
 
 
-def _has_shaken_hands(tls: ssl.SSLObject) -> bool:
+def _advance_handshake(tls: ssl.SSLObject) -> bool:
     try:
         tls.do_handshake()
     except ssl.SSLWantReadError:
@@ -280,20 +280,20 @@ def _has_shaken_hands(tls: ssl.SSLObject) -> bool:
     return True
 
 
-async def _some_of(sock: socket.socket) -> bytes:
+async def _receive_some(sock: socket.socket) -> bytes:
     data = await asyncio.get_running_loop().sock_recv(sock, READ_BYTES)
     if not data:
         raise ConnectionResetError("the peer closed the connection during the handshake")
     return data
 
 
-def _send_last(sock: socket.socket, data: bytes) -> None:
+def _send_best_effort(sock: socket.socket, data: bytes) -> None:
     """Send a few bytes on a best-effort basis, without blocking."""
     with suppress(OSError):
         sock.send(data)
 
 
-def _name_of(sock: socket.socket) -> Any:
+def _peer_name(sock: socket.socket) -> Any:
     try:
         return sock.getpeername()
     except OSError:  # already disconnected

@@ -25,23 +25,23 @@ class Schedule:
     start_period_s: float
     start_interval_s: float
 
-    def pause_s(self, up_s: float) -> float:
+    def delay_s(self, uptime_s: float) -> float:
         """Return how long to wait before the next check."""
-        return self.start_interval_s if up_s < self.start_period_s else self.interval_s
+        return self.start_interval_s if uptime_s < self.start_period_s else self.interval_s
 
 
 def schedule_of(check: HealthCheck) -> Schedule | None:
     """Return the check's schedule, or None if the check is disabled or empty."""
     match list(check.test):
         case ["CMD", *argv] if argv:
-            words = tuple(argv)
+            command = tuple(argv)
         case ["CMD-SHELL", *argv] if argv:
-            words = ("/bin/sh", "-c", *argv)
+            command = ("/bin/sh", "-c", *argv)
         case _:
             return None
     interval_s = check.interval_s or INTERVAL_S
     return Schedule(
-        argv=words,
+        argv=command,
         interval_s=interval_s,
         timeout_s=check.timeout_s or TIMEOUT_S,
         retries=check.retries or RETRIES,
@@ -60,11 +60,11 @@ class Health:
     """The consecutive failures have reached the retry limit."""
     failures: int = 0
 
-    def after(self, schedule: Schedule, *, passed: bool, up_s: float) -> Health:
+    def after(self, schedule: Schedule, *, passed: bool, uptime_s: float) -> Health:
         """Return the health after one more check. Failures while starting do not count."""
         if passed:
             return Health(healthy=True)
-        if not self.healthy and up_s < schedule.start_period_s:
+        if not self.healthy and uptime_s < schedule.start_period_s:
             return self
         failures = self.failures + 1
         if failures >= schedule.retries:

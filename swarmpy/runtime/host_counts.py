@@ -7,7 +7,7 @@ from pathlib import Path
 PROC = Path("/proc")
 
 
-def host_counts(proc: Path = PROC) -> dict[str, int]:
+def host_generic_resources(proc: Path = PROC) -> dict[str, int]:
     """Return the host's generic resources, as counts by kind.
 
     The NVIDIA driver creates one directory per GPU. Source for pids:

@@ -24,18 +24,18 @@ from pathlib import Path
 
 import psutil
 
-from swarmpy.core.container.projected_files import ShownFile, shown_files
+from swarmpy.core.container.projected_files import ProjectedFile, projected_files
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.specs_pb2 import ContainerSpec
 
 DATA = "..data"
-MEMORY = frozenset({"tmpfs", "ramfs"})
+MEMORY_FILE_SYSTEMS = frozenset({"tmpfs", "ramfs"})
 SHARED_MEMORY = Path("/dev/shm")  # noqa: S108  the tmpfs of glibc's shm_open
 
 
 @dataclass(frozen=True, slots=True)
-class KeptFile:
+class HostFile:
     """A file or directory on the host that is exposed to a task."""
 
     target: str
@@ -44,7 +44,7 @@ class KeptFile:
     """The path on the host."""
 
 
-def keep_files(spec: ContainerSpec, needs: Dependencies, root: Path) -> list[KeptFile]:
+def write_files(spec: ContainerSpec, dependencies: Dependencies, root: Path) -> list[HostFile]:
     """Write all configs and secrets of a container below `root`.
 
     `root` is created with mode 0700, so only root and the daemon's user can reach the files. Each
@@ -54,32 +54,32 @@ def keep_files(spec: ContainerSpec, needs: Dependencies, root: Path) -> list[Kep
         TaskRefused: an object is missing, a target is outside `root`, or a secret would be
             written to disk.
     """
-    files = shown_files(spec, needs.find, needs.values)
+    files = projected_files(spec, dependencies.find, dependencies.values)
     if any(file.secret for file in files) and not is_memory(root):
         raise TaskRefused(
             f"secrets must be stored in memory, but {root} is on disk",
             remedy=f"mount a tmpfs at {SHARED_MEMORY} on this node",
         )
-    alone = [_write_alone(root, file) for file in files if not file.directory]
-    return [*alone, *_write_directories(root, files)]
+    single = [_write_single(root, file) for file in files if not file.directory]
+    return [*single, *_write_directories(root, files)]
 
 
-def refresh_files(spec: ContainerSpec, needs: Dependencies, root: Path) -> None:
+def refresh_files(spec: ContainerSpec, dependencies: Dependencies, root: Path) -> None:
     """Atomically update each directory that has live files. Raises like `write_files`."""
-    files = shown_files(spec, needs.find, needs.values)
+    files = projected_files(spec, dependencies.find, dependencies.values)
     live = {file.directory for file in files if file.live}
     _write_directories(root, [file for file in files if file.directory in live])
 
 
-def link_below(root: Path, files: Iterable[KeptFile]) -> None:
+def link_below(root: Path, files: Iterable[HostFile]) -> None:
     """Create a symlink below `root` for each file that is stored elsewhere."""
     for file in files:
-        shown = _below(root, file.target)
-        if shown == file.path:
+        link_path = _below(root, file.target)
+        if link_path == file.path:
             continue
-        shown.parent.mkdir(parents=True, exist_ok=True)
-        shown.unlink(missing_ok=True)
-        shown.symlink_to(file.path)
+        link_path.parent.mkdir(parents=True, exist_ok=True)
+        link_path.unlink(missing_ok=True)
+        link_path.symlink_to(file.path)
 
 
 def memory_directory(node_id: str, fallback: Path) -> Path:
@@ -88,20 +88,20 @@ def memory_directory(node_id: str, fallback: Path) -> Path:
     It is unique to the node, even if two swarms on the host use the same node id.
     """
     if is_memory(SHARED_MEMORY) and os.access(SHARED_MEMORY, os.W_OK):
-        place = hashlib.sha256(os.fsencode(fallback.absolute())).hexdigest()[:8]
-        return SHARED_MEMORY / f"swarmpy-{os.geteuid()}-{place}-{node_id}"
+        digest = hashlib.sha256(os.fsencode(fallback.absolute())).hexdigest()[:8]
+        return SHARED_MEMORY / f"swarmpy-{os.geteuid()}-{digest}-{node_id}"
     return fallback
 
 
 @functools.cache
 def is_memory(path: Path) -> bool:
     """Return whether `path` is on a memory-backed file system."""
-    mounts = {Path(one.mountpoint): one.fstype for one in psutil.disk_partitions(all=True)}
-    place = next((one for one in (path, *path.parents) if one in mounts), None)
-    return place is not None and mounts[place] in MEMORY
+    mounts = {Path(entry.mountpoint): entry.fstype for entry in psutil.disk_partitions(all=True)}
+    mount_point = next((entry for entry in (path, *path.parents) if entry in mounts), None)
+    return mount_point is not None and mounts[mount_point] in MEMORY_FILE_SYSTEMS
 
 
-def forget_files(*trees: Path) -> None:
+def remove_trees(*trees: Path) -> None:
     for tree in trees:
         shutil.rmtree(tree, ignore_errors=True)
 
@@ -113,35 +113,35 @@ def _below(root: Path, target: str) -> Path:
     return path
 
 
-def _write_alone(root: Path, file: ShownFile) -> KeptFile:
+def _write_single(root: Path, file: ProjectedFile) -> HostFile:
     path = _below(root, file.target)
     root.mkdir(parents=True, exist_ok=True, mode=0o700)
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     _write(path, file)
-    return KeptFile(file.target, path)
+    return HostFile(file.target, path)
 
 
-def _write_directories(root: Path, files: Iterable[ShownFile]) -> list[KeptFile]:
-    directories: dict[str, dict[str, ShownFile]] = {}
+def _write_directories(root: Path, files: Iterable[ProjectedFile]) -> list[HostFile]:
+    directories: dict[str, dict[str, ProjectedFile]] = {}
     for file in files:
         if file.directory:
             name = posixpath.relpath(file.target, file.directory)
             directories.setdefault(file.directory, {})[name] = file
-    kept = []
+    written = []
     for target, wanted in directories.items():
         path = _below(root, target)
         root.mkdir(parents=True, exist_ok=True, mode=0o700)
         path.mkdir(parents=True, exist_ok=True, mode=0o755)
-        if not _is_there(path, wanted):
+        if not _is_current(path, wanted):
             _swap(path, wanted)
-        kept.append(KeptFile(target, path))
-    return kept
+        written.append(HostFile(target, path))
+    return written
 
 
-def _is_there(path: Path, wanted: Mapping[str, ShownFile]) -> bool:
+def _is_current(path: Path, wanted: Mapping[str, ProjectedFile]) -> bool:
     """Return whether a directory already contains exactly these files."""
     data = path / DATA
-    if not data.exists() or {one.name for one in data.iterdir()} != set(wanted):
+    if not data.exists() or {entry.name for entry in data.iterdir()} != set(wanted):
         return False
     return all(
         (data / name).read_bytes() == file.data and (path / name).is_symlink()
@@ -149,31 +149,31 @@ def _is_there(path: Path, wanted: Mapping[str, ShownFile]) -> bool:
     )
 
 
-def _swap(path: Path, wanted: Mapping[str, ShownFile]) -> None:
+def _swap(path: Path, wanted: Mapping[str, ProjectedFile]) -> None:
     """Replace a directory's files atomically: readers see all old or all new files."""
     data = path / DATA
     before = data.readlink() if data.is_symlink() else None
-    number = 1 + max((int(one.name[2:]) for one in path.glob("..[0-9]*")), default=0)
-    made = path / f"..{number}"
-    made.mkdir(mode=0o755)
-    made.chmod(0o755)
+    number = 1 + max((int(entry.name[2:]) for entry in path.glob("..[0-9]*")), default=0)
+    version_dir = path / f"..{number}"
+    version_dir.mkdir(mode=0o755)
+    version_dir.chmod(0o755)
     for name, file in wanted.items():
-        _write(made / name, file)
+        _write(version_dir / name, file)
     link = path / "..new"
     link.unlink(missing_ok=True)
-    link.symlink_to(made.name)
+    link.symlink_to(version_dir.name)
     link.rename(data)
     for name in wanted:
         if not (path / name).is_symlink():
             (path / name).symlink_to(f"{DATA}/{name}")
-    for shown in path.iterdir():
-        if shown.is_symlink() and shown.name != DATA and shown.name not in wanted:
-            shown.unlink()
+    for link_path in path.iterdir():
+        if link_path.is_symlink() and link_path.name != DATA and link_path.name not in wanted:
+            link_path.unlink()
     if before is not None:
         shutil.rmtree(path / before, ignore_errors=True)
 
 
-def _write(path: Path, file: ShownFile) -> None:
+def _write(path: Path, file: ProjectedFile) -> None:
     path.unlink(missing_ok=True)
     path.touch(mode=0o600)
     path.write_bytes(file.data)

@@ -20,7 +20,13 @@ from swarmpy.pb.keys_pb2 import (
     BackupHeader,
 )
 from swarmpy.security.operator_keys import RECOVERY_KEY
-from swarmpy.security.passphrase import ACCEPTED_LOG_N, FORMAT_1_LOG_N, LOG_N, SALT_BYTES, key_of
+from swarmpy.security.passphrase import (
+    ACCEPTED_LOG_N,
+    FORMAT_1_LOG_N,
+    LOG_N,
+    SALT_BYTES,
+    derive_key,
+)
 
 MAGIC: Final = b"SwarmPy backup\n"
 FORMAT: Final = 2
@@ -40,7 +46,7 @@ class BackupKey:
     def from_passphrase(passphrase: str, rng: random.Random) -> BackupKey:
         """Raises InvalidInput if the passphrase is too short or too long."""
         salt = rng.randbytes(SALT_BYTES)
-        return BackupKey(key_of(passphrase, salt), salt)
+        return BackupKey(derive_key(passphrase, salt), salt)
 
     @staticmethod
     def create(rng: random.Random) -> BackupKey:
@@ -62,13 +68,15 @@ def encode(
         scrypt_log_n=LOG_N if key.salt else 0,
     ).SerializeToString(deterministic=True)
     sealed = AESGCM(key.key).encrypt(
-        nonce, content.SerializeToString(), _bound(file_format, header)
+        nonce, content.SerializeToString(), _associated_data(file_format, header)
     )
-    file = BackupFile(format=file_format, header=header, sealed=sealed, sha256=_sum(header, sealed))
+    file = BackupFile(
+        format=file_format, header=header, sealed=sealed, sha256=_checksum(header, sealed)
+    )
     return MAGIC + file.SerializeToString(deterministic=True)
 
 
-class ClosedBackup:
+class EncryptedBackup:
     """A backup that has been parsed but not decrypted."""
 
     def __init__(self, name: str, data: bytes) -> None:
@@ -85,7 +93,7 @@ class ClosedBackup:
                 f"{name} was written by a newer swarmpy (format {file.format})",
                 remedy="install the version of swarmpy that wrote it, or a newer one",
             )
-        if not file.format or file.sha256 != _sum(file.header, file.sealed):
+        if not file.format or file.sha256 != _checksum(file.header, file.sealed):
             raise self._damaged()
         try:
             self.header = BackupHeader.FromString(file.header)
@@ -94,30 +102,30 @@ class ClosedBackup:
         self._log_n = FORMAT_1_LOG_N if file.format == 1 else self.header.scrypt_log_n
         if self._log_n not in ACCEPTED_LOG_N or len(self.header.nonce) != NONCE_BYTES:
             raise self._damaged()
-        self._bound = _bound(file.format, file.header)
+        self._aad = _associated_data(file.format, file.header)
         self._sealed = file.sealed
 
     @property
-    def wants_passphrase(self) -> bool:
+    def needs_passphrase(self) -> bool:
         return self.header.key_kind == BACKUP_KEY_KIND_PASSPHRASE
 
-    def open(self, typed: str) -> BackupContent:
+    def open(self, secret: str) -> BackupContent:
         """Decrypt the backup with a passphrase or a recovery key.
 
         Raises:
             PermissionDenied: the passphrase or key is wrong.
             InvalidInput: the recovery key is malformed.
         """
-        if self.wants_passphrase:
-            key = key_of(typed, self.header.salt, self._log_n)
+        if self.needs_passphrase:
+            key = derive_key(secret, self.header.salt, self._log_n)
         else:
-            key = RECOVERY_KEY.parse(typed)
+            key = RECOVERY_KEY.parse(secret)
         try:
-            plain = AESGCM(key).decrypt(self.header.nonce, self._sealed, self._bound)
+            plain = AESGCM(key).decrypt(self.header.nonce, self._sealed, self._aad)
         except InvalidTag as error:
-            what = "passphrase" if self.wants_passphrase else "recovery key"
+            kind_name = "passphrase" if self.needs_passphrase else "recovery key"
             raise PermissionDenied(
-                f"wrong {what} for {self._name}",
+                f"wrong {kind_name} for {self._name}",
                 remedy="use the one that was entered or shown when the backup was created",
             ) from error
         return BackupContent.FromString(plain)
@@ -128,9 +136,9 @@ class ClosedBackup:
         )
 
 
-def _sum(header: bytes, sealed: bytes) -> bytes:
+def _checksum(header: bytes, sealed: bytes) -> bytes:
     return hashlib.sha256(len(header).to_bytes(8, "big") + header + sealed).digest()
 
 
-def _bound(file_format: int, header: bytes) -> bytes:
+def _associated_data(file_format: int, header: bytes) -> bytes:
     return b"swarmpy backup %d\0" % file_format + header

@@ -56,16 +56,18 @@ def subject_of(certificate: x509.Certificate) -> Subject:
         InvalidInput: it is not a node certificate.
     """
 
-    def only(oid: x509.ObjectIdentifier) -> str:
+    def attribute(oid: x509.ObjectIdentifier) -> str:
         values = certificate.subject.get_attributes_for_oid(oid)
         if len(values) != 1:
             raise InvalidInput("the certificate is not a swarm node certificate")
         return str(values[0].value)
 
-    unit = only(NameOID.ORGANIZATIONAL_UNIT_NAME)
+    unit = attribute(NameOID.ORGANIZATIONAL_UNIT_NAME)
     if unit not in _ROLE_OF_UNIT:
         raise InvalidInput(f"the certificate has an unknown role {unit!r}")
-    return Subject(only(NameOID.COMMON_NAME), _ROLE_OF_UNIT[unit], only(NameOID.ORGANIZATION_NAME))
+    return Subject(
+        attribute(NameOID.COMMON_NAME), _ROLE_OF_UNIT[unit], attribute(NameOID.ORGANIZATION_NAME)
+    )
 
 
 def digest_of(ca_certificate_pem: bytes) -> str:

@@ -18,7 +18,7 @@ _SETPERM: Final = 5
 _UNLINK: Final = 9
 _SEARCH: Final = 10
 _READ: Final = 11
-_FOR_US: Final = 0x3F3F0000
+_PERMISSIONS: Final = 0x3F3F0000
 """All permissions for the possessor and the user: a service's session does not possess the key."""
 _BYTES_MAX: Final = 4096
 
@@ -27,9 +27,9 @@ def put(name: str, key: bytes) -> None:
     """Store a key under a name, replacing any existing one. Raises WrongState."""
     try:
         serial = syscall("add_key", b"user", name.encode(), key, len(key), _USER_KEYRING)
-        syscall("keyctl", _SETPERM, serial, _FOR_US)
+        syscall("keyctl", _SETPERM, serial, _PERMISSIONS)
     except OSError as error:
-        raise _refused(error) from error
+        raise _keyring_error(error) from error
 
 
 def find(name: str) -> bytes | None:
@@ -55,10 +55,10 @@ def _search(name: str) -> int | None:
     except OSError as error:
         if error.errno in {errno.ENOKEY, errno.EKEYREVOKED, errno.EKEYEXPIRED}:
             return None
-        raise _refused(error) from error
+        raise _keyring_error(error) from error
 
 
-def _refused(error: OSError) -> WrongState:
+def _keyring_error(error: OSError) -> WrongState:
     return WrongState(
         f"cannot use the kernel keyring: {error.strerror}",
         remedy="choose another source: --key-source file, systemd or passphrase",

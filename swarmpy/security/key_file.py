@@ -33,7 +33,7 @@ REMEDY: Final = "restore it from a copy, or remove this node from the swarm and 
 
 
 @dataclass(frozen=True, slots=True)
-class Label:
+class KeyFileHeader:
     """A key file's unencrypted metadata. It is authenticated: changing it makes unwrapping fail."""
 
     cluster_id: str
@@ -53,20 +53,20 @@ class Label:
     def is_autolocked(self) -> bool:
         return self.under == WRAPPED_UNDER_UNLOCK_KEY
 
-    def under_node_key(self, *, cluster_version: int) -> Label:
+    def under_node_key(self, *, cluster_version: int) -> KeyFileHeader:
         return replace(self, under=WRAPPED_UNDER_NODE_KEY, cluster_version=cluster_version)
 
-    def under_unlock_key(self, *, cluster_version: int) -> Label:
+    def under_unlock_key(self, *, cluster_version: int) -> KeyFileHeader:
         return replace(self, under=WRAPPED_UNDER_UNLOCK_KEY, cluster_version=cluster_version)
 
 
-def encode(label: Label, keys: DataKeys, key: bytes, rng: random.Random) -> bytes:
+def encode(label: KeyFileHeader, keys: DataKeys, key: bytes, rng: random.Random) -> bytes:
     """Return the file's bytes, with every data key wrapped under `key`."""
     assert len(key) == KEY_BYTES, len(key)
     wrapped = []
     for key_id, data_key in sorted(keys.keys.items()):
         nonce = rng.randbytes(NONCE_BYTES)
-        sealed = AESGCM(key).encrypt(nonce, data_key, _bound(label, key_id))
+        sealed = AESGCM(key).encrypt(nonce, data_key, _associated_data(label, key_id))
         wrapped.append(WrappedKey(id=key_id, nonce=nonce, wrapped=sealed))
     file_format = 1 if label.scrypt_log_n == FORMAT_1_LOG_N else FORMAT
     ring = KeyRing(
@@ -84,16 +84,16 @@ def encode(label: Label, keys: DataKeys, key: bytes, rng: random.Random) -> byte
     return file.SerializeToString(deterministic=True)
 
 
-class ClosedRing:
+class WrappedKeyRing:
     """A key file that has been parsed but not unwrapped."""
 
-    def __init__(self, path: Path, label: Label, wrapped: list[WrappedKey]) -> None:
+    def __init__(self, path: Path, label: KeyFileHeader, wrapped: list[WrappedKey]) -> None:
         self.path = path
         self.label = label
         self._wrapped = wrapped
 
     @classmethod
-    def read(cls, disk: Disk, path: Path, *, node_id: str, purpose: str) -> ClosedRing | None:
+    def read(cls, disk: Disk, path: Path, *, node_id: str, purpose: str) -> WrappedKeyRing | None:
         """Read a key file, or return None if it does not exist.
 
         Raises:
@@ -106,16 +106,16 @@ class ClosedRing:
         return cls.parse(path, data, node_id=node_id, purpose=purpose)
 
     @classmethod
-    def parse(cls, path: Path, data: bytes, *, node_id: str, purpose: str) -> ClosedRing:
+    def parse(cls, path: Path, data: bytes, *, node_id: str, purpose: str) -> WrappedKeyRing:
         """Parse the contents of the file at `path`. Raises as `read`."""
-        ring = _ring(path, data)
+        ring = _parse_ring(path, data)
         if (ring.node_id, ring.purpose) != (node_id, purpose):
             raise StorageCorrupt(
                 f"{path} contains the {ring.purpose} keys of node {ring.node_id}, "
                 f"not the {purpose} keys of node {node_id}",
                 remedy="restore this node's own key file",
             )
-        label = Label(
+        label = KeyFileHeader(
             ring.cluster_id,
             ring.node_id,
             ring.purpose,
@@ -132,15 +132,17 @@ class ClosedRing:
         try:
             return DataKeys(
                 {
-                    one.id: AESGCM(key).decrypt(one.nonce, one.wrapped, _bound(self.label, one.id))
-                    for one in self._wrapped
+                    entry.id: AESGCM(key).decrypt(
+                        entry.nonce, entry.wrapped, _associated_data(self.label, entry.id)
+                    )
+                    for entry in self._wrapped
                 }
             )
         except InvalidTag as error:
             raise PermissionDenied(f"wrong key for {self.path}") from error
 
 
-def _ring(path: Path, data: bytes) -> KeyRing:
+def _parse_ring(path: Path, data: bytes) -> KeyRing:
     try:
         file = KeyFile.FromString(data)
         if file.format > FORMAT:
@@ -151,7 +153,7 @@ def _ring(path: Path, data: bytes) -> KeyRing:
         ring = KeyRing.FromString(file.ring)
     except DecodeError as error:
         raise StorageCorrupt(f"{path} is damaged", remedy=REMEDY) from error
-    is_sound = (
+    is_valid = (
         file.format >= 1
         and ring.scrypt_log_n in ((0,) if file.format == 1 else ACCEPTED_LOG_N)
         and file.sha256 == hashlib.sha256(file.ring).digest()
@@ -159,12 +161,12 @@ def _ring(path: Path, data: bytes) -> KeyRing:
         and 0 < len(ring.keys) <= KEYS_MAX
         and all(key.id and len(key.nonce) == NONCE_BYTES for key in ring.keys)
     )
-    if not is_sound:
+    if not is_valid:
         raise StorageCorrupt(f"{path} is damaged", remedy=REMEDY)
     return ring
 
 
-def _bound(label: Label, key_id: int) -> bytes:
+def _associated_data(label: KeyFileHeader, key_id: int) -> bytes:
     text = "\0".join(
         str(part)
         for part in (

@@ -13,7 +13,7 @@ from swarmpy.security.certificates import read_certificate, subject_of
 from swarmpy.security.identity_file import IdentityParts, sealed_block, split
 from swarmpy.security.keys import read_key
 from swarmpy.security.node_key import find_seal
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 from swarmpy.security.trust import is_issued_by
 
 IDENTITY_FILE: Final = "node.pem"
@@ -71,21 +71,23 @@ class NodeIdentity:
         """The unencrypted key, its certificate and the CA certificates, in file order."""
         return b"".join((self.key_pem, self.certificate_pem, self.ca_certificate_pem))
 
-    def save(self, disk: Disk, directory: Path, seal: Seal | None = None) -> None:
+    def save(self, disk: Disk, directory: Path, seal: FileCipher | None = None) -> None:
         """Write the identity atomically, mode 0600. One file: its parts can never disagree.
 
         Nodes pass their `seal`; without one the key is not encrypted.
         """
         key = self.key_pem
         if seal is not None:
-            key = sealed_block(seal.close(key, IDENTITY_FILE))
+            key = sealed_block(seal.encrypt(key, IDENTITY_FILE))
         disk.make_dir(directory)
         disk.replace(
             directory / IDENTITY_FILE, key + self.certificate_pem + self.ca_certificate_pem
         )
 
     @classmethod
-    def load(cls, disk: Disk, directory: Path, seal: Seal | None = None) -> NodeIdentity | None:
+    def load(
+        cls, disk: Disk, directory: Path, seal: FileCipher | None = None
+    ) -> NodeIdentity | None:
         """Load the saved identity, or return None. Raises as `StoredIdentity.open`."""
         stored = StoredIdentity.load(disk, directory)
         return None if stored is None else stored.open(seal)
@@ -130,7 +132,7 @@ class StoredIdentity:
     def is_valid_at(self, now_s: float) -> bool:
         return _is_valid_at(self.parts.certificate_pem, now_s)
 
-    def open(self, seal: Seal | None = None) -> NodeIdentity:
+    def open(self, seal: FileCipher | None = None) -> NodeIdentity:
         """Return the identity. Without `seal`, a sealed key is opened with the node's key source.
 
         Raises:
@@ -147,7 +149,7 @@ class StoredIdentity:
                     "available here",
                     remedy=ADMIN_REMEDY,
                 )
-            key_pem = seal.open(parts.sealed_key, IDENTITY_FILE)
+            key_pem = seal.decrypt(parts.sealed_key, IDENTITY_FILE)
         try:
             return NodeIdentity.read(parts.certificate_pem, key_pem, parts.ca_certificate_pem)
         except InvalidInput as error:

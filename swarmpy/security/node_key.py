@@ -9,17 +9,17 @@ from typing import Final
 
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
 from swarmpy.security import kernel_keyring, systemd_credential
-from swarmpy.security.key_file import ClosedRing, Label
+from swarmpy.security.key_file import KeyFileHeader, WrappedKeyRing
 from swarmpy.security.operator_keys import NODE_KEY
-from swarmpy.security.passphrase import key_of
-from swarmpy.security.sealed import Seal
+from swarmpy.security.passphrase import derive_key
+from swarmpy.security.sealed import FileCipher
 
 NODE_RING_FILE: Final = "node-keys.pb"
 PASSPHRASE_FILE: Final = "SWARMPY_PASSPHRASE"  # noqa: S105  an environment variable
-MODE_OF_OTHERS: Final = 0o077
+GROUP_AND_OTHER_BITS: Final = 0o077
 
 
-def find_seal(state_dir: Path, node_id: str) -> Seal | None:
+def find_seal(state_dir: Path, node_id: str) -> FileCipher | None:
     """Return the cipher for a node's files, or None if its key is not available to this process.
 
     Raises:
@@ -30,21 +30,21 @@ def find_seal(state_dir: Path, node_id: str) -> Seal | None:
         data = path.read_bytes()
     except OSError:
         return None
-    ring = ClosedRing.parse(path, data, node_id=node_id, purpose="node")
+    ring = WrappedKeyRing.parse(path, data, node_id=node_id, purpose="node")
     key = _find_key(ring.label)
-    return None if key is None else Seal(ring.open(key), node_id, random.SystemRandom())
+    return None if key is None else FileCipher(ring.open(key), node_id, random.SystemRandom())
 
 
-def _find_key(label: Label) -> bytes | None:
+def _find_key(label: KeyFileHeader) -> bytes | None:
     kind, _, path = label.source.partition(":")
     if kind == "file":
-        return key_in_file(Path(path))
+        return read_key_file(Path(path))
     if kind == "systemd":
-        return systemd_credential.passed() or systemd_credential.decrypted()
+        return systemd_credential.passed_key() or systemd_credential.decrypt_key()
     if kind == "keyring":
         return kernel_keyring.find(keyring_description(label.node_id))
-    if kind == "passphrase" and (passphrase := passphrase_of_file()) is not None:
-        return key_of(passphrase, label.salt, label.scrypt_log_n)
+    if kind == "passphrase" and (passphrase := read_passphrase_file()) is not None:
+        return derive_key(passphrase, label.salt, label.scrypt_log_n)
     return None
 
 
@@ -53,7 +53,7 @@ def keyring_description(node_id: str) -> str:
     return f"swarmpy:{node_id}"
 
 
-def key_in_file(path: Path) -> bytes:
+def read_key_file(path: Path) -> bytes:
     """Return the node key in a file. Raises WrongState, PermissionDenied or InvalidInput."""
     try:
         mode, text = path.stat().st_mode, path.read_bytes()
@@ -62,12 +62,12 @@ def key_in_file(path: Path) -> bytes:
             f"cannot read the node key file {path}: {error.strerror}",
             remedy="restore the file, or remove this node from the swarm and join it again",
         ) from error
-    if mode & MODE_OF_OTHERS:
+    if mode & GROUP_AND_OTHER_BITS:
         raise PermissionDenied(f"{path} is accessible to other users", remedy=f"chmod 600 {path}")
     return NODE_KEY.parse(text.decode(errors="replace"))
 
 
-def passphrase_of_file() -> str | None:
+def read_passphrase_file() -> str | None:
     """Return the passphrase in the file named by SWARMPY_PASSPHRASE, or None if that is unset."""
     path = os.environ.get(PASSPHRASE_FILE, "")
     if not path:

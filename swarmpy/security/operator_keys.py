@@ -31,7 +31,7 @@ class KeyKind:
     def create(self, rng: random.Random) -> bytes:
         return rng.randbytes(KEY_BYTES)
 
-    def shown(self, key: bytes) -> str:
+    def format(self, key: bytes) -> str:
         """Return the text form of a key."""
         assert len(key) == KEY_BYTES, len(key)
         text = base64.b32encode(key + self._checksum(key)).decode().rstrip("=").lower()
@@ -76,14 +76,14 @@ NODE_KEY: Final = KeyKind("SWMNODE", "node key")
 RECOVERY_KEY: Final = KeyKind("SWMBAK", "recovery key")
 """Decrypts one backup."""
 
-_LETTERS: Final = (KEY_BYTES + CHECKSUM_BYTES) * 8 // 5 + 1
-_SHAPE: Final = re.compile(rf"[a-z2-7]{{{_LETTERS}}}")
+_ENCODED_LENGTH: Final = (KEY_BYTES + CHECKSUM_BYTES) * 8 // 5 + 1
+_PATTERN: Final = re.compile(rf"[a-z2-7]{{{_ENCODED_LENGTH}}}")
 
 
 def _decoded(text: str) -> bytes | None:
-    if len(text) > LENGTH_MAX or not _SHAPE.fullmatch(text):
+    if len(text) > LENGTH_MAX or not _PATTERN.fullmatch(text):
         return None
     data = base64.b32decode(text.upper() + "=" * (-len(text) % 8))
     # The last character has unused bits, so accept only the canonical encoding.
-    is_written_so = base64.b32encode(data).decode().rstrip("=").lower() == text
-    return data if is_written_so else None
+    is_canonical = base64.b32encode(data).decode().rstrip("=").lower() == text
+    return data if is_canonical else None

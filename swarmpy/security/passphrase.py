@@ -20,7 +20,7 @@ ACCEPTED_LOG_N: Final = range(FORMAT_1_LOG_N, 20)
 """The costs that a file may specify: at most 512 MiB of memory."""
 
 
-def key_of(passphrase: str, salt: bytes, log_n: int = LOG_N) -> bytes:
+def derive_key(passphrase: str, salt: bytes, log_n: int = LOG_N) -> bytes:
     """Derive a 32-byte key. Raises InvalidInput if the passphrase is too short or too long."""
     assert log_n in ACCEPTED_LOG_N, "callers must validate the cost in a file"
     if not LENGTH_MIN <= len(passphrase) <= LENGTH_MAX:

@@ -28,7 +28,7 @@ _NONCE: Final = bytes(12)
 
 
 @dataclass(frozen=True, slots=True)
-class Seal:
+class FileCipher:
     """AES-256-GCM encryption that binds a file to its name and its node."""
 
     keys: DataKeys = field(repr=False)
@@ -36,15 +36,17 @@ class Seal:
     rng: random.Random = field(repr=False)
     """Generates the salts. In production it must be a `random.SystemRandom`."""
 
-    def close(self, plain: bytes, name: str) -> bytes:
+    def encrypt(self, plain: bytes, name: str) -> bytes:
         """Encrypt the content of the file `name`."""
         key_id, salt = self.keys.newest_id, self.rng.randbytes(SALT_BYTES)
-        sealed = self._cipher(key_id, salt).encrypt(_NONCE, plain, self._bound(name, key_id))
+        sealed = self._cipher(key_id, salt).encrypt(
+            _NONCE, plain, self._associated_data(name, key_id)
+        )
         return SealedFile(
             format=FORMAT, key_id=key_id, salt=salt, sealed=sealed
         ).SerializeToString()
 
-    def open(self, data: bytes, name: str) -> bytes:
+    def decrypt(self, data: bytes, name: str) -> bytes:
         """Decrypt the content of the file `name`. Raises StorageCorrupt."""
         try:
             file = SealedFile.FromString(data)
@@ -59,7 +61,7 @@ class Seal:
             raise _damaged(name)
         cipher = self._cipher(file.key_id, file.salt)
         try:
-            return cipher.decrypt(_NONCE, file.sealed, self._bound(name, file.key_id))
+            return cipher.decrypt(_NONCE, file.sealed, self._associated_data(name, file.key_id))
         except InvalidTag as error:
             raise _damaged(name) from error
 
@@ -67,7 +69,7 @@ class Seal:
         kdf = HKDF(algorithm=SHA256(), length=KEY_BYTES, salt=salt, info=_INFO)
         return AESGCM(kdf.derive(self.keys.key(key_id)))
 
-    def _bound(self, name: str, key_id: int) -> bytes:
+    def _associated_data(self, name: str, key_id: int) -> bytes:
         return f"swarmpy file {FORMAT}\0{self.node_id}\0{name}\0{key_id}".encode()
 
 

@@ -20,7 +20,7 @@ BYTES_MIN: Final = 32
 TIMEOUT_S: Final = 30.0
 
 
-def passed() -> bytes | None:
+def passed_key() -> bytes | None:
     """Return the key in the credential that systemd passed to this process, if any.
 
     Raises:
@@ -41,7 +41,7 @@ def passed() -> bytes | None:
     return _key(data)
 
 
-def decrypted() -> bytes | None:
+def decrypt_key() -> bytes | None:
     """Return the key in the credential that `create` stored, if this process may decrypt it.
 
     This is for commands that root runs outside the unit.
@@ -50,7 +50,7 @@ def decrypted() -> bytes | None:
     if program is None or not os.access(STORE, os.R_OK):
         return None
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [program, "decrypt", f"--name={NAME}", str(STORE), "-"],
             capture_output=True,
             timeout=TIMEOUT_S,
@@ -58,10 +58,10 @@ def decrypted() -> bytes | None:
         )
     except subprocess.TimeoutExpired:
         return None
-    return None if done.returncode else _key(done.stdout)
+    return None if result.returncode else _key(result.stdout)
 
 
-def make(rng: random.Random) -> bytes:
+def create(rng: random.Random) -> bytes:
     """Create a credential for the unit that only this host can decrypt.
 
     Raises:
@@ -73,34 +73,34 @@ def make(rng: random.Random) -> bytes:
             "cannot create a systemd credential: this requires systemd 250 or later and root",
             remedy="choose another source: --key-source file, keyring or passphrase",
         )
-    if was_made():
+    if exists():
         raise WrongState(
             f"{STORE} already exists and may be the key of another node",
             remedy="run swarmpy leave to remove that node and its key, or choose another source",
         )
-    data = NODE_KEY.shown(NODE_KEY.create(rng)).encode()
+    data = NODE_KEY.format(NODE_KEY.create(rng)).encode()
     STORE.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    done = subprocess.run(
+    result = subprocess.run(
         [program, "encrypt", f"--name={NAME}", "-", str(STORE)],
         input=data,
         capture_output=True,
         timeout=TIMEOUT_S,
         check=False,
     )
-    if done.returncode:
+    if result.returncode:
         raise WrongState(
-            f"systemd-creds encrypt: {done.stderr.decode(errors='replace').strip()}",
+            f"systemd-creds encrypt: {result.stderr.decode(errors='replace').strip()}",
             remedy="choose another source: --key-source file, keyring or passphrase",
         )
     return _key(data)
 
 
-def was_made() -> bool:
+def exists() -> bool:
     """Return whether SwarmPy has created a credential for the unit to load."""
     return STORE.exists()
 
 
-def forget() -> None:
+def delete() -> None:
     STORE.unlink(missing_ok=True)
 
 

@@ -12,7 +12,7 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.security.certificates import digest_of, read_certificate, subject_of
 
 
-def verify_offer(ca_pem: bytes, ca_digest: str, leaf_der: bytes, now_s: float) -> None:
+def verify_manager(ca_pem: bytes, ca_digest: str, leaf_der: bytes, now_s: float) -> None:
     """Check that the server in a TLS handshake is a manager of the swarm in a join token.
 
     Args:

@@ -13,7 +13,7 @@ from typing import Protocol
 from swarmpy.linux import memory_file
 
 
-class Papers(Protocol):
+class TlsCredentials(Protocol):
     """A node's certificate, private key and trusted CA certificates, as PEM."""
 
     @property
@@ -26,7 +26,7 @@ class Papers(Protocol):
     def ca_certificate_pem(self) -> bytes: ...
 
 
-def server_context(identity: Papers, protocols: Iterable[str]) -> ssl.SSLContext:
+def server_context(identity: TlsCredentials, protocols: Iterable[str]) -> ssl.SSLContext:
     """Return a server context that presents `identity` and verifies optional client certificates.
 
     The listener decides whether a protocol requires a client certificate, because the protocol is
@@ -35,17 +35,17 @@ def server_context(identity: Papers, protocols: Iterable[str]) -> ssl.SSLContext
     context = _context(ssl.PROTOCOL_TLS_SERVER, protocols)
     context.verify_mode = ssl.CERT_OPTIONAL
     context.num_tickets = 0  # connections last for days, so session resumption saves nothing
-    _trust_and_show(context, identity)
+    _load_credentials(context, identity)
     return context
 
 
-def client_context(identity: Papers, protocol: str) -> ssl.SSLContext:
+def client_context(identity: TlsCredentials, protocol: str) -> ssl.SSLContext:
     """Return a client context for connecting to a node of the swarm.
 
     The caller specifies the expected node with `server_hostname=node_name(node_id)`.
     """
     context = _context(ssl.PROTOCOL_TLS_CLIENT, [protocol])
-    _trust_and_show(context, identity)
+    _load_credentials(context, identity)
     return context
 
 
@@ -67,12 +67,12 @@ def _context(side: int, protocols: Iterable[str]) -> ssl.SSLContext:
     return context
 
 
-def _trust_and_show(context: ssl.SSLContext, identity: Papers) -> None:
+def _load_credentials(context: ssl.SSLContext, identity: TlsCredentials) -> None:
     context.load_verify_locations(cadata=identity.ca_certificate_pem.decode())
-    show(context, identity.key_pem, identity.certificate_pem)
+    load_certificate(context, identity.key_pem, identity.certificate_pem)
 
 
-def show(context: ssl.SSLContext, key_pem: bytes, certificate_pem: bytes) -> None:
+def load_certificate(context: ssl.SSLContext, key_pem: bytes, certificate_pem: bytes) -> None:
     """Load a certificate and its key into a context. Raises SSLError if they do not match."""
     with memory_file(key_pem + b"\n" + certificate_pem) as path:
         context.load_cert_chain(path)

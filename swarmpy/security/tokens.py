@@ -23,10 +23,10 @@ SECRET_BYTES: Final = 16
 """Too long to guess, so the hash needs no salt or key stretching."""
 LENGTH_MAX: Final = 256
 
-_WORDS: Final = {NODE_ROLE_WORKER: "worker", NODE_ROLE_MANAGER: "manager"}
+_ROLE_NAMES: Final = {NODE_ROLE_WORKER: "worker", NODE_ROLE_MANAGER: "manager"}
 _DIGEST_WIDTH: Final = 50
 _SECRET_WIDTH: Final = 25
-_SHAPE: Final = re.compile(
+_PATTERN: Final = re.compile(
     rf"SWMPY-1-(worker|manager)-([0-9a-z]{{{_DIGEST_WIDTH}}})-([0-9a-z]{{1,64}})"
     rf"-([0-9a-z]{{{_SECRET_WIDTH}}})"
 )
@@ -50,8 +50,8 @@ def mint(role: NodeRole.ValueType, ca_digest: str, token_id: str, secret: bytes)
     assert len(secret) == SECRET_BYTES, f"a secret has {SECRET_BYTES} bytes"
     assert len(ca_digest) == 64, "a digest has 64 hex digits"
     digest = _base36(int(ca_digest, 16), _DIGEST_WIDTH)
-    proof = _base36(int.from_bytes(secret, "big"), _SECRET_WIDTH)
-    return f"SWMPY-1-{_WORDS[role]}-{digest}-{token_id}-{proof}"
+    encoded_secret = _base36(int.from_bytes(secret, "big"), _SECRET_WIDTH)
+    return f"SWMPY-1-{_ROLE_NAMES[role]}-{digest}-{token_id}-{encoded_secret}"
 
 
 def parse(text: str) -> Token:
@@ -68,16 +68,16 @@ def parse(text: str) -> Token:
             "this join token has a newer format than this version of swarmpy supports",
             remedy="install the version of swarmpy that the managers run",
         )
-    match = _SHAPE.fullmatch(text) if len(text) <= LENGTH_MAX else None
+    match = _PATTERN.fullmatch(text) if len(text) <= LENGTH_MAX else None
     if match is None:
         raise TokenRefused("this join token is incomplete", remedy=_REMEDY)
-    word, digest, token_id, proof = match.groups()
+    role_name, digest, token_id, encoded_secret = match.groups()
     try:
         ca_digest = int(digest, 36).to_bytes(32, "big").hex()
-        secret = int(proof, 36).to_bytes(SECRET_BYTES, "big")
+        secret = int(encoded_secret, 36).to_bytes(SECRET_BYTES, "big")
     except OverflowError as error:
         raise TokenRefused("this join token is corrupted", remedy=_REMEDY) from error
-    role = NODE_ROLE_MANAGER if word == "manager" else NODE_ROLE_WORKER
+    role = NODE_ROLE_MANAGER if role_name == "manager" else NODE_ROLE_WORKER
     return Token(ca_digest, token_id, secret, role)
 
 

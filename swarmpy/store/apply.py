@@ -22,7 +22,7 @@ _as_change = partial(tuple.__new__, RowChange)
 """Same as `RowChange._make`, but avoids a Python-level call per row."""
 
 
-class Run(NamedTuple):
+class TableChanges(NamedTuple):
     """A transaction's rows for one table, which are either all written or all removed."""
 
     table: Table[Any]
@@ -33,7 +33,7 @@ class Run(NamedTuple):
     removes: bool
 
 
-def runs_of(view: View, transaction: Transaction) -> list[Run] | RowVersion:
+def prepare_changes(view: View, transaction: Transaction) -> list[TableChanges] | RowVersion:
     """Return a transaction's changes grouped by table, or the first row whose version is stale."""
     for check in transaction.checks:
         if _version(view.table(check.table).find(check.id)) != check.version:
@@ -45,7 +45,7 @@ def runs_of(view: View, transaction: Transaction) -> list[Run] | RowVersion:
         for row, old in zip(rows.values(), before, strict=True):
             if row.version != _version(old):
                 return RowVersion(table=name, id=row.id, version=row.version)
-        runs.append(Run(table, rows, before, removes))
+        runs.append(TableChanges(table, rows, before, removes))
     return runs
 
 
@@ -56,7 +56,9 @@ def _grouped(transaction: Transaction) -> Iterator[tuple[str, list[Any], bool]]:
         yield name, list(removed), True
 
 
-def perform(view: View, index: int, now_ms: int, runs: Iterable[Run]) -> tuple[RowChange, ...]:
+def apply_changes(
+    view: View, index: int, now_ms: int, runs: Iterable[TableChanges]
+) -> tuple[RowChange, ...]:
     """Apply changes that are not stale. Return them, plus the removals of expired events."""
     changes: list[RowChange] = []
     for table, rows, before, removes in runs:
@@ -70,10 +72,10 @@ def perform(view: View, index: int, now_ms: int, runs: Iterable[Run]) -> tuple[R
             row.created_at_ms = now_ms if old is None else old.created_at_ms
         table.put_all(rows)
         changes += map(_as_change, zip(repeat(name), rows, before, rows.values()))
-    return (*changes, *_forget_old_events(view))
+    return (*changes, *_prune_events(view))
 
 
-def _forget_old_events(view: View) -> list[RowChange]:
+def _prune_events(view: View) -> list[RowChange]:
     surplus = len(view.events) - EVENTS_KEPT
     if surplus <= 0:
         return []

@@ -13,27 +13,27 @@ class Index:
 
     def __init__(self, values_of: ValuesOf, rows: Mapping[str, Any]) -> None:
         self._values_of = values_of
-        self._found: dict[str, str | dict[str, None]] = {}
+        self._ids_by_value: dict[str, str | dict[str, None]] = {}
         """Value -> a single row id (the common case for names), or an ordered set of ids."""
         self.add(rows)
 
     def ids(self, value: str) -> Collection[str]:
         """Return the ids of the rows that have `value`."""
-        found = self._found.get(value, ())
+        found = self._ids_by_value.get(value, ())
         return (found,) if isinstance(found, str) else found
 
-    def known(self, values: Iterable[str]) -> Iterator[str]:
+    def existing(self, values: Iterable[str]) -> Iterator[str]:
         """Yield the values that at least one row has."""
-        return filter(self._found.__contains__, values)
+        return filter(self._ids_by_value.__contains__, values)
 
     def shared(self) -> Iterator[str]:
         """Yield the values that several rows have."""
-        found = self._found.items()
+        found = self._ids_by_value.items()
         return (value for value, ids in found if not isinstance(ids, str) and len(ids) > 1)
 
     def add(self, rows: Mapping[str, Any]) -> None:
         """Index new rows."""
-        found, values_of = self._found, self._values_of
+        found, values_of = self._ids_by_value, self._values_of
         for row_id, row in rows.items():
             for value in values_of(row):
                 ids = found.setdefault(value, row_id)
@@ -44,7 +44,7 @@ class Index:
 
     def remove(self, rows: Mapping[str, Any]) -> None:
         """Remove rows, which must be unchanged since they were indexed."""
-        found, values_of = self._found, self._values_of
+        found, values_of = self._ids_by_value, self._values_of
         for row_id, row in rows.items():
             for value in set(values_of(row)):
                 ids = found[value]

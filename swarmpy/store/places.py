@@ -15,18 +15,18 @@ from swarmpy.store.tables import Schema
 
 M = TypeVar("M")
 
-Reads: TypeAlias = defaultdict[str, set[str]]
+ReadSet: TypeAlias = defaultdict[str, set[str]]
 """The read set of one table: index name (or ID or ALL) -> the values that were looked up."""
 ID: Final = "id"
 ALL: Final = "all"
 
 
-class NotedTable(Table[M]):
+class TrackedTable(Table[M]):
     """A table that shares the rows of another and records every read."""
 
     def __init__(self, table: Table[M]) -> None:
         vars(self).update(vars(table))
-        self.reads: Reads = defaultdict(set)
+        self.reads: ReadSet = defaultdict(set)
 
     def __iter__(self) -> Iterator[M]:
         self.reads[ALL].add(ALL)
@@ -61,7 +61,7 @@ class NotedTable(Table[M]):
         return super().groups(index)
 
 
-class Places:
+class WriteSet:
     """A transaction's write set for one table: the ids and index values that it changes."""
 
     def __init__(self, schema: Schema, ids: Collection[str], rows: Sequence[Any]) -> None:
@@ -70,11 +70,11 @@ class Places:
         self._rows = rows
         self._values = {ALL: {ALL}, ID: set(ids)}
 
-    def meet(self, reads: Reads) -> bool:
+    def overlaps(self, reads: ReadSet) -> bool:
         """Return whether this write set overlaps a read set."""
-        return any(not self._of(index).isdisjoint(values) for index, values in reads.items())
+        return any(not self._values_of(index).isdisjoint(values) for index, values in reads.items())
 
-    def _of(self, index: str) -> set[str]:
+    def _values_of(self, index: str) -> set[str]:
         if index not in self._values:
             values = map(self.schema.indexes[index], self._rows)
             self._values[index] = set(chain.from_iterable(values))

@@ -16,15 +16,15 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Propose
 from swarmpy.pb.transaction_pb2 import RowVersion, StoreSnapshot
 from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
-from swarmpy.store.apply import perform, runs_of
+from swarmpy.store.apply import apply_changes, prepare_changes
 from swarmpy.store.guard import WriteGuard
 from swarmpy.store.snapshot import snapshot_of
 from swarmpy.store.tables import SCHEMAS, rows_in
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.store.watch import LIMIT, Commit, Watch
 
-TRANSACTIONS_REMEMBERED = 4096
+DEDUPLICATION_WINDOW = 4096
 """Number of applied transaction ids that are kept to deduplicate repeated proposals."""
 
 
@@ -39,7 +39,7 @@ class Store:
         self._watches: dict[Watch, None] = {}
         self._recent: OrderedDict[str, None] = OrderedDict()
         self._dropped: dict[str, RowVersion] = {}
-        self._waiting: set[str] = set()
+        self._in_flight: set[str] = set()
         self._guard = WriteGuard(self.view) if guarded else None
         self.observers: list[Callable[[Commit], None]] = []
         """Called from `apply` after each commit. Tests use them to check invariants."""
@@ -55,7 +55,7 @@ class Store:
     # --- writing
 
     @asynccontextmanager
-    async def update(self) -> AsyncIterator[Editor]:
+    async def update(self) -> AsyncIterator[Transaction]:
         """Collect changes and commit them as one transaction. An empty one is skipped.
 
         Do not await inside the block, so that writes are based on the state that was read.
@@ -64,22 +64,22 @@ class Store:
             Conflict: a row changed concurrently. Read again and retry.
             Unavailable: NotLeader, or OutcomeUnknown (read again before retrying).
         """
-        editor = Editor(self.view)
-        yield editor
-        await self.commit(editor)
+        tx = Transaction(self.view)
+        yield tx
+        await self.commit(tx)
 
-    async def commit(self, editor: Editor) -> None:
+    async def commit(self, tx: Transaction) -> None:
         """Commit a transaction. Raises the same errors as `update`."""
         transaction_id = self._ids.new_id()
-        entry = editor.entry(transaction_id, int(self._clock.now() * 1000))
+        entry = tx.entry(transaction_id, int(self._clock.now() * 1000))
         if not entry:
             return
         assert self._propose is not None, "call store.connect() first"
-        self._waiting.add(transaction_id)
+        self._in_flight.add(transaction_id)
         try:
             await self._propose(entry)
         finally:
-            self._waiting.discard(transaction_id)
+            self._in_flight.discard(transaction_id)
             stale = self._dropped.pop(transaction_id, None)
         if stale is not None:
             raise Conflict(
@@ -91,7 +91,7 @@ class Store:
     @property
     def is_writing(self) -> bool:
         """Whether a transaction proposed by this manager is in flight."""
-        return bool(self._waiting)
+        return bool(self._in_flight)
 
     # --- watching
 
@@ -128,13 +128,13 @@ class Store:
         if transaction.id in self._recent:
             return
         self._remember(transaction.id)
-        runs = runs_of(self.view, transaction)
+        runs = prepare_changes(self.view, transaction)
         if isinstance(runs, RowVersion):
-            if transaction.id in self._waiting:
+            if transaction.id in self._in_flight:
                 self._dropped[transaction.id] = runs
             return
-        changed = perform(self.view, index, transaction.proposed_at_ms, runs)
-        self._announce(Commit(index, changed))
+        changed = apply_changes(self.view, index, transaction.proposed_at_ms, runs)
+        self._notify(Commit(index, changed))
 
     async def snapshot(self) -> Iterator[bytes]:
         return self.as_bytes()
@@ -156,14 +156,14 @@ class Store:
         self._recent = OrderedDict.fromkeys(parsed.recent_transaction_ids)
         if self._guard:
             self._guard.remember_all()
-        self._announce(Commit(self.index, resync=True))
+        self._notify(Commit(self.index, resync=True))
 
     def _remember(self, transaction_id: str) -> None:
         self._recent[transaction_id] = None
-        if len(self._recent) > TRANSACTIONS_REMEMBERED:
+        if len(self._recent) > DEDUPLICATION_WINDOW:
             self._recent.popitem(last=False)
 
-    def _announce(self, commit: Commit) -> None:
+    def _notify(self, commit: Commit) -> None:
         if self._guard:
             for change in commit.changes:
                 if change.new is None:

@@ -23,9 +23,9 @@ class Table(Generic[M]):
         self.schema = schema
         self._rows: dict[str, M] = {}
         self._indexes: dict[str, Index] = {}
-        self._ages: dict[str, int] = {}
+        self._creation_order: dict[str, int] = {}
         """Creation order, for sorting rows in mutable indexes. Filled on the first sort."""
-        self._next_ages = count()
+        self._sequence = count()
 
     @property
     def kind(self) -> str:
@@ -63,15 +63,15 @@ class Table(Generic[M]):
     def by(self, index: str, value: str) -> list[M]:
         """Return the rows with `value` in an index, in creation order."""
         ids = self._index(index).ids(value)
-        if len(ids) > 1 and index not in self.schema.lasting:
-            if not self._ages:
-                self._note_ages(self._rows)
-            ids = sorted(ids, key=self._ages.__getitem__)
+        if len(ids) > 1 and index not in self.schema.immutable_indexes:
+            if not self._creation_order:
+                self._record_order(self._rows)
+            ids = sorted(ids, key=self._creation_order.__getitem__)
         return list(map(self._rows.__getitem__, ids)) if ids else []
 
     def among(self, index: str, values: Collection[str]) -> list[str]:
         """Return the values that are present in an index."""
-        return list(self._index(index).known(values))
+        return list(self._index(index).existing(values))
 
     def groups(self, index: str) -> Iterator[list[M]]:
         """Yield each group of two or more rows that share an index value."""
@@ -90,15 +90,15 @@ class Table(Generic[M]):
         if "name" in self.schema.indexes and (named := self.by("name", reference)):
             return named[0]
         ids = [str(row.id) for row in self]  # type: ignore[attr-defined]
-        fits = [row_id for row_id in ids if reference and row_id.startswith(reference)]
-        if not fits:
+        matches = [row_id for row_id in ids if reference and row_id.startswith(reference)]
+        if not matches:
             raise NotFound.named(self.kind, reference)
-        if len(fits) > 1:
+        if len(matches) > 1:
             raise Ambiguous(
-                f"prefix {reference!r} matches {len(fits)} {self.kind} ids",
-                remedy="use a longer prefix: " + ", ".join(sorted(fits)[:5]),
+                f"prefix {reference!r} matches {len(matches)} {self.kind} ids",
+                remedy="use a longer prefix: " + ", ".join(sorted(matches)[:5]),
             )
-        return self._rows[fits[0]]
+        return self._rows[matches[0]]
 
     def put(self, row_id: str, row: M) -> None:
         """Insert or replace one row. For tests."""
@@ -111,10 +111,10 @@ class Table(Generic[M]):
             new = {key: row for key, row in rows.items() if key not in old} if old else rows
             for name, index in self._indexes.items():
                 index.add(new)
-                if old and name not in self.schema.lasting:
+                if old and name not in self.schema.immutable_indexes:
                     index.replace(old, rows)
-            if self._ages:
-                self._note_ages(new)
+            if self._creation_order:
+                self._record_order(new)
         self._rows.update(rows)
 
     def drop(self, row_id: str) -> M | None:
@@ -123,7 +123,7 @@ class Table(Generic[M]):
         if old is not None:
             for index in self._indexes.values():
                 index.remove({row_id: old})
-            self._ages.pop(row_id, None)
+            self._creation_order.pop(row_id, None)
         return old
 
     def _index(self, name: str) -> Index:
@@ -131,5 +131,5 @@ class Table(Generic[M]):
             self._indexes[name] = Index(self.schema.indexes[name], self._rows)
         return self._indexes[name]
 
-    def _note_ages(self, ids: Collection[str]) -> None:
-        self._ages.update(zip(ids, self._next_ages, strict=False))
+    def _record_order(self, ids: Collection[str]) -> None:
+        self._creation_order.update(zip(ids, self._sequence, strict=False))

@@ -9,9 +9,9 @@ from typing import Any, TypeAlias
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from swarmpy.core.model.file_versions import family_of
-from swarmpy.core.model.labels import first_label, label_texts
+from swarmpy.core.model.labels import first_label, label_strings
 from swarmpy.core.model.references import files_of
-from swarmpy.core.routes.status import asked_of
+from swarmpy.core.routes.status import match_keys
 from swarmpy.pb.objects_pb2 import (
     Account,
     Certificate,
@@ -76,7 +76,7 @@ class Schema:
     field: str
     row: type[Row]
     indexes: Mapping[str, ValuesOf]
-    lasting: frozenset[str] = frozenset()
+    immutable_indexes: frozenset[str] = frozenset()
     """Indexes on fields that never change, which need no update when a row is replaced."""
 
 
@@ -136,7 +136,7 @@ SCHEMAS: tuple[Schema, ...] = (
             "network_id": lambda task: (
                 [one.network_id for one in task.addresses] if task.addresses else ()
             ),
-            "label": lambda task: label_texts(task.spec),
+            "label": lambda task: label_strings(task.spec),
         },
         frozenset({"service_id", "label"}),
     ),
@@ -147,7 +147,7 @@ SCHEMAS: tuple[Schema, ...] = (
         LoadBalancer,
         {**_OF_STACK, "selects": lambda row: {first_label(row.spec.selector)} - {""}},
     ),
-    Schema("routes", "route", Route, {**_OF_STACK, "asked": asked_of}),
+    Schema("routes", "route", Route, {**_OF_STACK, "asked": match_keys}),
     Schema("certificates", "certificate", Certificate, {"host": lambda row: (row.host,)}),
     Schema("network_policies", "network_policy", NetworkPolicy, _OF_STACK),
     Schema("accounts", "account", Account, _OF_STACK),

@@ -12,7 +12,7 @@ from swarmpy.errors import NotFound
 from swarmpy.pb import objects_pb2 as pb
 from swarmpy.pb.transaction_pb2 import RowVersion
 from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
-from swarmpy.store.places import Places
+from swarmpy.store.places import WriteSet
 from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_NAME, Row
 from swarmpy.store.view import View
@@ -35,7 +35,7 @@ class Draft:
     """New rows not yet in `size_bytes`. Measuring serializes a row, and few callers need it."""
 
 
-class TableEditor(Generic[M]):
+class TableWriter(Generic[M]):
     """Collects a transaction's changes to one table. Reads see those changes."""
 
     def __init__(self, table: Table[M], draft: Draft) -> None:
@@ -61,8 +61,8 @@ class TableEditor(Generic[M]):
         row_id = row.id
         assert row_id, "a row needs an id before it is created"
         assert row.version == 0, f"{self._table.kind} {row_id} is not new"
-        there = row_id in self._changed or row_id in self._table
-        assert not there, f"{self._table.kind} {row_id} exists"
+        exists = row_id in self._changed or row_id in self._table
+        assert not exists, f"{self._table.kind} {row_id} exists"
         self._changed[row_id] = row
         self._draft.unmeasured.append(row)
         return row
@@ -78,11 +78,11 @@ class TableEditor(Generic[M]):
             data = before.SerializeToString()
             self._changed[row_id] = before.FromString(data)
             self._draft.size_bytes += len(data)
-        return nullcontext(self._present(row_id))
+        return nullcontext(self._require(row_id))
 
     def delete(self, row_id: str) -> None:
         """Remove a row. Raises NotFound if it does not exist."""
-        row = self._present(row_id)
+        row = self._require(row_id)
         if row.version:
             self._changed[row_id] = None
             self._before.setdefault(row_id, row)
@@ -99,10 +99,10 @@ class TableEditor(Generic[M]):
         schema, number = self._table.schema, TransactionEntry.CHANGES_FIELD_NUMBER
         for row_id, row in self._changed.items():
             if row is None:
-                seen = RowVersion(
+                removed = RowVersion(
                     table=schema.name, id=row_id, version=self._before[row_id].version
                 )
-                yield change_bytes(number, "removed", seen)
+                yield change_bytes(number, "removed", removed)
             elif row_id not in self._before or row != self._before[row_id]:
                 yield change_bytes(number, schema.field, row)
 
@@ -111,12 +111,12 @@ class TableEditor(Generic[M]):
         rows = self._changed.items()
         return [(self._before.get(row_id), row) for row_id, row in rows if row is not None]
 
-    def places(self) -> Places:
+    def write_set(self) -> WriteSet:
         """Return the transaction's write set for this table."""
         rows = [*self._before.values(), *filter(None, self._changed.values())]
-        return Places(self._table.schema, self._changed, rows)
+        return WriteSet(self._table.schema, self._changed, rows)
 
-    def _present(self, row_id: str) -> M:
+    def _require(self, row_id: str) -> M:
         """Return the row as `find` does. Raises NotFound instead of None."""
         row = self.find(row_id)
         if row is None:
@@ -124,31 +124,31 @@ class TableEditor(Generic[M]):
         return row
 
 
-class Editor:
+class Transaction:
     """A write transaction. Read through `view` and write through the table attributes."""
 
-    clusters: TableEditor[pb.Cluster]
-    nodes: TableEditor[pb.Node]
-    services: TableEditor[pb.Service]
-    revisions: TableEditor[pb.Revision]
-    cron_jobs: TableEditor[pb.CronJob]
-    tasks: TableEditor[pb.Task]
-    networks: TableEditor[pb.Network]
-    load_balancers: TableEditor[pb.LoadBalancer]
-    routes: TableEditor[pb.Route]
-    network_policies: TableEditor[pb.NetworkPolicy]
-    accounts: TableEditor[pb.Account]
-    roles: TableEditor[pb.Role]
-    role_bindings: TableEditor[pb.RoleBinding]
-    certificates: TableEditor[pb.Certificate]
-    configs: TableEditor[pb.Config]
-    secrets: TableEditor[pb.Secret]
-    volumes: TableEditor[pb.Volume]
-    stacks: TableEditor[pb.Stack]
-    stack_revisions: TableEditor[pb.StackRevision]
-    registry_credentials: TableEditor[pb.RegistryCredential]
-    join_tokens: TableEditor[pb.JoinToken]
-    events: TableEditor[pb.Event]
+    clusters: TableWriter[pb.Cluster]
+    nodes: TableWriter[pb.Node]
+    services: TableWriter[pb.Service]
+    revisions: TableWriter[pb.Revision]
+    cron_jobs: TableWriter[pb.CronJob]
+    tasks: TableWriter[pb.Task]
+    networks: TableWriter[pb.Network]
+    load_balancers: TableWriter[pb.LoadBalancer]
+    routes: TableWriter[pb.Route]
+    network_policies: TableWriter[pb.NetworkPolicy]
+    accounts: TableWriter[pb.Account]
+    roles: TableWriter[pb.Role]
+    role_bindings: TableWriter[pb.RoleBinding]
+    certificates: TableWriter[pb.Certificate]
+    configs: TableWriter[pb.Config]
+    secrets: TableWriter[pb.Secret]
+    volumes: TableWriter[pb.Volume]
+    stacks: TableWriter[pb.Stack]
+    stack_revisions: TableWriter[pb.StackRevision]
+    registry_credentials: TableWriter[pb.RegistryCredential]
+    join_tokens: TableWriter[pb.JoinToken]
+    events: TableWriter[pb.Event]
 
     def __init__(self, view: View) -> None:
         self.view = view
@@ -165,12 +165,12 @@ class Editor:
         """Account for the bytes that an edit adds to a row, if they can be significant."""
         self._draft.size_bytes += size_bytes
 
-    def table(self, name: str) -> TableEditor[Any]:
+    def table(self, name: str) -> TableWriter[Any]:
         """Return this transaction's changes to the table `name` (see `SCHEMAS`)."""
-        made: dict[str, TableEditor[Any]] = vars(self)
-        if name not in made:
-            made[name] = TableEditor(self.view.table(name), self._draft)
-        return made[name]
+        writers: dict[str, TableWriter[Any]] = vars(self)
+        if name not in writers:
+            writers[name] = TableWriter(self.view.table(name), self._draft)
+        return writers[name]
 
     if not TYPE_CHECKING:  # otherwise the type checker would accept any attribute name
         __getattr__ = table
@@ -185,12 +185,16 @@ class Editor:
                 for (table, row_id), version in self._draft.checks.items()
             ],
         )
-        changes = b"".join(chain.from_iterable(editor.changes() for editor in self._changed()))
+        changes = b"".join(chain.from_iterable(writer.changes() for writer in self._changed()))
         return changes and transaction.SerializeToString() + changes
 
-    def places(self) -> list[Places]:
+    def write_sets(self) -> list[WriteSet]:
         """Return the write set of each changed table."""
-        return [editor.places() for editor in self._changed()]
+        return [writer.write_set() for writer in self._changed()]
 
-    def _changed(self) -> list[TableEditor[Any]]:
-        return [one for one in map(vars(self).get, BY_NAME) if one is not None and one.has_changes]
+    def _changed(self) -> list[TableWriter[Any]]:
+        return [
+            writer
+            for writer in map(vars(self).get, BY_NAME)
+            if writer is not None and writer.has_changes
+        ]

@@ -29,7 +29,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
-from swarmpy.store.places import NotedTable, Places
+from swarmpy.store.places import TrackedTable, WriteSet
 from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_NAME
 
@@ -75,17 +75,20 @@ class View:
         return getattr(self, name)  # type: ignore[no-any-return]
 
 
-class NotedView(View):
+class TrackedView(View):
     """A view of the same state that records its read set."""
 
     def __init__(self, view: View) -> None:
         self.index = view.index
         self._view = view
 
-    def __getattr__(self, name: str) -> NotedTable[Any]:
+    def __getattr__(self, name: str) -> TrackedTable[Any]:
         """Wrap tables on first use, because most transactions read only a few."""
-        noted = vars(self)[name] = NotedTable(self._view.table(name))
-        return noted
+        tracked = vars(self)[name] = TrackedTable(self._view.table(name))
+        return tracked
 
-    def was_read_at(self, places: Iterable[Places]) -> bool:
-        return any(one.meet(getattr(self, one.schema.name).reads) for one in places)
+    def conflicts_with(self, write_sets: Iterable[WriteSet]) -> bool:
+        return any(
+            write_set.overlaps(getattr(self, write_set.schema.name).reads)
+            for write_set in write_sets
+        )

@@ -35,13 +35,13 @@ class Commit:
     @cached_property
     def by_table(self) -> Mapping[str, Sequence[RowChange]]:
         """The changes grouped by table name, computed once for all watchers."""
-        return _sorted_by(attrgetter("table"), self.changes)
+        return _grouped_by(attrgetter("table"), self.changes)
 
     @cached_property
     def tasks_of(self) -> Mapping[str, Sequence[RowChange]]:
         """The task changes grouped by service id."""
         tasks = self.by_table.get("tasks", ())
-        return _sorted_by(lambda change: (change.new or change.old).service_id, tasks)
+        return _grouped_by(lambda change: (change.new or change.old).service_id, tasks)
 
     @cached_property
     def others(self) -> Sequence[RowChange]:
@@ -58,7 +58,7 @@ def changes_of(commits: Iterable[Commit], *tables: str) -> list[RowChange]:
     return list(chain.from_iterable(commit.of(tables) for commit in commits))
 
 
-def _sorted_by(
+def _grouped_by(
     key: Callable[[RowChange], str], changes: Iterable[RowChange]
 ) -> dict[str, list[RowChange]]:
     found: dict[str, list[RowChange]] = {}
@@ -76,7 +76,7 @@ class Watch:
     def __init__(self, tables: Iterable[str], index: int, limit: int = LIMIT) -> None:
         self.tables = frozenset(tables)
         self._limit = limit
-        self._waiting: deque[Commit] = deque([Commit(index, resync=True)])
+        self._queue: deque[Commit] = deque([Commit(index, resync=True)])
         self._wake = asyncio.Event()
         self._wake.set()
 
@@ -85,22 +85,22 @@ class Watch:
 
     async def __anext__(self) -> Commit:
         await self.ready()
-        return self._waiting.popleft()
+        return self._queue.popleft()
 
     def __len__(self) -> int:
         """Return the number of queued commits."""
-        return len(self._waiting)
+        return len(self._queue)
 
     async def ready(self) -> None:
         """Wait until at least one commit is queued."""
-        while not self._waiting:
+        while not self._queue:
             self._wake.clear()
             await self._wake.wait()
 
     def take(self) -> list[Commit]:
         """Remove and return all queued commits, oldest first, without waiting."""
-        taken = list(self._waiting)
-        self._waiting.clear()
+        taken = list(self._queue)
+        self._queue.clear()
         return taken
 
     def push(self, commit: Commit) -> None:
@@ -110,8 +110,8 @@ class Watch:
                 return
             if not self.tables.issuperset(commit.by_table):
                 commit = Commit(commit.index, commit.of(self.tables))
-        if commit.resync or len(self._waiting) >= self._limit:
-            self._waiting.clear()
+        if commit.resync or len(self._queue) >= self._limit:
+            self._queue.clear()
             commit = Commit(commit.index, resync=True)
-        self._waiting.append(commit)
+        self._queue.append(commit)
         self._wake.set()

@@ -16,16 +16,16 @@ from swarmpy.pb.transaction_pb2 import Changes
 def change_bytes(number: int, field: str, row: Message) -> bytes:
     """Return bytes that add a row to the `Changes` in field `number` of the preceding message."""
     data = row.SerializeToString(deterministic=True)
-    return _heads(number, field, len(data)) + data
+    return _field_headers(number, field, len(data)) + data
 
 
 @lru_cache(maxsize=1024)
-def _heads(number: int, field: str, size_bytes: int) -> bytes:
-    inner = _head(Changes.DESCRIPTOR.fields_by_name[field].number, size_bytes)
-    return _head(number, len(inner) + size_bytes) + inner
+def _field_headers(number: int, field: str, size_bytes: int) -> bytes:
+    inner = _field_header(Changes.DESCRIPTOR.fields_by_name[field].number, size_bytes)
+    return _field_header(number, len(inner) + size_bytes) + inner
 
 
-def _head(number: int, size_bytes: int) -> bytes:
+def _field_header(number: int, size_bytes: int) -> bytes:
     return _varint(number << 3 | 2) + _varint(size_bytes)
 
 

@@ -32,7 +32,7 @@ from swarmpy.pb.types_pb2 import (
     TaskState,
 )
 from swarmpy.security.data_keys import DataKeys
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 
 GIBIBYTE = 1024**3
 
@@ -165,7 +165,7 @@ def task(
     )
 
 
-def seal(node_id: str = "n1", rng: random.Random | None = None) -> Seal:
+def seal(node_id: str = "n1", rng: random.Random | None = None) -> FileCipher:
     """Return a node's seal. Its key derives from the node id, so it survives reboots."""
     keys = DataKeys({1: hashlib.sha256(node_id.encode()).digest()})
-    return Seal(keys, node_id, rng or random.Random(1))
+    return FileCipher(keys, node_id, rng or random.Random(1))

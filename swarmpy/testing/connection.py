@@ -65,14 +65,14 @@ class Connection:
     def close(self, closer: Socket) -> None:
         if closer in self._open:
             del self._open[closer]
-            self._pipes[closer].put(lambda: self._end(self._other(closer)))
+            self._pipes[closer].put(lambda: self._notify_closed(self._other(closer)))
 
     def break_off(self) -> None:
         """Reset the connection: drop the messages in flight and notify both ends."""
         for pipe in self._pipes.values():
             pipe.stop()
         for socket in list(self._open):
-            self._end(socket)
+            self._notify_closed(socket)
         self._route.forget(self)
 
     def lose(self, host: str) -> None:
@@ -93,7 +93,7 @@ class Connection:
         if socket in self._open:
             socket.on_message(message)
 
-    def _end(self, socket: Socket) -> None:
+    def _notify_closed(self, socket: Socket) -> None:
         if socket in self._open:
             del self._open[socket]
             socket.on_close()

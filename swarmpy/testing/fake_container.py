@@ -32,7 +32,7 @@ import math
 from dataclasses import dataclass, field
 
 from swarmpy.core.container.state import Container, Exit
-from swarmpy.core.container.step import grace_of
+from swarmpy.core.container.step import stop_grace_period_s
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import Task
@@ -77,8 +77,8 @@ class FakeContainer:
         """Start a run and schedule its exit."""
         self.started_at = now
         self.runs += 1
-        lasts_s = self.seconds("exit_after_s", math.inf) if self.is_bad_run else math.inf
-        self.ended_at = now + lasts_s
+        duration_s = self.seconds("exit_after_s", math.inf) if self.is_bad_run else math.inf
+        self.ended_at = now + duration_s
         oom = bool(self.label("oom"))
         self.exit = Exit(OOM_CODE if oom else int(self.label("exit_code", "0")), oom_killed=oom)
         self.changed.set()
@@ -107,20 +107,20 @@ class FakeContainer:
             name=self.name,
             run_id=str(self.runs) if self.runs else "",
             pid=1 if running else 0,
-            stop_grace_s=grace_of(self.spec),
+            stop_grace_s=stop_grace_period_s(self.spec),
         )
 
     def says(self, question: str, now: float) -> bool:
         """Return the result of the `ready` or `alive` probe."""
         assert self.started_at is not None, "the container has not been started"
-        up_s = now - self.started_at
+        uptime_s = now - self.started_at
         if question == "alive":
-            return not self.is_bad_run or up_s < self.seconds("dead_after_s", math.inf)
+            return not self.is_bad_run or uptime_s < self.seconds("dead_after_s", math.inf)
         ready_s, until_s = (
             self.seconds("ready_after_s", 0),
             self.seconds("unready_after_s", math.inf),
         )
-        return ready_s <= up_s < until_s
+        return ready_s <= uptime_s < until_s
 
     async def change(self, now: float) -> None:
         """Wait until the state may have changed."""
@@ -165,6 +165,6 @@ class FakeContainer:
             return None, False
         if self.started_at is None:
             return False, False
-        up_s = min(now, self.ended_at) - self.started_at
-        unhealthy = up_s >= self._unhealthy_s()
-        return self.is_running(now) and up_s >= self._healthy_s() and not unhealthy, unhealthy
+        uptime_s = min(now, self.ended_at) - self.started_at
+        unhealthy = uptime_s >= self._unhealthy_s()
+        return self.is_running(now) and uptime_s >= self._healthy_s() and not unhealthy, unhealthy

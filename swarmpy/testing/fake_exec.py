@@ -13,15 +13,15 @@ async def run_fake(
 ) -> AsyncGenerator[ExecOutput, None]:
     """Yield the command's output, then its exit code. Raises TaskRefused if unsupported."""
     match list(argv):
-        case ["echo", *words]:
-            yield ExecOutput(stdout=" ".join(words).encode() + b"\n")
+        case ["echo", *arguments]:
+            yield ExecOutput(stdout=" ".join(arguments).encode() + b"\n")
             yield ExecOutput(exited=True, exit_code=0)
         case ["cat"]:
             if stdin is not None:
-                async for given in stdin:
-                    if given.stdin:
-                        yield ExecOutput(stdout=given.stdin)
-                    if given.end:
+                async for chunk in stdin:
+                    if chunk.stdin:
+                        yield ExecOutput(stdout=chunk.stdin)
+                    if chunk.end:
                         break
             yield ExecOutput(exited=True, exit_code=0)
         case ["sh", "-c", line] if line.startswith("exit "):

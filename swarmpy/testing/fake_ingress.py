@@ -6,9 +6,9 @@ import asyncio
 from collections import Counter
 from collections.abc import Mapping
 
-from swarmpy.core.routes.matcher import Matcher, rules_of
+from swarmpy.core.routes.matcher import Matcher, compile_rules
 from swarmpy.core.routes.table import IngressTable
-from swarmpy.core.routes.url import host_of, path_of
+from swarmpy.core.routes.url import normalize_host, target_path
 from swarmpy.pb.http_pb2 import IngressReport, RouteReport
 
 
@@ -28,8 +28,8 @@ class FakeIngress:
         """Tests clear it to simulate requests still in flight to a removed task."""
         self.has_answered.set()
         self._matcher = Matcher([])
-        self._answers: dict[str, Counter[int]] = {}
-        self._turns: Counter[str] = Counter()
+        self._status_counts: dict[str, Counter[int]] = {}
+        self._request_counts: Counter[str] = Counter()
 
     async def start(self) -> None:
         self.running = True
@@ -37,7 +37,7 @@ class FakeIngress:
     async def install(self, table: IngressTable) -> Mapping[str, str]:
         assert self.running, "a table was installed before start() or after close()"
         await self.may_follow.wait()
-        self._matcher = Matcher(map(rules_of, table.routes), "http")
+        self._matcher = Matcher(map(compile_rules, table.routes), "http")
         self.tables.append(table)
         return self.closed
 
@@ -49,7 +49,7 @@ class FakeIngress:
             table_version=self.tables[-1].version if self.tables else 0,
             routes=[
                 RouteReport(route_id=route_id, answers=answers)
-                for route_id, answers in sorted(self._answers.items())
+                for route_id, answers in sorted(self._status_counts.items())
             ],
             closed=self.closed,
         )
@@ -60,14 +60,14 @@ class FakeIngress:
     def answer(self, host: str, path: str = "/", *, client: str = "192.0.2.9") -> tuple[int, str]:
         """Return the status of a GET request and the id of the task that serves it, if any."""
         assert self.running
-        asked = host_of(host.encode()), path_of(path.encode())
-        rule = self._matcher.find(*asked, b"GET", b"", client)
+        host_and_path = normalize_host(host.encode()), target_path(path.encode())
+        rule = self._matcher.find(*host_and_path, b"GET", b"", client)
         if rule is None:
             return 404, ""
         route = self.tables[-1].routes[rule.route]
         pools = self.tables[-1].pools
         tasks = [one.task_id for share in route.shares for one in pools[share.pool_id].upstreams]
         status = 200 if tasks else 503
-        self._answers.setdefault(route.id, Counter())[status // 100] += 1
-        self._turns[route.id] += 1
-        return status, tasks[self._turns[route.id] % len(tasks)] if tasks else ""
+        self._status_counts.setdefault(route.id, Counter())[status // 100] += 1
+        self._request_counts[route.id] += 1
+        return status, tasks[self._request_counts[route.id] % len(tasks)] if tasks else ""

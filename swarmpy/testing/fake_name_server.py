@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.zone import Zone
 
 
 class FakeNameServer:
     """Implements `seams.NameServer` for one node."""
 
     def __init__(self) -> None:
-        self.books: list[Book] = []
+        self.books: list[Zone] = []
         """Every zone installed, oldest first."""
         self.served: dict[str, str] = {}
         """Network id -> address."""
         self.refused: dict[str, str] = {}
         """Network id -> reason why it cannot be served. Set by tests."""
 
-    def install(self, book: Book) -> None:
+    def install(self, book: Zone) -> None:
         self.books.append(book)
 
     async def serve(self, network_id: str, address: str) -> str:
@@ -27,4 +27,4 @@ class FakeNameServer:
         return self.refused.get(network_id, "")
 
     async def keep(self, network_ids: Collection[str]) -> None:
-        self.served = {key: one for key, one in self.served.items() if key in network_ids}
+        self.served = {key: address for key, address in self.served.items() if key in network_ids}

@@ -8,8 +8,8 @@ from collections.abc import AsyncGenerator, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from swarmpy.errors import NotFound
-from swarmpy.gossip.swim.membership import restated
-from swarmpy.interfaces import Clock, GossipPicture, Neighbour, ProbeResult
+from swarmpy.gossip.swim.membership import next_incarnation
+from swarmpy.interfaces import Clock, GossipSnapshot, MemberStatus, ProbeResult
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_DEAD,
@@ -47,10 +47,10 @@ class FakeGossip:
         self, node_id: str, state: GossipState.ValueType, *, certain: bool = True
     ) -> None:
         """Set a node's membership state as seen by all nodes."""
-        one = self.states[node_id]
-        if one.state != state:
-            one.since = self.clock.monotonic()
-        one.state, one.certain = state, certain
+        node_state = self.states[node_id]
+        if node_state.state != state:
+            node_state.since = self.clock.monotonic()
+        node_state.state, node_state.certain = state, certain
         self.wake()
 
     def kill(self, node_id: str, *, certain: bool = True) -> None:
@@ -67,23 +67,25 @@ class FakeGossip:
     def visible(self) -> Mapping[tuple[str, str], GossipEndpoint]:
         return {
             key: endpoint
-            for one in self.states.values()
-            if one.state in {GOSSIP_STATE_ALIVE, GOSSIP_STATE_SUSPECT}
-            for key, endpoint in one.endpoints.items()
+            for node_state in self.states.values()
+            if node_state.state in {GOSSIP_STATE_ALIVE, GOSSIP_STATE_SUSPECT}
+            for key, endpoint in node_state.endpoints.items()
         }
 
-    def members(self) -> Mapping[str, Neighbour]:
+    def members(self) -> Mapping[str, MemberStatus]:
         now = self.clock.monotonic()
         return {
-            node_id: Neighbour(one.member, one.state, now - one.since, one.certain)
-            for node_id, one in sorted(self.states.items())
+            node_id: MemberStatus(
+                node_state.member, node_state.state, now - node_state.since, node_state.certain
+            )
+            for node_id, node_state in sorted(self.states.items())
         }
 
     def table_hash(self) -> int:
         texts = sorted(
             endpoint.SerializeToString(deterministic=True)
-            for one in self.states.values()
-            for endpoint in one.endpoints.values()
+            for node_state in self.states.values()
+            for endpoint in node_state.endpoints.values()
         )
         return int.from_bytes(hashlib.sha256(b"".join(texts)).digest()[:8])
 
@@ -95,17 +97,17 @@ class FakeNeighbours:
         self.gossip = gossip
         self.keys = GossipKeyRing()
         self.joined: list[str] = []
-        self._me = GossipMember(node_id=node_id, address=address, epoch=epoch)
+        self._member = GossipMember(node_id=node_id, address=address, epoch=epoch)
         self._endpoints: list[GossipEndpoint] = []
 
     @property
-    def picture(self) -> GossipPicture:
+    def picture(self) -> GossipSnapshot:
         if not self.keys.keys:
-            return GossipPicture({}, {}, 0, 0, 0, {})
+            return GossipSnapshot({}, {}, 0, 0, 0, {})
         gossip = self.gossip
-        return GossipPicture(gossip.members(), gossip.visible(), gossip.table_hash(), 0, 0, {})
+        return GossipSnapshot(gossip.members(), gossip.visible(), gossip.table_hash(), 0, 0, {})
 
-    async def watch(self) -> AsyncGenerator[GossipPicture, None]:
+    async def watch(self) -> AsyncGenerator[GossipSnapshot, None]:
         while True:
             changed = self.gossip.changed
             yield self.picture
@@ -114,18 +116,20 @@ class FakeNeighbours:
 
     def put_all(self, endpoints: Iterable[GossipEndpoint]) -> None:
         self._endpoints = [_copy(endpoint) for endpoint in endpoints]
-        self._tell()
+        self._publish()
 
     def describe(self, *, api_address: str, term: int, leader_id: str) -> None:
-        said = restated(self._me, api_address=api_address, term=term, leader_id=leader_id)
-        if said is not None:
-            self._me = said
-            self._tell()
+        updated = next_incarnation(
+            self._member, api_address=api_address, term=term, leader_id=leader_id
+        )
+        if updated is not None:
+            self._member = updated
+            self._publish()
 
     def set_keys(self, ring: GossipKeyRing) -> None:
         self.keys = ring
-        self._me = restated(self._me, key_id=ring.primary_id) or self._me
-        self._tell()
+        self._member = next_incarnation(self._member, key_id=ring.primary_id) or self._member
+        self._publish()
 
     def join(self, addresses: Iterable[str]) -> None:
         self.joined.extend(addresses)
@@ -135,44 +139,46 @@ class FakeNeighbours:
         self.gossip.wake()
 
     async def leave(self) -> None:
-        if self._me.node_id in self.gossip.states:
-            self.gossip.set_state(self._me.node_id, GOSSIP_STATE_LEFT)
+        if self._member.node_id in self.gossip.states:
+            self.gossip.set_state(self._member.node_id, GOSSIP_STATE_LEFT)
 
     async def probe(self, node_id: str) -> ProbeResult:
-        one = self.gossip.states.get(node_id)
-        if one is None:
+        node_state = self.gossip.states.get(node_id)
+        if node_state is None:
             raise NotFound(f"node {node_id} is not a gossip member")
-        answers = one.state == GOSSIP_STATE_ALIVE
-        return ProbeResult(0.001, 0.002) if answers else ProbeResult(None, None)
+        is_alive = node_state.state == GOSSIP_STATE_ALIVE
+        return ProbeResult(0.001, 0.002) if is_alive else ProbeResult(None, None)
 
-    def _tell(self) -> None:
+    def _publish(self) -> None:
         """Publish this node's member record and endpoints to the shared state."""
         if not self.keys.keys:
             return
         now = self.gossip.clock.monotonic()
-        one = self.gossip.states.setdefault(
-            self._me.node_id, _State(self._me, GOSSIP_STATE_ALIVE, now)
+        node_state = self.gossip.states.setdefault(
+            self._member.node_id, _State(self._member, GOSSIP_STATE_ALIVE, now)
         )
-        one.member = self._me
+        node_state.member = self._member
         wanted = {(each.network_id, each.task_id): each for each in self._endpoints}
-        for key in [key for key in one.endpoints if key not in wanted]:
-            del one.endpoints[key]
+        for key in [key for key in node_state.endpoints if key not in wanted]:
+            del node_state.endpoints[key]
         for key, endpoint in wanted.items():
-            self._put(one, key, endpoint)
+            self._put(node_state, key, endpoint)
         self.gossip.wake()
 
-    def _put(self, one: _State, key: tuple[str, str], endpoint: GossipEndpoint) -> None:
-        told = one.endpoints.get(key)
-        told_content = _copy(told) if told is not None else None
-        if told_content is not None:
-            told_content.ClearField("version")
-        said = _copy(endpoint)
-        said.ClearField("version")
-        said.owner_id = self._me.node_id
-        if said != told_content:
-            one.sequence += 1
-            said.version.CopyFrom(GossipVersion(epoch=self._me.epoch, sequence=one.sequence))
-            one.endpoints[key] = said
+    def _put(self, node_state: _State, key: tuple[str, str], endpoint: GossipEndpoint) -> None:
+        current = node_state.endpoints.get(key)
+        current_content = _copy(current) if current is not None else None
+        if current_content is not None:
+            current_content.ClearField("version")
+        updated = _copy(endpoint)
+        updated.ClearField("version")
+        updated.owner_id = self._member.node_id
+        if updated != current_content:
+            node_state.sequence += 1
+            updated.version.CopyFrom(
+                GossipVersion(epoch=self._member.epoch, sequence=node_state.sequence)
+            )
+            node_state.endpoints[key] = updated
 
 
 def _copy(endpoint: GossipEndpoint) -> GossipEndpoint:

@@ -17,7 +17,7 @@ class FakeOverlay:
     """Implements `seams.Overlay` for one host. Its state survives agent restarts."""
 
     def __init__(self, unable: str = "") -> None:
-        self._unable = unable
+        self._unsupported_reason = unable
         self.around: list[NodeSubnet] = []
         """Subnets that the host has routes to. Set by tests."""
         self.networks: dict[str, OverlayNetwork] = {}
@@ -33,15 +33,15 @@ class FakeOverlay:
 
     @property
     def unable(self) -> str:
-        return self._unable
+        return self._unsupported_reason
 
     @property
     def encryption(self) -> str:
-        return "" if self._unable else "nothing at all"
+        return "" if self._unsupported_reason else "nothing at all"
 
     @property
     def public_key(self) -> bytes:
-        return b"" if self._unable else PUBLIC_KEY
+        return b"" if self._unsupported_reason else PUBLIC_KEY
 
     async def subnets(self) -> Collection[NodeSubnet]:
         return self.around
@@ -56,16 +56,16 @@ class FakeOverlay:
     async def install(
         self, networks: Collection[OverlayNetwork], *, keep_others: bool = False
     ) -> Mapping[str, Bridge | str]:
-        if self._unable:
+        if self._unsupported_reason:
             return {}
         wanted = {one.network_id: one for one in networks if one.network_id not in self.refused}
         kept = self.networks if keep_others else {}
         self.networks = {**kept, **wanted}
-        made: dict[str, Bridge | str] = {
+        results: dict[str, Bridge | str] = {
             one.network_id: Bridge(f"swb{one.vxlan_id}", one.mtu_bytes or MTU_BYTES)
             for one in wanted.values()
         }
-        return made | {
+        return results | {
             one.network_id: self.refused[one.network_id]
             for one in networks
             if one.network_id in self.refused

@@ -58,23 +58,23 @@ class FakeRuntime:
         """Return the ids of the tasks that have a running container."""
         now = self._clock.monotonic()
         return frozenset(
-            task_id for (task_id, _), one in self._containers.items() if one.is_running(now)
+            task_id for (task_id, _), fake in self._containers.items() if fake.is_running(now)
         )
 
     def kill(self, task_id: str, code: int = SIGKILL_CODE, container: str = "") -> None:
         """Kill a container externally, as the kernel might."""
-        self._one(task_id, container).end(self._clock.monotonic(), Exit(code))
+        self._get(task_id, container).end(self._clock.monotonic(), Exit(code))
 
     def interrupt(self, task_id: str, container: str = "") -> None:
         """Stop a container from outside, as an engine shutdown does; it exits with code 0."""
         ended = Exit(0, interrupted="it was stopped from outside the swarm")
-        self._one(task_id, container).end(self._clock.monotonic(), ended)
+        self._get(task_id, container).end(self._clock.monotonic(), ended)
 
     def lose(self, task_id: str, container: str = "") -> None:
         """Delete a container without going through the agent, as a user might."""
-        one = self._one(task_id, container)
-        del self._containers[task_id, one.name]
-        one.changed.set()
+        fake = self._get(task_id, container)
+        del self._containers[task_id, fake.name]
+        fake.changed.set()
 
     def crash(self) -> None:
         """Simulate a power loss, which kills every running container."""
@@ -86,7 +86,7 @@ class FakeRuntime:
     # --- seams.Runtime
 
     async def describe(self) -> NodeDescription:
-        self._check()
+        self._check_available()
         return NodeDescription(
             hostname=self._node_id,
             platform=Platform(os="linux", architecture="amd64"),
@@ -95,124 +95,124 @@ class FakeRuntime:
         )
 
     async def check(self) -> None:
-        self._check()
+        self._check_available()
 
     async def disk(self) -> DiskSpace | None:
-        self._check()
+        self._check_available()
         return self.space
 
     async def containers(self) -> list[Container]:
-        self._check()
+        self._check_available()
         now = self._clock.monotonic()
         return [container.at(now) for container in self._containers.values()]
 
     async def prepare(self, task: Task, needs: Dependencies) -> None:
-        self._check()
-        if self._of(task.id):
+        self._check_available()
+        if self._task_containers(task.id):
             return
-        made = self._made(task)
-        first = made[0]
+        created = self._build_containers(task)
+        first = created[0]
         if first.label("prepare_s"):
             await self._clock.sleep(first.seconds("prepare_s", 0.0))
-        self._check()
-        for one in made:
-            if one.label("image") == "missing":
-                raise ImageMissing(f"no registry has the image {one.spec.image}")
-            if one.label("refuse"):
-                raise TaskRefused(one.label("refuse"))
-        self._containers.update({(task.id, one.name): one for one in made})
+        self._check_available()
+        for fake in created:
+            if fake.label("image") == "missing":
+                raise ImageMissing(f"no registry has the image {fake.spec.image}")
+            if fake.label("refuse"):
+                raise TaskRefused(fake.label("refuse"))
+        self._containers.update({(task.id, fake.name): fake for fake in created})
         self.prepared[task.id] = needs
-        self.volumes.update((one.id, one.spec.name) for one in needs.volumes.values())
+        self.volumes.update((fake.id, fake.spec.name) for fake in needs.volumes.values())
         self.made[task.id] = task
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
-        self._check()
-        if self._of(task.id):
+        self._check_available()
+        if self._task_containers(task.id):
             self.prepared[task.id] = needs
 
     def progress(self, task_id: str) -> str:
         return self.pulling.get(task_id, "")
 
     async def mount_conflicts(self, task_id: str) -> list[MountConflict]:
-        task, now = self._find(task_id, "").task, self._clock.monotonic()
+        task, now = self._require(task_id, "").task, self._clock.monotonic()
         return [
-            MountConflict(one.task.id, one.task.node_id, one.at(now).container_id, source)
-            for one in self._containers.values()
-            if one.is_running(now) and (source := conflicting_source(task, one.task))
+            MountConflict(fake.task.id, fake.task.node_id, fake.at(now).container_id, source)
+            for fake in self._containers.values()
+            if fake.is_running(now) and (source := conflicting_source(task, fake.task))
         ]
 
     async def start(self, task_id: str, container: str = "") -> Container:
-        one = self._find(task_id, container)
-        if one.started_at is None:
-            await self._begin(task_id, container)
-        return one.at(self._clock.monotonic())
+        fake = self._require(task_id, container)
+        if fake.started_at is None:
+            await self._start_container(task_id, container)
+        return fake.at(self._clock.monotonic())
 
     async def restart(self, task_id: str, container: str) -> Container:
-        one = self._find(task_id, container)
-        if not one.is_running(self._clock.monotonic()):
-            await self._begin(task_id, container)
-        return one.at(self._clock.monotonic())
+        fake = self._require(task_id, container)
+        if not fake.is_running(self._clock.monotonic()):
+            await self._start_container(task_id, container)
+        return fake.at(self._clock.monotonic())
 
     async def inspect(self, task_id: str) -> Container | None:
-        self._check()
-        found = self._of(task_id)
+        self._check_available()
+        found = self._task_containers(task_id)
         return found[0].at(self._clock.monotonic()) if found else None
 
     async def inspect_pod(self, task_id: str) -> Mapping[str, Container]:
-        self._check()
+        self._check_available()
         now = self._clock.monotonic()
-        return {one.name: one.at(now) for one in self._of(task_id) if one.name}
+        return {fake.name: fake.at(now) for fake in self._task_containers(task_id) if fake.name}
 
     async def wait(self, task_id: str, container: str = "") -> Exit:
         while True:
-            self._check()
-            one = self._seek(task_id, container)
-            if one is None:
+            self._check_available()
+            fake = self._lookup(task_id, container)
+            if fake is None:
                 return Exit(SIGKILL_CODE, error="its container is gone")
-            ended = one.at(self._clock.monotonic()).exit
+            ended = fake.at(self._clock.monotonic()).exit
             if ended is not None:
                 return ended
-            await one.change(self._clock.monotonic())
+            await fake.change(self._clock.monotonic())
 
     async def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container, None]:
-        known: Container | None = None
-        while (one := self._seek(task_id, container)) is not None:
-            self._check()
-            seen = one.at(self._clock.monotonic())
-            if seen.exit is not None:
+        previous: Container | None = None
+        while (fake := self._lookup(task_id, container)) is not None:
+            self._check_available()
+            current = fake.at(self._clock.monotonic())
+            if current.exit is not None:
                 return
-            if seen != known:
-                known = seen
-                yield seen
+            if current != previous:
+                previous = current
+                yield current
             else:
-                await one.change(self._clock.monotonic())
+                await fake.change(self._clock.monotonic())
 
     async def stop(self, task_id: str, grace_s: float, container: str = "") -> None:
-        self._check()
+        self._check_available()
         now = self._clock.monotonic()
-        named = [self._seek(task_id, container)] if container else self._of(task_id)
-        running = [one for one in named if one is not None and one.is_running(now)]
-        for one in running:
-            takes_s = one.seconds("stop_s", 0.0)
-            code = SIGTERM_CODE if takes_s <= grace_s else SIGKILL_CODE
-            one.end(now + min(takes_s, grace_s), Exit(code))
-        for one in running:
-            await self.wait(task_id, one.name)
+        named = [self._lookup(task_id, container)] if container else self._task_containers(task_id)
+        running = [fake for fake in named if fake is not None and fake.is_running(now)]
+        for fake in running:
+            stop_s = fake.seconds("stop_s", 0.0)
+            code = SIGTERM_CODE if stop_s <= grace_s else SIGKILL_CODE
+            fake.end(now + min(stop_s, grace_s), Exit(code))
+        for fake in running:
+            await self.wait(task_id, fake.name)
 
     async def remove(self, task_id: str) -> None:
-        self._check()
-        for one in self._of(task_id):
-            self.lose(task_id, one.name)
+        self._check_available()
+        for fake in self._task_containers(task_id):
+            self.lose(task_id, fake.name)
         self.prepared.pop(task_id, None)
 
     async def volume_ids(self) -> frozenset[str]:
-        self._check()
+        self._check_available()
         return frozenset(self.volumes)
 
     async def remove_volume(self, volume: Volume) -> None:
-        self._check()
+        self._check_available()
         for task_id, needs in list(self.prepared.items()):
-            if all(one.id != volume.id for one in needs.volumes.values()):
+            if all(fake.id != volume.id for fake in needs.volumes.values()):
                 continue
             if task_id in self.running():
                 raise WrongState(f"volume {volume.spec.name} is used by task {task_id}")
@@ -225,7 +225,7 @@ class FakeRuntime:
             await self.remove(task_id)
 
     async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
-        container, at_ms = self._find(task_id, options.container), int(self._clock.now() * 1000)
+        container, at_ms = self._require(task_id, options.container), int(self._clock.now() * 1000)
         origin = LogLine(task_id=task_id, node_id=self._node_id, at_ms=at_ms)
         for line in container.printed(options):
             line.MergeFrom(origin)
@@ -234,12 +234,12 @@ class FakeRuntime:
             await self.wait(task_id, container.name)
 
     async def usage(self, task_id: str) -> Usage:
-        self._find(task_id, "")
+        self._require(task_id, "")
         now = self._clock.monotonic()
         used = [
-            Usage(cpu_seconds=now - one.started_at, memory_bytes=1 << 20, pids=1)
-            for one in self._of(task_id)
-            if one.started_at is not None and one.is_running(now)
+            Usage(cpu_seconds=now - fake.started_at, memory_bytes=1 << 20, pids=1)
+            for fake in self._task_containers(task_id)
+            if fake.started_at is not None and fake.is_running(now)
         ]
         return sum(used, Usage(0.0, 0, 0))
 
@@ -252,13 +252,13 @@ class FakeRuntime:
         container: str = "",
     ) -> AsyncGenerator[ExecOutput, None]:
         del tty
-        self._check()
+        self._check_available()
         now = self._clock.monotonic()
-        one = self._seek(task_id, container)
-        if one is None or not one.is_running(now):
+        fake = self._lookup(task_id, container)
+        if fake is None or not fake.is_running(now):
             raise WrongState(f"task {task_id} is not running")
         if len(argv) == 1 and argv[0] in QUESTIONS:
-            yield ExecOutput(exited=True, exit_code=0 if one.says(argv[0], now) else 1)
+            yield ExecOutput(exited=True, exit_code=0 if fake.says(argv[0], now) else 1)
             return
         async for output in run_fake(argv, stdin):
             yield output
@@ -268,47 +268,47 @@ class FakeRuntime:
 
     # --- internals
 
-    def _check(self) -> None:
+    def _check_available(self) -> None:
         if not self.available:
             raise EngineUnavailable(f"the engine of {self._node_id} does not answer")
 
-    def _of(self, task_id: str) -> list[FakeContainer]:
-        return [one for (key, _), one in self._containers.items() if key == task_id]
+    def _task_containers(self, task_id: str) -> list[FakeContainer]:
+        return [fake for (key, _), fake in self._containers.items() if key == task_id]
 
-    def _seek(self, task_id: str, name: str) -> FakeContainer | None:
+    def _lookup(self, task_id: str, name: str) -> FakeContainer | None:
         if name:
             return self._containers.get((task_id, name))
-        return next(iter(self._of(task_id)), None)
+        return next(iter(self._task_containers(task_id)), None)
 
-    def _one(self, task_id: str, name: str) -> FakeContainer:
-        one = self._seek(task_id, name)
-        assert one is not None, f"{task_id} has no container {name}"
-        return one
+    def _get(self, task_id: str, name: str) -> FakeContainer:
+        fake = self._lookup(task_id, name)
+        assert fake is not None, f"{task_id} has no container {name}"
+        return fake
 
-    def _find(self, task_id: str, name: str) -> FakeContainer:
-        self._check()
-        one = self._seek(task_id, name)
-        if one is None:
+    def _require(self, task_id: str, name: str) -> FakeContainer:
+        self._check_available()
+        fake = self._lookup(task_id, name)
+        if fake is None:
             raise EngineUnavailable(f"task {task_id} has no container on {self._node_id}")
-        return one
+        return fake
 
-    def _made(self, task: Task) -> list[FakeContainer]:
+    def _build_containers(self, task: Task) -> list[FakeContainer]:
         """Build a task's containers. The first main container comes first and has the ports."""
         named = is_pod(task.spec)
         return [
             FakeContainer(
-                task, spec, spec.name if named else "", () if later else self._ports.bind(task)
+                task, spec, spec.name if named else "", () if index else self._ports.bind(task)
             )
-            for later, spec in enumerate([*task.spec.containers, *task.spec.init_containers])
+            for index, spec in enumerate([*task.spec.containers, *task.spec.init_containers])
         ]
 
-    async def _begin(self, task_id: str, name: str) -> None:
-        one = self._find(task_id, name)
-        if one.label("start_s"):
-            await self._clock.sleep(one.seconds("start_s", 0.0))
-        one = self._find(task_id, name)
-        if one.label("refuse_start"):
-            raise TaskRefused(one.label("refuse_start"))
+    async def _start_container(self, task_id: str, name: str) -> None:
+        fake = self._require(task_id, name)
+        if fake.label("start_s"):
+            await self._clock.sleep(fake.seconds("start_s", 0.0))
+        fake = self._require(task_id, name)
+        if fake.label("refuse_start"):
+            raise TaskRefused(fake.label("refuse_start"))
         self.starts[f"{task_id}/{name}" if name else task_id] += 1
-        self.on_start(one.task)
-        one.start(self._clock.monotonic())
+        self.on_start(fake.task)
+        fake.start(self._clock.monotonic())

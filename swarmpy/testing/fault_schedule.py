@@ -26,24 +26,24 @@ class FaultSchedule:
     def __init__(self, swarm: Swarm) -> None:
         self._swarm = swarm
         self._rng = swarm.world.rng("faults")
-        self._places = asyncio.Semaphore(AT_ONCE)
+        self._concurrency = asyncio.Semaphore(AT_ONCE)
         self._down: set[str] = set()
         self._kinds: tuple[Fault, ...] = (
             self._crash,
             self._crash,
             self._stop,
-            self._black_out,
+            self._crash_all_managers,
             self._isolate,
             self._isolate,
-            self._cut,
-            self._slow,
-            self._lose,
+            self._partition_pair,
+            self._add_latency,
+            self._drop_packets,
             self._skew,
             self._fill_disk,
             self._slow_disk,
             self._fail_disk,
             self._kill_tasks,
-            self._lose_engine,
+            self._fail_engine,
         )
 
     async def run(self, seconds: float) -> None:
@@ -53,10 +53,10 @@ class FaultSchedule:
         async with TaskGroup() as faults:
             while loop.time() < end_s:
                 await asyncio.sleep(self._rng.uniform(*PAUSE_S))
-                faults.create_task(self._one(self._rng.choice(self._kinds)))
+                faults.create_task(self._inject(self._rng.choice(self._kinds)))
 
-    async def _one(self, fault: Fault) -> None:
-        async with self._places:
+    async def _inject(self, fault: Fault) -> None:
+        async with self._concurrency:
             await fault()
 
     async def _crash(self) -> None:
@@ -65,17 +65,17 @@ class FaultSchedule:
     async def _stop(self) -> None:
         await self._take_down(self._swarm.stop)
 
-    async def _take_down(self, how: Callable[[str], Awaitable[None]]) -> None:
-        node = self._node()
+    async def _take_down(self, shut_down: Callable[[str], Awaitable[None]]) -> None:
+        node = self._random_node()
         if node in self._down:
             return
         self._down.add(node)
-        await how(node)
-        await self._last()
+        await shut_down(node)
+        await self._hold_fault()
         self._swarm.restart(node)
         self._down.discard(node)
 
-    async def _black_out(self) -> None:
+    async def _crash_all_managers(self) -> None:
         """Cut power to all managers at once, so that only synced data survives.
 
         Their disks are slowed down first to make sure that some writes are in flight.
@@ -84,7 +84,7 @@ class FaultSchedule:
         self._down.update(managers)
         for name in managers:
             self._swarm.slow_disk(name, 0.3)
-        await self._last()
+        await self._hold_fault()
         async with TaskGroup() as cuts:
             for name in managers:
                 cuts.create_task(self._swarm.crash(name))
@@ -96,79 +96,79 @@ class FaultSchedule:
 
     async def _isolate(self) -> None:
         """Partition one node from all others, sometimes in one direction only."""
-        node, one_way = self._node(), self._rng.random() < 0.3
+        node, one_way = self._random_node(), self._rng.random() < 0.3
         others = [name for name in self._swarm.hosts if name != node]
         for other in others:
             self._swarm.partition(node, other, one_way=one_way)
-        await self._last()
+        await self._hold_fault()
         for other in others:
             self._swarm.mend(node, other)
 
-    async def _cut(self) -> None:
-        a, b = self._pair()
+    async def _partition_pair(self) -> None:
+        a, b = self._random_pair()
         self._swarm.partition(a, b, one_way=self._rng.random() < 0.3)
-        await self._last()
+        await self._hold_fault()
         self._swarm.mend(a, b)
 
-    async def _slow(self) -> None:
-        a, b = self._pair()
+    async def _add_latency(self) -> None:
+        a, b = self._random_pair()
         self._swarm.slow(a, b, self._rng.uniform(0.05, 2.0))
-        await self._last()
+        await self._hold_fault()
         self._swarm.mend(a, b)
 
-    async def _lose(self) -> None:
-        a, b = self._pair()
+    async def _drop_packets(self) -> None:
+        a, b = self._random_pair()
         self._swarm.lose(a, b, self._rng.uniform(0.05, 0.5))
-        await self._last()
+        await self._hold_fault()
         self._swarm.mend(a, b)
 
     async def _skew(self) -> None:
-        node = self._node()
+        node = self._random_node()
         self._swarm.skew(node, self._rng.uniform(-30.0, 30.0))
-        await self._last()
+        await self._hold_fault()
         self._swarm.skew(node, 0.0)
 
     async def _fill_disk(self) -> None:
-        node = self._node()
+        node = self._random_node()
         self._swarm.fill_disk(node)
-        await self._last()
+        await self._hold_fault()
         self._swarm.free_disk(node)
 
     async def _fail_disk(self) -> None:
-        node = self._node()
+        node = self._random_node()
         self._swarm.fail_disk(node, fails=True)
-        await self._last()
+        await self._hold_fault()
         self._swarm.fail_disk(node, fails=False)
 
     async def _kill_tasks(self) -> None:
         for _ in range(self._rng.randint(1, 5)):
-            self._swarm.kill_task(self._node())
+            self._swarm.kill_task(self._random_node())
             await asyncio.sleep(self._rng.uniform(0.0, 2.0))
 
-    async def _lose_engine(self) -> None:
-        node = self._node()
+    async def _fail_engine(self) -> None:
+        node = self._random_node()
         if node in self._down:
             return
         self._swarm.engine(node, answers=False)
-        await self._last()
+        await self._hold_fault()
         if node not in self._down:
             self._swarm.engine(node, answers=True)
 
     async def _slow_disk(self) -> None:
         """Slow down one node's disk, or those of all managers as with shared storage."""
-        nodes = [self._node()] if self._rng.random() < 0.5 else self._swarm.world.managers
+        nodes = [self._random_node()] if self._rng.random() < 0.5 else self._swarm.world.managers
         for node in nodes:
             self._swarm.slow_disk(node, self._rng.uniform(0.05, 0.5))
-        await self._last()
+        await self._hold_fault()
         for node in nodes:
             self._swarm.slow_disk(node, SYNC_S)
 
-    async def _last(self) -> None:
+    async def _hold_fault(self) -> None:
         await asyncio.sleep(self._rng.uniform(*LASTS_S))
 
-    def _node(self) -> str:
+    def _random_node(self) -> str:
         return self._rng.choice(sorted(self._swarm.hosts))
 
-    def _pair(self) -> tuple[str, str]:
+    def _random_pair(self) -> tuple[str, str]:
         a, b = self._rng.sample(sorted(self._swarm.hosts), 2)
         return a, b

@@ -36,12 +36,12 @@ class _Inode:
     durable_size: int = 0
     """Minimum file size after a crash."""
 
-    def settle(self, durable_bytes: int, durable_size: int) -> None:
+    def mark_durable(self, durable_bytes: int, durable_size: int) -> None:
         """Advance the durable marks, capped at the file size in case it was truncated."""
         self.durable_bytes = max(self.durable_bytes, min(durable_bytes, len(self.data)))
         self.durable_size = max(self.durable_size, min(durable_size, len(self.data)))
 
-    def cut(self, size: int) -> None:
+    def truncate(self, size: int) -> None:
         """Truncate the file durably."""
         del self.data[size:]
         self.durable_bytes = self.durable_size = size
@@ -61,7 +61,7 @@ class FaultyDisk:
         self._clock = clock
         self._dirs: set[Path] = {Path("/")}
         self._files: dict[Path, _Inode] = {}
-        self._room_bytes: int | None = None
+        self._free_bytes: int | None = None
         self._fails = False
         self._off = False
         self._boots = 0
@@ -76,7 +76,7 @@ class FaultyDisk:
             kept = self._rng.randint(inode.durable_size, len(inode.data))
             del inode.data[kept:]
             self._make_holes(inode, len(inode.data) if self.garbles else inode.durable_size)
-            inode.cut(len(inode.data))
+            inode.truncate(len(inode.data))
 
     def switch_off(self) -> None:
         """Crash, and fail all I/O until `switch_on`, since a dying process may still write."""
@@ -88,11 +88,11 @@ class FaultyDisk:
 
     def fill(self, room_bytes: int = 0) -> None:
         """Limit the free space. A larger write fails completely with ENOSPC."""
-        self._room_bytes = room_bytes
+        self._free_bytes = room_bytes
 
     def free(self) -> None:
         """Remove the free space limit."""
-        self._room_bytes = None
+        self._free_bytes = None
 
     def fail(self) -> None:
         """Make every write and sync fail with EIO until `recover` is called."""
@@ -132,7 +132,7 @@ class FaultyDisk:
         self._check_write(path, 0)
         inode = self._inode(path)
         assert size <= len(inode.data), f"truncate would grow {path}"
-        inode.cut(size)
+        inode.truncate(size)
 
     def remove(self, path: Path) -> None:
         self._check_write(path, 0)
@@ -169,10 +169,10 @@ class FaultyDisk:
             raise _error(errno.EIO, path)
         if path.parent not in self._dirs:
             raise _error(errno.ENOENT, path.parent)
-        if self._room_bytes is not None and size:
-            if size > self._room_bytes:
+        if self._free_bytes is not None and size:
+            if size > self._free_bytes:
                 raise _error(errno.ENOSPC, path)
-            self._room_bytes -= size
+            self._free_bytes -= size
 
     def _append(self, file: _OpenFile, data: bytes) -> None:
         end, file_end = file.end + len(data), len(file.inode.data)
@@ -181,11 +181,11 @@ class FaultyDisk:
         file.inode.data[file.end : end] = data
         file.end = end
         if end > file_end:
-            self._write_ahead(file)
+            self._preallocate(file)
 
-    def _write_ahead(self, file: _OpenFile) -> None:
+    def _preallocate(self, file: _OpenFile) -> None:
         """Preallocate zeros as the real disk does, and stop for this file once out of space."""
-        if self._room_bytes is not None and file.ahead_bytes > self._room_bytes:
+        if self._free_bytes is not None and file.ahead_bytes > self._free_bytes:
             file.ahead_bytes = 0
         self._check_write(file.path, file.ahead_bytes)
         file.inode.data += bytes(file.ahead_bytes)
@@ -198,12 +198,12 @@ class FaultyDisk:
         self._check_write(file.path, 0)
         self._check_open(file)
         self.synced += 1
-        file.inode.settle(end, file_end)
+        file.inode.mark_durable(end, file_end)
 
     def _trim(self, file: _OpenFile) -> None:
         self._make_durable(file, file.end, file.end)
         file.ahead_bytes = 0
-        file.inode.cut(file.end)
+        file.inode.truncate(file.end)
 
     def _check_open(self, file: _OpenFile) -> None:
         if file.boot != self._boots or file.closed:

@@ -23,18 +23,18 @@ if TYPE_CHECKING:
 
 async def write_first_rows(store: Store, hosts: Iterable[SimulatedHost]) -> None:
     """Create the cluster and its nodes in one transaction. The first host is the first manager."""
-    founder, *others = hosts
-    keys = first_ring(bytes(KEY_BYTES), int(founder.clock.now() * 1000))
+    first_manager, *others = hosts
+    keys = first_ring(bytes(KEY_BYTES), int(first_manager.clock.now() * 1000))
     async with store.update() as tx:
         tx.clusters.create(Cluster(id=CLUSTER_ID, spec=DEFAULT_SPEC, gossip_keys=keys))
-        tx.nodes.create(_row(founder, founder.manager_status()))
+        tx.nodes.create(_node_object(first_manager, first_manager.manager_status()))
         for host in others:
-            tx.nodes.create(_row(host, None))
-        with tx.nodes.edit(founder.name if not others else others[-1].name) as last:
+            tx.nodes.create(_node_object(host, None))
+        with tx.nodes.edit(first_manager.name if not others else others[-1].name) as last:
             last.spec.taints.append(TAINT)
 
 
-def _row(host: SimulatedHost, manager: ManagerStatus | None) -> Node:
+def _node_object(host: SimulatedHost, manager: ManagerStatus | None) -> Node:
     role = host.identity().role
     return Node(
         id=host.name,

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from swarmpy.core.container.devices import ALL
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.requests import reservations_of
-from swarmpy.core.model.task import has_node, is_ended
+from swarmpy.core.model.task import has_node, is_terminated
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,
@@ -44,7 +44,7 @@ class Invariants:
         self._entries: dict[int, str] = {}
         self._states: dict[int, str] = {}
         self._ticks = Ticks()
-        self._judged_index = 0
+        self._checked_index = 0
         self._start_first: set[str] = set()
         """Ids of the services for which the user has ever chosen start-first."""
         self.acknowledged_index = 0
@@ -68,7 +68,7 @@ class Invariants:
         for other in running:
             same_slot = (other.service_name, other.slot) == (task.service_name, task.slot)
             allowed = other.service_id == task.service_id and task.service_id in self._start_first
-            shared = _data_of(task) & _data_of(other)
+            shared = _data_sources(task) & _data_sources(other)
             if other.id != task.id and same_slot and shared and not allowed:
                 self._story.blame(
                     f"task {task.id} started on {node_id} while task {other.id} of the same slot "
@@ -77,7 +77,7 @@ class Invariants:
 
     def watched(self, node_id: str, store: Store) -> WatchedStore:
         """Wrap `store` in a state machine that checks the invariants after every entry."""
-        store.observers.append(lambda commit: self._committed(node_id, store.view, commit))
+        store.observers.append(lambda commit: self._check_commit(node_id, store.view, commit))
         return WatchedStore(node_id, store, self)
 
     def applied(self, node_id: str, store: Store, index: int, entry: bytes) -> None:
@@ -95,29 +95,29 @@ class Invariants:
         if self._states.setdefault(index, digest) != digest:
             self._story.blame(f"{node_id} has divergent state at index {index}")
 
-    def _committed(self, node_id: str, view: View, commit: Commit) -> None:
+    def _check_commit(self, node_id: str, view: View, commit: Commit) -> None:
         """Check the state after a commit.
 
         Only the first manager to reach an index is checked. The others will have identical state,
         and the containers will have changed by the time they apply it.
         """
-        if commit.index <= self._judged_index:
+        if commit.index <= self._checked_index:
             return
-        self._judged_index = commit.index
+        self._checked_index = commit.index
         for change in commit.changes:
-            for wrong in self._ticks.twice(change):
-                self._story.blame(f"{wrong} (index {commit.index})")
+            for violation in self._ticks.twice(change):
+                self._story.blame(f"{violation} (index {commit.index})")
             if isinstance(change.new, Service) and _starts_first(change.new):
                 self._start_first.add(change.id)
             if change.table == "tasks" and change.old is not None and change.new is not None:
-                for wrong in what_went_back(change.old, change.new):
-                    self._story.blame(f"task {change.id} {wrong} (index {commit.index})")
-        for wrong in overfull(view):
-            self._story.blame(f"{wrong} (index {commit.index})")
-        for wrong in (*twice_by_name(view, self._running_on()), *away_from_volumes(view)):
-            self._story.blame(f"{wrong} (seen by {node_id} at index {commit.index})")
-        for wrong in misplaced(view, self._running_on()):
-            self._story.blame(f"{wrong} (seen by {node_id} at index {commit.index})")
+                for violation in what_went_back(change.old, change.new):
+                    self._story.blame(f"task {change.id} {violation} (index {commit.index})")
+        for violation in overfull(view):
+            self._story.blame(f"{violation} (index {commit.index})")
+        for violation in (*twice_by_name(view, self._running_on()), *away_from_volumes(view)):
+            self._story.blame(f"{violation} (seen by {node_id} at index {commit.index})")
+        for violation in misplaced(view, self._running_on()):
+            self._story.blame(f"{violation} (seen by {node_id} at index {commit.index})")
 
 
 class WatchedStore:
@@ -145,12 +145,12 @@ class WatchedStore:
     def proposing(self, propose: Callable[[bytes], Awaitable[int]]) -> _Propose:
         """Wrap `propose` so that each acknowledgement is checked."""
 
-        async def judged(entry: bytes) -> int:
+        async def checked_propose(entry: bytes) -> int:
             index = await propose(entry)
             self._invariants.acknowledged(self._node_id, index, entry)
             return index
 
-        return judged
+        return checked_propose
 
 
 _Propose = Callable[[bytes], Awaitable[int]]
@@ -158,15 +158,17 @@ _Propose = Callable[[bytes], Awaitable[int]]
 
 def what_went_back(old: Task, new: Task) -> list[str]:
     """Return the illegal transitions between two versions of a task."""
-    wrong = []
+    violations = []
     if new.status.state < old.status.state:
-        wrong.append(f"was {_name(old.status.state)} and became {_name(new.status.state)}")
+        violations.append(
+            f"was {_state_name(old.status.state)} and became {_state_name(new.status.state)}"
+        )
     if new.desired_state < old.desired_state:
-        before, after = _name(old.desired_state), _name(new.desired_state)
-        wrong.append(f"changed its desired state from {before} back to {after}")
+        before, after = _state_name(old.desired_state), _state_name(new.desired_state)
+        violations.append(f"changed its desired state from {before} back to {after}")
     if old.node_id and new.node_id != old.node_id:
-        wrong.append(f"moved from {old.node_id} to {new.node_id}")
-    return wrong
+        violations.append(f"moved from {old.node_id} to {new.node_id}")
+    return violations
 
 
 def overfull(view: View) -> list[str]:
@@ -175,7 +177,7 @@ def overfull(view: View) -> list[str]:
     memory: defaultdict[str, int] = defaultdict(int)
     generic: defaultdict[tuple[str, str], int] = defaultdict(int)
     for task in view.tasks:
-        if has_node(task) and not is_ended(task):
+        if has_node(task) and not is_terminated(task):
             for kind, count in reservations_of(task.spec).generic.items():
                 generic[task.node_id, kind] += count
             cpus[task.node_id] += reservations_of(task.spec).nano_cpus
@@ -186,8 +188,8 @@ def overfull(view: View) -> list[str]:
         if cpus[node.id] > node.description.resources.nano_cpus
         or memory[node.id] > node.description.resources.memory_bytes
         or any(
-            count > (has := node.description.resources.generic.get(kind, 0))
-            and not (has and count == ALL)
+            count > (capacity := node.description.resources.generic.get(kind, 0))
+            and not (capacity and count == ALL)
             for (node_id, kind), count in generic.items()
             if node_id == node.id
         )
@@ -211,13 +213,13 @@ def _starts_first(service: Service) -> bool:
     )
 
 
-def _data_of(task: Task) -> set[str]:
+def _data_sources(task: Task) -> set[str]:
     """Return a task's volumes and host paths, independently of the code that is being checked."""
     mounts = (mount for container in all_containers(task.spec) for mount in container.mounts)
     return {one.source for one in mounts if one.type in {MOUNT_TYPE_VOLUME, MOUNT_TYPE_BIND}} - {""}
 
 
-def _name(state: TaskState.ValueType) -> str:
+def _state_name(state: TaskState.ValueType) -> str:
     return TaskState.Name(state).removeprefix("TASK_STATE_")
 
 

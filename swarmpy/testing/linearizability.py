@@ -51,8 +51,8 @@ class Operation:
             "swap": f"swap {self.key}: {self.expected} to {self.value}",
         }[self.kind]
         saw = "" if self.kind == "write" else f" saw {self.seen}"
-        told = f"{saw} at {self.completed:g}" if self.is_known else " of unknown outcome"
-        return f"{what}, invoked at {self.invoked:g},{told}"
+        outcome = f"{saw} at {self.completed:g}" if self.is_known else " of unknown outcome"
+        return f"{what}, invoked at {self.invoked:g},{outcome}"
 
 
 def why_not_linearizable(history: Iterable[Operation]) -> str:
@@ -84,15 +84,15 @@ def _relevant(operations: Sequence[Operation]) -> list[Operation]:
     If no other operation observed the written value, the write can be assumed not to have happened.
     This keeps the search small.
     """
-    noticed: set[Value] = {o.seen for o in operations if o.is_known and o.kind != "write"}
+    observed: set[Value] = {o.seen for o in operations if o.is_known and o.kind != "write"}
     unknown = [o for o in operations if not o.is_known and o.kind != "read"]
     while True:
-        needed = {o.expected for o in unknown if o.kind == "swap" and o.value in noticed}
-        if needed <= noticed:
+        needed = {o.expected for o in unknown if o.kind == "swap" and o.value in observed}
+        if needed <= observed:
             break
-        noticed |= needed
+        observed |= needed
     kept = [o for o in operations if o.is_known]
-    kept += [o for o in unknown if o.value in noticed]
+    kept += [o for o in unknown if o.value in observed]
     return sorted(kept, key=lambda operation: operation.invoked)
 
 
@@ -108,24 +108,24 @@ def _search(operations: Sequence[Operation]) -> list[Operation]:
             return []
         if (done & known).bit_count() >= (longest & known).bit_count():
             longest = done
-        for number in _may_be_next(operations, done):
-            is_possible, left = after(operations[number], value)
-            state = (done | 1 << number, left)
+        for number in _next_candidates(operations, done):
+            is_possible, next_value = after(operations[number], value)
+            state = (done | 1 << number, next_value)
             if is_possible and state not in seen:
                 seen.add(state)
                 stack.append(state)
-    return [operations[number] for number in _may_be_next(operations, longest)]
+    return [operations[number] for number in _next_candidates(operations, longest)]
 
 
-def _may_be_next(operations: Sequence[Operation], done: int) -> list[int]:
+def _next_candidates(operations: Sequence[Operation], done: int) -> list[int]:
     """Return the pending operations invoked before any other pending operation completed."""
-    begun: list[int] = []
+    candidates: list[int] = []
     first_end = FOREVER
     for number, operation in enumerate(operations):
         if done >> number & 1:
             continue
         if operation.invoked > first_end:
             break
-        begun.append(number)
+        candidates.append(number)
         first_end = min(first_end, operation.completed)
-    return begun
+    return candidates

@@ -80,15 +80,15 @@ class MemoryNetwork:
             if not link.cut:
                 link.cut = True
                 link.cut_count += 1
-                self._watch_for_silence(pair, link.cut_count)
+                self._start_keepalive_timer(pair, link.cut_count)
 
     def heal(self) -> None:
         """Clear the faults on all links and deliver the messages that were held back."""
-        self._mend(list(self._links))
+        self._restore_links(list(self._links))
 
     def mend(self, a: str, b: str) -> None:
         """Clear the faults on the link between two hosts."""
-        self._mend(self._pairs(a, b, one_way=False))
+        self._restore_links(self._pairs(a, b, one_way=False))
 
     def slow(self, a: str, b: str, extra_s: float) -> None:
         """Add to the latency of every message between two hosts."""
@@ -195,7 +195,7 @@ class MemoryNetwork:
 
     # --- internals
 
-    def _mend(self, pairs: Iterable[tuple[str, str]]) -> None:
+    def _restore_links(self, pairs: Iterable[tuple[str, str]]) -> None:
         for pair in pairs:
             self._links[pair] = Link(cut_count=self._link(*pair).cut_count)
         for connection in list(self._connections):
@@ -208,7 +208,7 @@ class MemoryNetwork:
     def _pairs(a: str, b: str, *, one_way: bool) -> list[tuple[str, str]]:
         return [(a, b)] if one_way else [(a, b), (b, a)]
 
-    def _watch_for_silence(self, pair: tuple[str, str], cut_count: int) -> None:
+    def _start_keepalive_timer(self, pair: tuple[str, str], cut_count: int) -> None:
         def check() -> None:
             link = self._link(*pair)
             if link.cut and link.cut_count == cut_count:

@@ -22,7 +22,7 @@ class _Link:
     socket: Socket
     preferred: bool
     """Whether the node with the higher id dialled it."""
-    over: asyncio.Event
+    closed: asyncio.Event
 
 
 class MemoryPeerNetwork:
@@ -42,7 +42,7 @@ class MemoryPeerNetwork:
         self._peers: dict[str, str] | None = None
         self._open_to_others = False
         self._links: dict[str, _Link] = {}
-        self._keepers: dict[str, asyncio.Task[None]] = {}
+        self._dial_tasks: dict[str, asyncio.Task[None]] = {}
         self._stop_listening: Callable[[], None] | None = None
 
     def set_handlers(
@@ -55,17 +55,17 @@ class MemoryPeerNetwork:
 
     async def start(self) -> None:
         self._stop_listening = self._network.listen(self._address, self._accept)
-        self._keep_all()
+        self._start_dialling()
 
     def set_peers(self, peers: Mapping[str, str], *, open_to_others: bool = False) -> None:
         wanted = {peer: address for peer, address in peers.items() if peer != self._node_id}
         known = self._peers or {}
-        for peer in [p for p in self._keepers if wanted.get(p) != known.get(p)]:
-            self._keepers.pop(peer).cancel()
+        for peer in [p for p in self._dial_tasks if wanted.get(p) != known.get(p)]:
+            self._dial_tasks.pop(peer).cancel()
         for peer in [p for p in self._links if p not in wanted and not open_to_others]:
             self._drop(peer)
         self._peers, self._open_to_others = wanted, open_to_others
-        self._keep_all()
+        self._start_dialling()
 
     def send(self, peer_id: str, frame: bytes) -> bool:
         link = self._links.get(peer_id)
@@ -79,15 +79,15 @@ class MemoryPeerNetwork:
 
     # --- dialling
 
-    def _keep_all(self) -> None:
+    def _start_dialling(self) -> None:
         if self._stop_listening is None:
             return
         for peer, address in (self._peers or {}).items():
-            if peer not in self._keepers:
-                keeping = self._keep(peer, address)
-                self._keepers[peer] = asyncio.get_running_loop().create_task(keeping)
+            if peer not in self._dial_tasks:
+                dial_loop = self._maintain_link(peer, address)
+                self._dial_tasks[peer] = asyncio.get_running_loop().create_task(dial_loop)
 
-    async def _keep(self, peer: str, address: str) -> None:
+    async def _maintain_link(self, peer: str, address: str) -> None:
         """Dial a peer whenever there is no link to it, until cancelled."""
         greater = self._node_id > peer
         if not greater:
@@ -96,7 +96,7 @@ class MemoryPeerNetwork:
             if peer not in self._links:
                 await self._dial(peer, address, preferred=greater)
             if (link := self._links.get(peer)) is not None:
-                await link.over.wait()
+                await link.closed.wait()
             await asyncio.sleep(REDIAL_S if greater else PATIENCE_S)
 
     async def _dial(self, peer: str, address: str, *, preferred: bool) -> None:
@@ -105,25 +105,25 @@ class MemoryPeerNetwork:
         except ConnectFailed:
             return
         socket.send(self._node_id)
-        self._take(peer, socket, preferred=preferred)
+        self._adopt(peer, socket, preferred=preferred)
 
     def _accept(self, socket: Socket) -> None:
         """Read the peer's id from its first message, and disconnect it if it is not allowed."""
 
         def on_name(name: str) -> None:
-            if not self._is_wanted(name):
+            if not self._is_allowed(name):
                 socket.close()
             else:
-                self._take(name, socket, preferred=name > self._node_id)
+                self._adopt(name, socket, preferred=name > self._node_id)
 
         socket.on_message = on_name
 
-    def _is_wanted(self, peer: str) -> bool:
+    def _is_allowed(self, peer: str) -> bool:
         return self._peers is None or self._open_to_others or peer in self._peers
 
     # --- links
 
-    def _take(self, peer: str, socket: Socket, *, preferred: bool) -> None:
+    def _adopt(self, peer: str, socket: Socket, *, preferred: bool) -> None:
         """Use the connection as the link to a peer, unless a preferred link already exists."""
         old = self._links.get(peer)
         if old is not None and old.preferred and not preferred:
@@ -131,19 +131,19 @@ class MemoryPeerNetwork:
             return
         self._drop(peer)
         socket.on_message = lambda frame: self._on_frames(peer, [frame])
-        socket.on_close = lambda: self._ended(peer, socket)
+        socket.on_close = lambda: self._on_closed(peer, socket)
         self._links[peer] = _Link(socket, preferred, asyncio.Event())
         self._on_link(peer, True)
 
-    def _ended(self, peer: str, socket: Socket) -> None:
+    def _on_closed(self, peer: str, socket: Socket) -> None:
         link = self._links.get(peer)
         if link is not None and link.socket is socket:
             del self._links[peer]
-            link.over.set()
+            link.closed.set()
             self._on_link(peer, False)
 
     def _drop(self, peer: str) -> None:
         link = self._links.get(peer)
         if link is not None:
             link.socket.close()
-            self._ended(peer, link.socket)
+            self._on_closed(peer, link.socket)

@@ -14,7 +14,7 @@ import grpc
 
 from swarmpy.errors import WrongState
 from swarmpy.interfaces import RpcServer
-from swarmpy.rpc.error_interceptor import ErrorsOnTheWire
+from swarmpy.rpc.error_interceptor import ErrorInterceptor
 from swarmpy.rpc.peer import Peer
 from swarmpy.testing.connection import Socket
 from swarmpy.testing.memory_network import ConnectFailed, MemoryNetwork
@@ -43,7 +43,7 @@ class MemoryTransport:
         return cast("grpc.aio.Channel", channel)
 
     async def serve(self, address: str, register: Callable[[grpc.aio.Server], None]) -> RpcServer:
-        server = MemoryServer([ErrorsOnTheWire()])
+        server = MemoryServer([ErrorInterceptor()])
         register(cast("grpc.aio.Server", server))
         try:
             close = self._network.listen(address, server.accept)
@@ -52,10 +52,10 @@ class MemoryTransport:
                 f"cannot listen on {address}",
                 remedy="choose another address, or stop the program that uses it",
             ) from error
-        return _Listening(server, address, close)
+        return _ListeningServer(server, address, close)
 
 
-class _Listening:
+class _ListeningServer:
     """Implements `seams.RpcServer`."""
 
     def __init__(self, server: MemoryServer, address: str, close: Callable[[], None]) -> None:
@@ -89,16 +89,16 @@ class MemoryChannel:
         self._probe: asyncio.Task[None] | None = None
 
     def unary_unary(self, path: str, *serializers: Any, **options: Any) -> Callable[..., Any]:
-        return self._caller(path, (False, False), *serializers, **options)
+        return self._multi_callable(path, (False, False), *serializers, **options)
 
     def unary_stream(self, path: str, *serializers: Any, **options: Any) -> Callable[..., Any]:
-        return self._caller(path, (False, True), *serializers, **options)
+        return self._multi_callable(path, (False, True), *serializers, **options)
 
     def stream_unary(self, path: str, *serializers: Any, **options: Any) -> Callable[..., Any]:
-        return self._caller(path, (True, False), *serializers, **options)
+        return self._multi_callable(path, (True, False), *serializers, **options)
 
     def stream_stream(self, path: str, *serializers: Any, **options: Any) -> Callable[..., Any]:
-        return self._caller(path, (True, True), *serializers, **options)
+        return self._multi_callable(path, (True, True), *serializers, **options)
 
     async def close(self, grace: float | None = None) -> None:
         """Cancel all active calls, after the grace period if one is given."""
@@ -109,7 +109,7 @@ class MemoryChannel:
             call.cancel()
         if self._probe is not None:
             self._probe.cancel()
-        self._move_to(grpc.ChannelConnectivity.SHUTDOWN)
+        self._set_state(grpc.ChannelConnectivity.SHUTDOWN)
 
     async def __aenter__(self) -> Self:
         return self
@@ -123,8 +123,8 @@ class MemoryChannel:
         """Return the last known state. After a failure, the next call can reconnect."""
         state = self._state
         if try_to_connect and state is grpc.ChannelConnectivity.IDLE:
-            self._move_to(grpc.ChannelConnectivity.CONNECTING)
-            self._probe = asyncio.get_running_loop().create_task(self._try())
+            self._set_state(grpc.ChannelConnectivity.CONNECTING)
+            self._probe = asyncio.get_running_loop().create_task(self._try_connect())
         elif state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
             self._state = grpc.ChannelConnectivity.IDLE
         return state
@@ -142,25 +142,25 @@ class MemoryChannel:
             else:
                 await self.wait_for_state_change(state)
 
-    async def _try(self) -> None:
+    async def _try_connect(self) -> None:
         try:
             socket = await self._connect()
         except ConnectFailed:
-            self._move_to(grpc.ChannelConnectivity.TRANSIENT_FAILURE)
+            self._set_state(grpc.ChannelConnectivity.TRANSIENT_FAILURE)
         else:
             socket.close()
-            self._move_to(grpc.ChannelConnectivity.READY)
+            self._set_state(grpc.ChannelConnectivity.READY)
 
     async def _connect(self) -> Socket:
         return await self._network.connect(self._host, self._address, GRPC_CONNECT_S)
 
-    def _move_to(self, state: grpc.ChannelConnectivity) -> None:
+    def _set_state(self, state: grpc.ChannelConnectivity) -> None:
         self._state = state
         self._state_changed.set()
 
     # --- calls
 
-    def _caller(
+    def _multi_callable(
         self,
         path: str,
         streams: tuple[bool, bool],
@@ -168,7 +168,9 @@ class MemoryChannel:
         response_deserializer: Callable[[bytes], Any] | None = None,
         **_options: Any,
     ) -> Callable[..., Any]:
-        method = Method(request_serializer or _same, response_deserializer or _same, *streams)
+        method = Method(
+            request_serializer or _passthrough, response_deserializer or _passthrough, *streams
+        )
 
         def call(
             request: Any = None,
@@ -179,19 +181,19 @@ class MemoryChannel:
         ) -> Call:
             if self._closed:
                 raise grpc.aio.UsageError("Channel is closed.")
-            made = Call(
+            rpc = Call(
                 method,
                 Begin(path, pairs(metadata), self._identity(), timeout),
                 self._connect,
             )
-            self._calls[made] = None
-            made.add_done_callback(lambda _: self._calls.pop(made, None))
+            self._calls[rpc] = None
+            rpc.add_done_callback(lambda _: self._calls.pop(rpc, None))
             if request is not None:
-                made.feed(request)
-            return made
+                rpc.feed(request)
+            return rpc
 
         return call
 
 
-def _same(data: bytes) -> bytes:
+def _passthrough(data: bytes) -> bytes:
     return data

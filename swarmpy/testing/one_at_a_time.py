@@ -30,9 +30,9 @@ def twice_by_name(view: View, running_on: Mapping[str, frozenset[str]]) -> Itera
             task = view.tasks.find(task_id)
             if task is not None and task.name:
                 running[task.name].append(f"{task_id} on {node_id}")
-    for name, places in sorted(running.items()):
-        if len(places) > 1:
-            yield f"{name} runs twice: {', '.join(sorted(places))}"
+    for name, instances in sorted(running.items()):
+        if len(instances) > 1:
+            yield f"{name} runs twice: {', '.join(sorted(instances))}"
 
 
 def away_from_volumes(view: View) -> Iterator[str]:
@@ -41,6 +41,6 @@ def away_from_volumes(view: View) -> Iterator[str]:
         if not is_bound(volume):
             continue
         for task in view.tasks.by("service_id", volume.service_id):
-            is_its_own = volume.id in task.volumes.values() and is_live(task) and has_node(task)
-            if is_its_own and task.node_id not in volume.node_ids:
+            uses_volume = volume.id in task.volumes.values() and is_live(task) and has_node(task)
+            if uses_volume and task.node_id not in volume.node_ids:
                 yield f"task {task.id} is on {task.node_id}, which lacks {volume.spec.name}"

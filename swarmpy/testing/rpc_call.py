@@ -50,19 +50,21 @@ class Call:
         self._begin = begin
         self._connect = connect
         self._loop = asyncio.get_running_loop()
-        self._over: asyncio.Future[Status] = self._loop.create_future()
+        self._status: asyncio.Future[Status] = self._loop.create_future()
         self._connected = asyncio.Event()
         self._socket: Socket | None = None
         self._inbox = Inbox()
         self._outbox = Outbox(self._send)
         self._initial_metadata: Metadata = ()
-        self._writes_over = False
+        self._writes_done = False
         self._style = ""
         self._done_callbacks: list[Callable[[Any], None]] = []
-        self._ends_at_s: float | None = None
+        self._deadline_s: float | None = None
         if begin.timeout_s is not None:
-            self._ends_at_s = self._loop.time() + begin.timeout_s
-            self._alarm = self._loop.call_later(begin.timeout_s, self._end_here, EXPIRED)
+            self._deadline_s = self._loop.time() + begin.timeout_s
+            self._deadline_timer = self._loop.call_later(
+                begin.timeout_s, self._finish_locally, EXPIRED
+            )
         self._tasks = [self._loop.create_task(self._open())]
 
     def feed(self, requests: Any) -> None:
@@ -76,17 +78,17 @@ class Call:
     # --- grpc.aio call interface
 
     def done(self) -> bool:
-        return self._over.done()
+        return self._status.done()
 
     def cancelled(self) -> bool:
-        return self._over.done() and self._over.result().code is grpc.StatusCode.CANCELLED
+        return self._status.done() and self._status.result().code is grpc.StatusCode.CANCELLED
 
     def cancel(self) -> bool:
         """Cancel the call and notify the server. Return False if it had already finished."""
-        return self._end_here(CANCELLED)
+        return self._finish_locally(CANCELLED)
 
     def time_remaining(self) -> float | None:
-        return None if self._ends_at_s is None else max(0.0, self._ends_at_s - self._loop.time())
+        return None if self._deadline_s is None else max(0.0, self._deadline_s - self._loop.time())
 
     def add_done_callback(self, callback: Callable[[Any], None]) -> None:
         if self.done():
@@ -95,13 +97,13 @@ class Call:
             self._done_callbacks.append(callback)
 
     async def code(self) -> grpc.StatusCode:
-        return (await asyncio.shield(self._over)).code
+        return (await asyncio.shield(self._status)).code
 
     async def details(self) -> str:
-        return (await asyncio.shield(self._over)).details
+        return (await asyncio.shield(self._status)).details
 
     async def trailing_metadata(self) -> grpc.aio.Metadata:
-        return grpc.aio.Metadata(*(await asyncio.shield(self._over)).trailing_metadata)
+        return grpc.aio.Metadata(*(await asyncio.shield(self._status)).trailing_metadata)
 
     async def initial_metadata(self) -> grpc.aio.Metadata:
         return grpc.aio.Metadata(*self._initial_metadata)
@@ -116,30 +118,30 @@ class Call:
         return self._response().__await__()
 
     def __aiter__(self) -> AsyncIterator[Any]:
-        self._use("iterated")
+        self._set_read_style("iterated")
         return self._responses()
 
     async def read(self) -> Any:
         """Return the next response, or grpc.aio.EOF. Raises AioRpcError."""
-        self._use("read")
+        self._set_read_style("read")
         return await self._next()
 
     async def write(self, request: Any) -> None:
         """Send a request. Raises AioRpcError, or InvalidStateError if the call has finished."""
-        if self.done() or self._writes_over:
+        if self.done() or self._writes_done:
             raise asyncio.InvalidStateError("RPC already finished.")
         await self._or_cancel(self._write(request))
         if self.done():
             self._raise_unless_ok()
 
     async def done_writing(self) -> None:
-        self._writes_over = True
+        self._writes_done = True
         await self._connected.wait()
         self._send(NoMoreRequests())
 
     # --- internals
 
-    def _use(self, style: str) -> None:
+    def _set_read_style(self, style: str) -> None:
         """Reject mixing iteration and `read` on one call, as grpc.aio does."""
         if self._style not in {"", style}:
             raise grpc.aio.UsageError("The iterator and read/write APIs may not be mixed.")
@@ -149,10 +151,10 @@ class Call:
         try:
             self._socket = await self._connect()
         except ConnectFailed as error:
-            self._end(Status(grpc.StatusCode.UNAVAILABLE, str(error)))
+            self._finish(Status(grpc.StatusCode.UNAVAILABLE, str(error)))
             return
         self._socket.on_message = self._receive
-        self._socket.on_close = self._broken
+        self._socket.on_close = self._on_disconnect
         self._socket.send(self._begin)
         self._connected.set()
 
@@ -163,26 +165,26 @@ class Call:
             case InitialMetadata(metadata):
                 self._initial_metadata = metadata
             case Status():
-                self._end(frame)
+                self._finish(frame)
             case _:
                 raise AssertionError(f"unexpected frame from the server: {frame}")
 
-    def _broken(self) -> None:
-        self._end(Status(grpc.StatusCode.UNAVAILABLE, "the connection to the server broke"))
+    def _on_disconnect(self) -> None:
+        self._finish(Status(grpc.StatusCode.UNAVAILABLE, "the connection to the server broke"))
 
-    def _end_here(self, status: Status) -> bool:
+    def _finish_locally(self, status: Status) -> bool:
         """Finish the call locally and discard unread responses."""
         self._inbox.end(forget=not self.done())
-        return self._end(status)
+        return self._finish(status)
 
-    def _end(self, status: Status) -> bool:
+    def _finish(self, status: Status) -> bool:
         if self.done():
             return False
-        self._over.set_result(status)
+        self._status.set_result(status)
         self._inbox.end()
         self._connected.set()
-        if self._ends_at_s is not None:
-            self._alarm.cancel()
+        if self._deadline_s is not None:
+            self._deadline_timer.cancel()
         if self._socket is not None:
             self._socket.close()
         current = asyncio.current_task()
@@ -228,7 +230,7 @@ class Call:
     async def _response(self) -> Any:
         """Return the response of a unary-response method."""
         data = await self._or_cancel(self._inbox.get())
-        await self._or_cancel(asyncio.shield(self._over))
+        await self._or_cancel(asyncio.shield(self._status))
         self._raise_unless_ok()
         assert data is not None, f"{self._begin.method} succeeded without a response"
         return self._method.deserialize(data)
@@ -242,7 +244,7 @@ class Call:
             raise
 
     def _raise_unless_ok(self) -> None:
-        status = self._over.result()
+        status = self._status.result()
         if status is CANCELLED:
             raise asyncio.CancelledError
         if status.code is not grpc.StatusCode.OK:

@@ -34,7 +34,7 @@ class CallContext:
         self._socket = socket
         self._outbox = Outbox(socket.send)
         self._loop = asyncio.get_running_loop()
-        self._began_s = self._loop.time()
+        self._started_s = self._loop.time()
         self._handler: Any = None
         self._code = grpc.StatusCode.OK
         self._details = ""
@@ -124,7 +124,7 @@ class CallContext:
     def time_remaining(self) -> float | None:
         if self._begin.timeout_s is None:
             return None
-        return max(0.0, self._began_s + self._begin.timeout_s - self._loop.time())
+        return max(0.0, self._started_s + self._begin.timeout_s - self._loop.time())
 
     def cancelled(self) -> bool:
         return self.gone

@@ -105,12 +105,12 @@ class Outbox:
 
     def __init__(self, send: Callable[[Frame], bool]) -> None:
         self._send = send
-        self._room = asyncio.Semaphore(WINDOW)
+        self._window = asyncio.Semaphore(WINDOW)
 
     async def put(self, data: bytes) -> bool:
         """Send a message. Return False if the connection is closed."""
-        await self._room.acquire()
-        return self._send(Message(data, self._room.release))
+        await self._window.acquire()
+        return self._send(Message(data, self._window.release))
 
 
 def pairs(metadata: Iterable[tuple[str, str | bytes]] | None) -> Metadata:

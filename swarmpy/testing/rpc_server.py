@@ -52,7 +52,7 @@ class MemoryServer:
             self._calls[task] = None
             task.add_done_callback(lambda _: self._calls.pop(task, None))
             socket.on_message = functools.partial(_feed, context)
-            socket.on_close = functools.partial(_caller_gone, context, task)
+            socket.on_close = functools.partial(_on_client_disconnect, context, task)
 
         socket.on_message = on_begin
 
@@ -70,7 +70,7 @@ class MemoryServer:
     async def _serve(self, begin: Begin, context: CallContext, socket: Socket) -> None:
         status = STOPPED
         try:
-            status = await self._answer(begin, context)
+            status = await self._dispatch(begin, context)
         except grpc.aio.AbortError:
             status = context.aborted_with()
         except asyncio.CancelledError:
@@ -79,13 +79,13 @@ class MemoryServer:
             return
         except Exception as error:  # noqa: BLE001 - gRPC also catches all handler errors
             status = Status(grpc.StatusCode.UNKNOWN, f"Unexpected {type(error)}: {error}")
-            self._tell_of_bug(begin, error)
+            self._report_unhandled(begin, error)
         finally:
             context.finish()
             socket.send(status)
             socket.close()
 
-    async def _answer(self, begin: Begin, context: CallContext) -> Status:
+    async def _dispatch(self, begin: Begin, context: CallContext) -> Status:
         find: Callable[[Any], Awaitable[Any]] = self._find
         for interceptor in reversed(self._interceptors):
             find = functools.partial(interceptor.intercept_service, find)
@@ -106,16 +106,16 @@ class MemoryServer:
         return None
 
     @staticmethod
-    def _tell_of_bug(begin: Begin, error: Exception) -> None:
+    def _report_unhandled(begin: Begin, error: Exception) -> None:
         asyncio.get_running_loop().call_exception_handler(
             {"message": f"{begin.method} raised", "exception": error}
         )
 
 
 async def _respond(handler: Any, request: Any, context: CallContext) -> None:
-    asks = "stream" if handler.request_streaming else "unary"
-    answers = "stream" if handler.response_streaming else "unary"
-    behaviour = getattr(handler, f"{asks}_{answers}")
+    request_type = "stream" if handler.request_streaming else "unary"
+    response_type = "stream" if handler.response_streaming else "unary"
+    behaviour = getattr(handler, f"{request_type}_{response_type}")
     result = behaviour(request, context)
     if inspect.isasyncgen(result):
         await _write_all(result, context)
@@ -140,7 +140,7 @@ def _feed(context: CallContext, frame: Frame) -> None:
             raise AssertionError(f"unexpected frame from the client: {frame}")
 
 
-def _caller_gone(context: CallContext, task: asyncio.Task[None]) -> None:
+def _on_client_disconnect(context: CallContext, task: asyncio.Task[None]) -> None:
     context.inbox.end(forget=True)
     context.gone = True
     task.cancel()

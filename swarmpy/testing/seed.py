@@ -41,13 +41,13 @@ class Outcome:
 
 def run_seed(seed: int, *, trouble_s: float = TROUBLE_S, quiet_s: float = QUIET_S) -> Outcome:
     """Run a seed. Failures are reported in the outcome instead of being raised."""
-    began_s = time.perf_counter()
+    started_s = time.perf_counter()
     swarms: list[Swarm] = []
 
     async def main(_rng: random.Random) -> float:
         swarm = Swarm(seed)
         swarms.append(swarm)
-        await _live(swarm, trouble_s, quiet_s)
+        await _run_scenario(swarm, trouble_s, quiet_s)
         return asyncio.get_running_loop().time()
 
     fault, virtual_s = "", 0.0
@@ -61,35 +61,37 @@ def run_seed(seed: int, *, trouble_s: float = TROUBLE_S, quiet_s: float = QUIET_
         digest=story.digest,
         events=story.events,
         virtual_s=virtual_s,
-        real_s=time.perf_counter() - began_s,
+        real_s=time.perf_counter() - started_s,
         fault=fault,
         story=tuple(story.lines()),
     )
 
 
-async def _live(swarm: Swarm, trouble_s: float, quiet_s: float) -> None:
+async def _run_scenario(swarm: Swarm, trouble_s: float, quiet_s: float) -> None:
     async with swarm:
-        founder = swarm.hosts[swarm.world.managers[0]]
-        await begin_to_tick(swarm.stores()[founder.name], int(founder.clock.now() * 1000))
-        await declare_data(swarm.stores()[founder.name])
+        first_manager = swarm.hosts[swarm.world.managers[0]]
+        await begin_to_tick(
+            swarm.stores()[first_manager.name], int(first_manager.clock.now() * 1000)
+        )
+        await declare_data(swarm.stores()[first_manager.name])
         workload = Workload(swarm)
-        async with TaskGroup() as fates:
-            judge = fates.create_task(_watch(swarm))
-            trouble = [
-                fates.create_task(workload.run(trouble_s)),
-                fates.create_task(FaultSchedule(swarm).run(trouble_s)),
+        async with TaskGroup() as group:
+            watcher = group.create_task(_raise_on_violation(swarm))
+            drivers = [
+                group.create_task(workload.run(trouble_s)),
+                group.create_task(FaultSchedule(swarm).run(trouble_s)),
             ]
-            await asyncio.wait(trouble)
+            await asyncio.wait(drivers)
             swarm.heal()
             swarm.story.tell("QUIET", seconds=quiet_s)
             await asyncio.sleep(quiet_s)
             if unsettled(swarm, workload):
                 await asyncio.sleep(RUN_S)
-            judge.cancel()
-        for wrong in unsettled(swarm, workload):
-            swarm.story.blame(f"after {quiet_s:g} s without faults: {wrong}")
+            watcher.cancel()
+        for violation in unsettled(swarm, workload):
+            swarm.story.blame(f"after {quiet_s:g} s without faults: {violation}")
 
 
-async def _watch(swarm: Swarm) -> None:
+async def _raise_on_violation(swarm: Swarm) -> None:
     await swarm.story.broken.wait()
     swarm.raise_if_broken()

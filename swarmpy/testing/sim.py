@@ -15,14 +15,16 @@ from swarmpy.testing.seed import Outcome, run_seed
 def main(argv: Sequence[str] | None = None) -> int:
     """Return 0 if every seed passed, otherwise 1."""
     parser = argparse.ArgumentParser(prog="sim", description="Simulate swarms in virtual time.")
-    which = parser.add_mutually_exclusive_group(required=True)
-    which.add_argument("--seed", type=int, help="replay this seed and print its trace")
-    which.add_argument("--seeds", type=int, help="run this many seeds, starting at --first")
+    selection = parser.add_mutually_exclusive_group(required=True)
+    selection.add_argument("--seed", type=int, help="replay this seed and print its trace")
+    selection.add_argument("--seeds", type=int, help="run this many seeds, starting at --first")
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--processes", type=int, default=1)
-    alone = parser.add_mutually_exclusive_group()
-    alone.add_argument("--raft", action="store_true", help="simulate only Raft, with more faults")
-    alone.add_argument(
+    component = parser.add_mutually_exclusive_group()
+    component.add_argument(
+        "--raft", action="store_true", help="simulate only Raft, with more faults"
+    )
+    component.add_argument(
         "--gossip", action="store_true", help="simulate only gossip, with more faults"
     )
     options = parser.parse_args(argv)
@@ -39,22 +41,24 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _replay(outcome: Outcome) -> int:
-    _say(*outcome.story)
-    _say(_line(outcome))
+    _print_lines(*outcome.story)
+    _print_lines(_summary(outcome))
     return 1 if outcome.fault else 0
 
 
 def _run_all(outcomes: Iterable[Outcome], replay: str) -> int:
     events, real_s, failed = 0, 0.0, []
     for outcome in outcomes:
-        _say(_line(outcome))
+        _print_lines(_summary(outcome))
         events += outcome.events
         real_s += outcome.real_s
         if outcome.fault:
             failed.append(outcome.seed)
-    _say(f"{events} events, {events / real_s:.0f} per second per process, {len(failed)} failures")
+    _print_lines(
+        f"{events} events, {events / real_s:.0f} per second per process, {len(failed)} failures"
+    )
     for seed in failed:
-        _say(f"replay: {replay} {seed}")
+        _print_lines(f"replay: {replay} {seed}")
     return 1 if failed else 0
 
 
@@ -68,15 +72,15 @@ def _outcomes(
         yield from pool.map(run, seeds)
 
 
-def _line(outcome: Outcome) -> str:
-    held = f"FAILED: {outcome.fault}" if outcome.fault else "held"
+def _summary(outcome: Outcome) -> str:
+    verdict = f"FAILED: {outcome.fault}" if outcome.fault else "held"
     return (
-        f"seed {outcome.seed}: {held} ({outcome.events} events, "
+        f"seed {outcome.seed}: {verdict} ({outcome.events} events, "
         f"{outcome.virtual_s:.0f} s in {outcome.real_s:.1f} s, history {outcome.digest})"
     )
 
 
-def _say(*lines: str) -> None:
+def _print_lines(*lines: str) -> None:
     sys.stdout.write("\n".join(lines) + "\n")
     sys.stdout.flush()
 

@@ -16,7 +16,7 @@ from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.store.store import Store
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.builders import seal
@@ -71,10 +71,10 @@ class Daemon:
         """
         host = self._host
         transport = MemoryTransport(self._world.network, host.name, host.identity)
-        async with contextlib.AsyncExitStack() as ending, TaskGroup() as parts:
+        async with contextlib.AsyncExitStack() as cleanup, TaskGroup() as group:
             if host.is_manager:
-                await self._start_manager(parts, ending, transport, found=found)
-            parts.create_task(self._agent(transport).run(), name=f"{host.name}/agent")
+                await self._start_manager(group, cleanup, transport, found=found)
+            group.create_task(self._agent(transport).run(), name=f"{host.name}/agent")
 
     def _agent(self, transport: MemoryTransport) -> Agent:
         host = self._host
@@ -83,7 +83,7 @@ class Daemon:
             runtime=host.runtime,
             data_plane=host.data_plane,
             overlay=host.overlay,
-            neighbours=self._neighbours,
+            membership=self._neighbours,
             transport=transport,
             disk=host.disk,
             directory=STATE_DIR / "agent",
@@ -109,8 +109,8 @@ class Daemon:
 
     async def _start_manager(
         self,
-        parts: TaskGroup,
-        ending: contextlib.AsyncExitStack,
+        group: TaskGroup,
+        cleanup: contextlib.AsyncExitStack,
         transport: MemoryTransport,
         *,
         found: bool,
@@ -118,22 +118,22 @@ class Daemon:
         host, invariants = self._host, self._world.invariants
         address = f"{host.name}:{RAFT_PORT}"
         store = Store(host.clock, self._ids, guarded=True)
-        machine = invariants.watched(host.name, store)
+        state_machine = invariants.watched(host.name, store)
         peers = MemoryPeerNetwork(self._world.network, host.name, address)
         raft = RaftNode(
             host.name,
-            machine,
+            state_machine,
             peers,
             host.disk,
             STATE_DIR / "raft",
             host.clock,
             self._rng,
-            host.sealing,
+            host.encryption,
             RAFT_SETTINGS,
         )
-        ending.push_async_callback(raft.close)
+        cleanup.push_async_callback(raft.close)
         await raft.start({host.name: address} if found else None)
-        store.connect(machine.proposing(raft.propose))
+        store.connect(state_machine.proposing(raft.propose))
         manager = Manager(
             store=store,
             consensus=raft,
@@ -145,13 +145,13 @@ class Daemon:
         )
         self.store, self.raft = store, raft
         server = await transport.serve(f"{host.name}:{API_PORT}", manager.register)
-        ending.push_async_callback(server.stop, 0)
-        parts.create_task(raft.run(), name=f"{host.name}/raft")
-        parts.create_task(manager.run(), name=f"{host.name}/manager")
-        parts.create_task(self._tell_who_leads(raft), name=f"{host.name}/leadership")
-        parts.create_task(self._join_quorum(raft, transport), name=f"{host.name}/join")
+        cleanup.push_async_callback(server.stop, 0)
+        group.create_task(raft.run(), name=f"{host.name}/raft")
+        group.create_task(manager.run(), name=f"{host.name}/manager")
+        group.create_task(self._record_leadership(raft), name=f"{host.name}/leadership")
+        group.create_task(self._join_quorum(raft, transport), name=f"{host.name}/join")
 
-    async def _tell_who_leads(self, raft: RaftNode) -> None:
+    async def _record_leadership(self, raft: RaftNode) -> None:
         async for leadership in raft.watch_leadership():
             if leadership.is_self:
                 self._world.story.tell("leads", node=self._host.name, term=leadership.term)
@@ -160,13 +160,13 @@ class Daemon:
     async def _join_quorum(self, raft: RaftNode, transport: MemoryTransport) -> None:
         """Send JoinQuorum to each manager in turn until this one is a voter."""
         request = JoinQuorumRequest(manager=self._host.manager_status())
-        asked = 0
+        attempts = 0
         while self._host.name not in raft.members():
-            name = self._world.managers[asked % len(self._world.managers)]
-            asked += 1
+            name = self._world.managers[attempts % len(self._world.managers)]
+            attempts += 1
             channel = transport.channel(f"{name}:{API_PORT}")
             try:
-                with errors_from_the_wire():
+                with convert_grpc_errors():
                     await DispatcherStub(channel).JoinQuorum(request, timeout=CALL_S)
             except SwarmPyError as error:
                 self._world.story.tell("join_refused", node=self._host.name, why=str(error))

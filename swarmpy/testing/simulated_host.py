@@ -10,7 +10,7 @@ import asyncio
 
 from swarmpy.pb.objects_pb2 import ManagerStatus, Task
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.rpc.peer import Peer
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.testing.clock import VirtualClock
@@ -38,7 +38,7 @@ class SimulatedHost:
         self.clock = VirtualClock(asyncio.get_running_loop())
         self.disk = FaultyDisk(world.rng(f"{name}/disk"), self.clock, SYNC_S)
         rng = world.rng(f"{name}/sealing")
-        self.sealing = Sealing(CLUSTER_ID, DataKeys.create(rng), rng)
+        self.encryption = Encryption(CLUSTER_ID, DataKeys.create(rng), rng)
         self.runtime = FakeRuntime(name, self.clock)
         self.runtime.on_start = self._check_start
         self.data_plane = FakeDataPlane()
@@ -47,7 +47,7 @@ class SimulatedHost:
         """Set while the daemon is running."""
         self._world = world
         self._boots = 0
-        self._machine: asyncio.Task[None] | None = None
+        self._supervisor: asyncio.Task[None] | None = None
         self.disk.make_dir(STATE_DIR)
         world.network.add_host(name)
 
@@ -57,7 +57,7 @@ class SimulatedHost:
 
     @property
     def is_up(self) -> bool:
-        return self._machine is not None
+        return self._supervisor is not None
 
     def manager_status(self) -> ManagerStatus | None:
         """Return its manager addresses, or None for a worker."""
@@ -84,11 +84,13 @@ class SimulatedHost:
 
     def boot(self, *, found: bool = False) -> None:
         """Power on and run the daemon. With `found`, bootstrap a single-manager swarm."""
-        assert self._machine is None, f"{self.name} is up"
+        assert self._supervisor is None, f"{self.name} is up"
         self._world.network.restart(self.name)
         self.disk.switch_on()
         self.runtime.available = True
-        self._machine = asyncio.get_running_loop().create_task(self._keep_daemon(found=found))
+        self._supervisor = asyncio.get_running_loop().create_task(
+            self._supervise_daemon(found=found)
+        )
 
     async def cut_power(self) -> None:
         """Power off: unsynced data is lost, containers die, and peers are not notified."""
@@ -97,42 +99,42 @@ class SimulatedHost:
         self.runtime.crash()
         self.overlay.networks.clear()
         self.runtime.available = False
-        await self._end()
+        await self._stop_supervisor()
 
     async def stop_daemon(self) -> None:
         """Stop only the daemon. Connections are refused and containers keep running."""
         self._world.network.hang_up(self.name)
-        await self._end()
+        await self._stop_supervisor()
 
-    async def _end(self) -> None:
-        assert self._machine is not None, f"{self.name} is down"
-        machine, self._machine = self._machine, None
-        machine.cancel()
-        _, alive = await asyncio.wait([machine], timeout=DEATH_S)
+    async def _stop_supervisor(self) -> None:
+        assert self._supervisor is not None, f"{self.name} is down"
+        supervisor, self._supervisor = self._supervisor, None
+        supervisor.cancel()
+        _, alive = await asyncio.wait([supervisor], timeout=DEATH_S)
         if alive:
             self._world.story.blame(f"{self.name}: the daemon did not exit after cancellation")
 
     # --- the daemon
 
-    async def _keep_daemon(self, *, found: bool) -> None:
+    async def _supervise_daemon(self, *, found: bool) -> None:
         """Run the daemon and restart it whenever it exits."""
-        own = asyncio.current_task()
+        current = asyncio.current_task()
         # If a child fails during cancellation, TaskGroup raises only that failure.
-        while self._machine is own:
+        while self._supervisor is current:
             self._boots += 1
             try:
                 daemon = Daemon(self, self._world, self._boots)
                 self.daemon = daemon
                 await daemon.run(found=found)
             except Exception as error:  # noqa: BLE001 - simulates a process boundary
-                self._bury(error)
+                self._record_exit(error)
             finally:
                 self.daemon = None
             self._world.network.hang_up(self.name)
-            if self._machine is own:
+            if self._supervisor is current:
                 await asyncio.sleep(RESTART_S)
 
-    def _bury(self, error: Exception) -> None:
+    def _record_exit(self, error: Exception) -> None:
         self._world.story.tell("daemon_died", node=self.name, why=str(error))
         bug = bug_in(error)
         # Exiting on a disk error is correct, because the in-memory state may be wrong.

@@ -50,22 +50,22 @@ class Swarm:
         self.network = MemoryNetwork(random.Random(f"{seed}/network"))
         self.world = World(seed, self.network, self.story, self.invariants, names)
         self.network.add_host(PEOPLE)
-        workers_too = (*names, *(f"w{n + 1}" for n in range(workers)))
-        self.hosts = {name: SimulatedHost(self.world, name) for name in workers_too}
-        self._ending = AsyncExitStack()
+        all_names = (*names, *(f"w{n + 1}" for n in range(workers)))
+        self.hosts = {name: SimulatedHost(self.world, name) for name in all_names}
+        self._cleanup = AsyncExitStack()
 
     async def __aenter__(self) -> Self:
-        self._ending.enter_context(self.story.listening())
-        self._ending.push_async_callback(self.end)
+        self._cleanup.enter_context(self.story.listening())
+        self._cleanup.push_async_callback(self.end)
         try:
             await self.start()
         except BaseException:
-            await self._ending.aclose()
+            await self._cleanup.aclose()
             raise
         return self
 
     async def __aexit__(self, *_error: object) -> None:
-        await self._ending.aclose()
+        await self._cleanup.aclose()
         self.raise_if_broken()
 
     # --- lifecycle
@@ -76,12 +76,14 @@ class Swarm:
         Raises:
             Broken: the swarm is not ready within START_S.
         """
-        founder = self.hosts[self.world.managers[0]]
-        founder.boot(found=True)
-        await self.until(lambda: self.leader() is founder, START_S, "the first manager is leader")
-        await write_first_rows(self.stores()[founder.name], self.hosts.values())
+        first_manager = self.hosts[self.world.managers[0]]
+        first_manager.boot(found=True)
+        await self.until(
+            lambda: self.leader() is first_manager, START_S, "the first manager is leader"
+        )
+        await write_first_rows(self.stores()[first_manager.name], self.hosts.values())
         for host in self.hosts.values():
-            if host is not founder:
+            if host is not first_manager:
                 host.boot()
         await self.until(self._is_complete, START_S, "every node is READY and every manager votes")
 
@@ -95,9 +97,9 @@ class Swarm:
     async def until(self, condition: Callable[[], bool], within_s: float, what: str) -> None:
         """Wait until `condition` is true. Raises Broken on timeout."""
         loop = asyncio.get_running_loop()
-        give_up_s = loop.time() + within_s
+        deadline_s = loop.time() + within_s
         while not condition():
-            if loop.time() >= give_up_s:
+            if loop.time() >= deadline_s:
                 self.story.blame(f"timed out after {within_s:g} s waiting for: {what}")
             self.raise_if_broken()
             await asyncio.sleep(LOOK_S)

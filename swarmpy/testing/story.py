@@ -52,15 +52,15 @@ class Story:
         """Append an event to the trace, unless `is_over` is set."""
         if self.is_over:
             return
-        said = " ".join(f"{name}={value}" for name, value in sorted(fields.items()))
-        line = f"{self._loop.time():10.4f} {event} {said}"
+        details = " ".join(f"{name}={value}" for name, value in sorted(fields.items()))
+        line = f"{self._loop.time():10.4f} {event} {details}"
         self.events += 1
         self._hash.update(line.encode())
         self._lines.append(line)
 
     def blame_error(self, what: str, bug: BaseException) -> None:
         """Record an exception as a violation, with its source location."""
-        self.blame(f"{what}: {_described(bug)}")
+        self.blame(f"{what}: {_format_error(bug)}")
 
     def blame(self, what: str) -> None:
         """Record a violation, which ends the run."""
@@ -74,23 +74,23 @@ class Story:
         processors: list[Any] = structlog.get_config()["processors"]
         before = list(processors)
         handler = self._loop.get_exception_handler()
-        processors[:] = [self._take_log]
-        self._loop.set_exception_handler(self._take_unhandled)
+        processors[:] = [self._capture_log]
+        self._loop.set_exception_handler(self._capture_unhandled)
         try:
             yield
         finally:
             processors[:] = before
             self._loop.set_exception_handler(handler)
 
-    def _take_log(self, _logger: Any, level: str, event: MutableMapping[str, Any]) -> NoReturn:
+    def _capture_log(self, _logger: Any, level: str, event: MutableMapping[str, Any]) -> NoReturn:
         name = str(event.pop("event"))
         error = event.pop("exc_info", None)
-        self.tell(name, level=level, **{key: _plain(value) for key, value in event.items()})
+        self.tell(name, level=level, **{key: _normalize(value) for key, value in event.items()})
         if isinstance(error, BaseException) and (bug := bug_in(error)):
             self.blame_error(name, bug)
         raise structlog.DropEvent
 
-    def _take_unhandled(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    def _capture_unhandled(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         error = context.get("exception")
         bug = bug_in(error) if error is not None else None
         if bug is not None:
@@ -105,19 +105,19 @@ def bug_in(error: BaseException) -> BaseException | None:
     return None if expected else error
 
 
-def _described(error: BaseException) -> str:
+def _format_error(error: BaseException) -> str:
     """Format an error with the innermost swarmpy frame of its traceback."""
-    place = ""
+    location = ""
     traceback = error.__traceback__
     while traceback is not None:
         code = traceback.tb_frame.f_code
         if "swarmpy" in code.co_filename:
-            place = f" at {code.co_filename}:{traceback.tb_lineno} in {code.co_name}"
+            location = f" at {code.co_filename}:{traceback.tb_lineno} in {code.co_name}"
         traceback = traceback.tb_next
-    return f"{error!r}{place}"
+    return f"{error!r}{location}"
 
 
-def _plain(value: object) -> object:
+def _normalize(value: object) -> object:
     """Normalize a value so that it formats identically in every process (sets are sorted)."""
     if isinstance(value, set | frozenset):
         return sorted(map(str, value))

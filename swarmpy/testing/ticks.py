@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.service import is_over
+from swarmpy.core.model.service import is_job_finished
 from swarmpy.core.orchestrator.cron import parse
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, CronJob, JobState, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID
@@ -54,11 +54,13 @@ class Ticks:
 
 def late(view: View, now_ms: int) -> Iterator[str]:
     """Yield a violation for each run that should have started or completed by now."""
-    for row in view.cron_jobs:
-        due_ms = parse(row.spec.schedule, row.spec.time_zone).newest(0, now_ms - RUNS_S * 1000)
-        if due_ms is not None and row.considered_until_ms < due_ms:
-            yield f"cron job {row.spec.name} has not processed the run due at {due_ms}"
-        for run in view.services.by("cron_job_id", row.id):
+    for cron_job in view.cron_jobs:
+        due_ms = parse(cron_job.spec.schedule, cron_job.spec.time_zone).newest(
+            0, now_ms - RUNS_S * 1000
+        )
+        if due_ms is not None and cron_job.considered_until_ms < due_ms:
+            yield f"cron job {cron_job.spec.name} has not processed the run due at {due_ms}"
+        for run in view.services.by("cron_job_id", cron_job.id):
             is_old = run.created_at_ms < now_ms - DONE_S * 1000
-            if is_old and not (is_over(run) and run.job.state == JOB_STATE_COMPLETE):
+            if is_old and not (is_job_finished(run) and run.job.state == JOB_STATE_COMPLETE):
                 yield f"{run.spec.name} is {JobState.Name(run.job.state)}"

@@ -28,14 +28,14 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     """An event loop in virtual time. Threads and sockets need real time and are rejected."""
 
     def __init__(self) -> None:
-        self._jump = _Jump(self._describe_waiting)
-        super().__init__(self._jump)
-        self._jump.sealed = True
+        self._virtual_time = _VirtualTimeSelector(self._describe_waiting)
+        super().__init__(self._virtual_time)
+        self._virtual_time.sealed = True
         self._serial = 0
         self.set_task_factory(self._make_task)
 
     def time(self) -> float:
-        return self._jump.now
+        return self._virtual_time.now
 
     def run_in_executor(self, *_args: Any) -> NoReturn:  # type: ignore[override]
         raise AssertionError("threads use real time and cannot run under a virtual loop")
@@ -54,7 +54,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
     def _describe_waiting(self) -> str:
         tasks = sorted(asyncio.all_tasks(self), key=hash)
-        lines = [f"  {task.get_name()}: {_where(task)}" for task in tasks[:NAMED_TASKS]]
+        lines = [f"  {task.get_name()}: {_suspended_at(task)}" for task in tasks[:NAMED_TASKS]]
         if len(tasks) > NAMED_TASKS:
             lines.append(f"  and {len(tasks) - NAMED_TASKS} more")
         return "\n".join(lines)
@@ -69,17 +69,17 @@ def run(main: Callable[[random.Random], Coroutine[Any, Any, T]], seed: int) -> T
     Raises:
         Deadlock: all tasks are blocked. The message lists them.
     """
-    collects = gc.isenabled()
+    gc_was_enabled = gc.isenabled()
     gc.disable()
     try:
         with asyncio.Runner(loop_factory=VirtualLoop) as runner:
             return runner.run(main(random.Random(seed)))
     finally:
-        if collects:
+        if gc_was_enabled:
             gc.enable()
 
 
-class _Jump(selectors.SelectSelector):
+class _VirtualTimeSelector(selectors.SelectSelector):
     """A selector that advances virtual time instead of blocking."""
 
     def __init__(self, describe_waiting: Callable[[], str]) -> None:
@@ -121,7 +121,7 @@ class _SerialTask(asyncio.Task[T]):
         return self is other
 
 
-def _where(task: asyncio.Task[Any]) -> str:
+def _suspended_at(task: asyncio.Task[Any]) -> str:
     """Return the source location at which the task is suspended."""
     frames = task.get_stack()
     if not frames:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from swarmpy.core.model.service import size_of
+from swarmpy.core.model.service import desired_replicas
 from swarmpy.errors import (
     AlreadyExists,
     NotFound,
@@ -27,7 +27,7 @@ from swarmpy.pb.control_pb2 import (
     UpdateServiceRequest,
 )
 from swarmpy.pb.objects_pb2 import Service
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.testing.workload_specs import BARE, JOBS, SERVICES, STATEFUL, UNSIZED, spec_of
 
 if TYPE_CHECKING:
@@ -81,29 +81,29 @@ class Workload:
             await asyncio.sleep(self._rng.uniform(*PAUSE_S))
             name = self._rng.choice(SERVICES)
             if self.beliefs[name].wait_until_s <= loop.time():
-                await self._do_something(name, self.beliefs[name])
+                await self._random_operation(name, self.beliefs[name])
 
-    async def _do_something(self, name: str, belief: Belief) -> None:
+    async def _random_operation(self, name: str, belief: Belief) -> None:
         known = belief.known
         if known is None:
             shape = (self._size(name), self._new_image())
             create = CreateServiceRequest(spec=spec_of(name, shape))
-            await self._try(belief, shape, lambda stub: stub.CreateService(create, timeout=CALL_S))
+            await self._send(belief, shape, lambda stub: stub.CreateService(create, timeout=CALL_S))
             return
-        act = self._rng.choice(["scale", "scale", "update", "update", "remove"])
-        if act == "remove":
+        action = self._rng.choice(["scale", "scale", "update", "update", "remove"])
+        if action == "remove":
             remove = RemoveServiceRequest(service=name)
-            await self._try(belief, None, lambda stub: stub.RemoveService(remove, timeout=CALL_S))
-        elif act == "update" or known[0] == UNSIZED or name == BARE or belief.doubts:
+            await self._send(belief, None, lambda stub: stub.RemoveService(remove, timeout=CALL_S))
+        elif action == "update" or known[0] == UNSIZED or name == BARE or belief.doubts:
             shape = (known[0], self._new_image())
             update = UpdateServiceRequest(service=name, spec=spec_of(name, shape))
-            await self._try(belief, shape, lambda stub: stub.UpdateService(update, timeout=CALL_S))
+            await self._send(belief, shape, lambda stub: stub.UpdateService(update, timeout=CALL_S))
         else:
             shape = (self._replicas(), known[1])
             scale = ScaleServiceRequest(service=name, replicas=shape[0])
-            await self._try(belief, shape, lambda stub: stub.ScaleService(scale, timeout=CALL_S))
+            await self._send(belief, shape, lambda stub: stub.ScaleService(scale, timeout=CALL_S))
 
-    async def _try(self, belief: Belief, shape: Shape, call: Any) -> None:
+    async def _send(self, belief: Belief, shape: Shape, call: Any) -> None:
         """Make one call and update the expected state from its outcome."""
         managers = [name for name in self._swarm.world.managers if self._swarm.hosts[name].is_up]
         if not managers:
@@ -112,17 +112,19 @@ class Workload:
         self._swarm.story.tell("client_request", shape=shape)
         outcome = await self._outcome(call(stub))
         self._swarm.story.tell("client_response", shape=shape, error=outcome)
-        self._learn(belief, shape, outcome)
+        self._update_expectation(belief, shape, outcome)
 
     async def _outcome(self, call: Awaitable[Any]) -> SwarmPyError | None:
         try:
-            with errors_from_the_wire():
+            with convert_grpc_errors():
                 await call
         except SwarmPyError as error:
             return error
         return None
 
-    def _learn(self, belief: Belief, shape: Shape, outcome: SwarmPyError | None) -> None:
+    def _update_expectation(
+        self, belief: Belief, shape: Shape, outcome: SwarmPyError | None
+    ) -> None:
         if outcome is None:
             belief.acknowledge(shape)
         elif in_doubt(outcome):
@@ -158,5 +160,5 @@ def shape_of(service: Service | None) -> Shape:
     if service is None or service.removing:
         return None
     image = service.spec.task.containers[0].image
-    size = size_of(service)
+    size = desired_replicas(service)
     return UNSIZED if size is None else size, image

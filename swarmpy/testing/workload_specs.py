@@ -5,7 +5,7 @@ They cover every mode, pods, update budgets, jobs and placement. The name select
 
 from __future__ import annotations
 
-from swarmpy.core.update.strategies import forget_batches
+from swarmpy.core.update.strategies import clear_batch_settings
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_ON_FAILURE,
@@ -65,12 +65,12 @@ def spec_of(name: str, shape: tuple[int, str]) -> ServiceSpec:
     task.restart.CopyFrom(RestartPolicy(delay_s=0.5, max_delay_s=4.0))
     if size == UNSIZED or name in {"svc-3", "svc-4"}:
         task.placement.tolerations.append(TOLERATION)
-    _place(name, task)
+    _add_placement(name, task)
     if name in WRITERS:
         task.containers[0].mounts.add(type=MOUNT_TYPE_BIND, source=f"/srv/{name}", target="/data")
         task.containers[0].labels["fake.stop_s"] = str(WRITER_STOP_S)
     if name in PODS:
-        _make_pod(task, lasts=name not in JOBS)
+        _convert_to_pod(task, long_running=name not in JOBS)
     if name in JOBS:
         return _job(name, task)
     if name in STATEFUL:
@@ -89,13 +89,13 @@ def spec_of(name: str, shape: tuple[int, str]) -> ServiceSpec:
         UpdateConfig(parallelism=2, monitor_s=1.0, failure_action=FAILURE_ACTION_CONTINUE)
     )
     if name in WITH_BUDGETS:
-        forget_batches(spec.update)
+        clear_batch_settings(spec.update)
         spec.update.max_surge.count = 1
         spec.update.max_unavailable.ratio = 0.5
     return spec
 
 
-def _place(name: str, task: TaskSpec) -> None:
+def _add_placement(name: str, task: TaskSpec) -> None:
     """Add placement preferences. A hard constraint could leave a task pending forever."""
     placement = task.placement
     match name:
@@ -103,15 +103,15 @@ def _place(name: str, task: TaskSpec) -> None:
             spread = TopologySpread(max_skew=1, topology_key="node.hostname", schedule_anyway=True)
             placement.topology_spread.append(spread)
         case "svc-2":
-            away = TaskAffinity(service="svc-1", topology_key="node.hostname", weight=50)
-            placement.anti_affinity.append(away)
+            anti_affinity = TaskAffinity(service="svc-1", topology_key="node.hostname", weight=50)
+            placement.anti_affinity.append(anti_affinity)
         case "svc-3":
             placement.strategy = PLACEMENT_STRATEGY_BINPACK
         case _:
             pass
 
 
-def _make_pod(task: TaskSpec, *, lasts: bool) -> None:
+def _convert_to_pod(task: TaskSpec, *, long_running: bool) -> None:
     """Add an init container and a sidecar to a task.
 
     A long-running pod is slow to become ready, and is scripted to crash and to fail its liveness
@@ -121,11 +121,11 @@ def _make_pod(task: TaskSpec, *, lasts: bool) -> None:
     main = task.containers[0]
     main.name = "main"
     task.init_containers.add(name="before", image=image, labels={"fake.exit_after_s": "0.5"})
-    beside = task.containers.add(name="beside", image=image)
-    if not lasts:
+    sidecar = task.containers.add(name="beside", image=image)
+    if not long_running:
         task.container_restart = CONTAINER_RESTART_ON_FAILURE
         main.labels["fake.exit_after_s"] = "2"
-        beside.labels["fake.exit_after_s"] = "1"
+        sidecar.labels["fake.exit_after_s"] = "1"
         return
     task.container_restart = CONTAINER_RESTART_ALWAYS
     main.labels.update({

@@ -39,10 +39,10 @@ from swarmpy.testing.virtual_loop import run
 from tests.agent.fake_manager import FakeManager
 
 STATE = Path("/var/lib/swarmpy/agent")
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
-class Bed:
+class AgentHarness:
     """Node n1 and its agent. Managers m1 and m2 accept sessions once they are started."""
 
     def __init__(self, rng: random.Random) -> None:
@@ -55,10 +55,10 @@ class Bed:
         self.ingress = FakeIngress()
         self.manager = FakeManager(self.clock)
         self.gossip = FakeGossip(self.clock)
-        self.neighbours = FakeNeighbours(self.gossip, "n1", "10.0.0.1:7947")
+        self.membership = FakeNeighbours(self.gossip, "n1", "10.0.0.1:7947")
         self.known_managers = ["m1:4243"]
-        self.told_managers: list[list[str]] = []
-        self.told_roles: list[NodeRole.ValueType] = []
+        self.received_managers: list[list[str]] = []
+        self.received_roles: list[NodeRole.ValueType] = []
         self._rng = rng
         self._servers: dict[str, RpcServer] = {}
         self._agent: asyncio.Task[None] | None = None
@@ -86,7 +86,7 @@ class Bed:
             data_plane=self.data_plane,
             overlay=self.overlay,
             ingress=self.ingress,
-            neighbours=self.neighbours,
+            membership=self.membership,
             transport=MemoryTransport(
                 self.network, "n1", lambda: Peer("n1", NODE_ROLE_WORKER, "swarm")
             ),
@@ -122,7 +122,7 @@ class Bed:
 
     async def until(self, condition: Callable[[], object]) -> None:
         """Wait until the condition holds. Raises TimeoutError after a minute."""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while not condition():
                 assert self._agent is None or not self._agent.done(), "the agent exited"
                 await self.clock.sleep(0.01)
@@ -131,17 +131,17 @@ class Bed:
         await self.until(lambda: self.manager.state(task_id) == state)
 
     async def _on_managers(self, addresses: Sequence[str]) -> None:
-        self.told_managers.append(list(addresses))
+        self.received_managers.append(list(addresses))
 
     async def _on_role(self, role: NodeRole.ValueType) -> None:
-        self.told_roles.append(role)
+        self.received_roles.append(role)
 
 
-def on_one_machine(body: Callable[[Bed], Awaitable[None]]) -> Callable[[], None]:
+def agent_test(body: Callable[[AgentHarness], Awaitable[None]]) -> Callable[[], None]:
     """Turn a coroutine function that takes a harness into a test."""
 
     async def main(rng: random.Random) -> None:
-        harness = Bed(rng)
+        harness = AgentHarness(rng)
         try:
             await body(harness)
         finally:
@@ -165,7 +165,9 @@ def task(
 ) -> Task:
     """Return an assigned task; `exit_after_s="3"` becomes the label fake.exit_after_s."""
     container = ContainerSpec(
-        name="main", image="demo:1", labels={f"fake.{name}": said for name, said in labels.items()}
+        name="main",
+        image="demo:1",
+        labels={f"fake.{name}": value for name, value in labels.items()},
     )
     if health:
         container.health_check.CopyFrom(HealthCheck(test=["CMD", "true"]))

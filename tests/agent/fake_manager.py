@@ -94,7 +94,7 @@ class FakeManager(DispatcherServicer):
         self.output: list[ExecOutput] = []
         self.stdin: list[ExecInput] = []
         self._clock = clock
-        self._held: dict[tuple[str, str], Item] = {}
+        self._assigned: dict[tuple[str, str], Item] = {}
         self._version = 0
         self._outbox: asyncio.Queue[ManagerMessage] | None = None
 
@@ -102,30 +102,30 @@ class FakeManager(DispatcherServicer):
 
     def assign(self, *items: Item, routes_index: int = 0) -> None:
         """Add these assignments, replacing any with the same ids."""
-        self._held.update({(table_of(item), item.id): item for item in items})
+        self._assigned.update({(table_of(item), item.id): item for item in items})
         changed = [assignment(item) for item in items]
-        self._say_diff(AssignmentDiff(changed=changed, routes_index=routes_index))
+        self._send_diff(AssignmentDiff(changed=changed, routes_index=routes_index))
 
-    def take_away(self, table: str, row_id: str) -> None:
-        del self._held[table, row_id]
-        self._say_diff(AssignmentDiff(removed=[AssignmentRemoval(table=table, id=row_id)]))
+    def unassign(self, table: str, object_id: str) -> None:
+        del self._assigned[table, object_id]
+        self._send_diff(AssignmentDiff(removed=[AssignmentRemoval(table=table, id=object_id)]))
 
-    def forget_silently(self, table: str, row_id: str) -> None:
+    def unassign_silently(self, table: str, object_id: str) -> None:
         """Remove an assignment without a diff, so that only the next full set shows it."""
-        del self._held[table, row_id]
+        del self._assigned[table, object_id]
 
-    def say(self, message: ManagerMessage) -> None:
+    def send(self, message: ManagerMessage) -> None:
         assert self._outbox is not None, "no session is open"
         self._outbox.put_nowait(message)
 
     def skip_a_version(self) -> None:
         self._version += 1
 
-    def _say_diff(self, diff: AssignmentDiff) -> None:
+    def _send_diff(self, diff: AssignmentDiff) -> None:
         diff.applies_to, self._version = self._version, self._version + 1
         diff.results_in = self._version
         if self._outbox is not None:
-            self.say(ManagerMessage(diff=diff))
+            self.send(ManagerMessage(diff=diff))
 
     # --- recorded state
 
@@ -144,17 +144,17 @@ class FakeManager(DispatcherServicer):
         now_ms = int(self._clock.now() * 1000) + self.skew_ms
         welcome = Welcome(heartbeat_s=0.5, node_id="n1", now_ms=now_ms, protocols=self.protocols)
         await context.write(ManagerMessage(welcome=welcome))
-        whole = AssignmentSet(
-            version=self._version, items=[assignment(item) for item in self._held.values()]
+        full_set = AssignmentSet(
+            version=self._version, items=[assignment(item) for item in self._assigned.values()]
         )
-        await context.write(ManagerMessage(assignments=whole))
+        await context.write(ManagerMessage(assignments=full_set))
         try:
             async with asyncio.TaskGroup() as group:
                 writing = group.create_task(self._write(self._outbox, context))
                 async for message in request_iterator:
                     if message.HasField("volume_inventory"):
                         self.inventories.append(list(message.volume_inventory.volume_ids))
-                    self._hear(message)
+                    self._record(message)
                 writing.cancel()
         finally:
             self._outbox = None
@@ -163,7 +163,7 @@ class FakeManager(DispatcherServicer):
         while True:
             await context.write(await outbox.get())
 
-    def _hear(self, message: AgentMessage) -> None:
+    def _record(self, message: AgentMessage) -> None:
         self.heartbeats += message.HasField("heartbeat")
         if message.HasField("disk"):
             self.disks.append(message.disk.pressure)
@@ -182,15 +182,15 @@ class FakeManager(DispatcherServicer):
         if message.HasField("volumes_removed"):
             self.volumes_removed.append(list(message.volumes_removed.volume_ids))
         if message.HasField("statuses"):
-            self._take(message.statuses)
+            self._record_statuses(message.statuses)
 
-    def _take(self, batch: StatusBatch) -> None:
+    def _record_statuses(self, batch: StatusBatch) -> None:
         for report in batch.reports:
             self.reports.append((report.task_id, report.status.state))
             self.statuses[report.task_id] = report.status
         if self.acknowledges:
             ack = StatusAck(sequence=max(report.sequence for report in batch.reports))
-            self.say(ManagerMessage(acknowledged=ack))
+            self.send(ManagerMessage(acknowledged=ack))
 
     async def PublishLogs(  # noqa: N802
         self, request_iterator: AsyncIterator[LogChunk], context: Any
@@ -206,8 +206,8 @@ class FakeManager(DispatcherServicer):
     async def AttachExec(  # type: ignore[override]  # noqa: N802
         self, request_iterator: AsyncIterator[ExecOutput], context: Any
     ) -> None:
-        for given in self.stdin:
-            await context.write(given)
+        for frame in self.stdin:
+            await context.write(frame)
         async for output in request_iterator:
             self.output.append(output)
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from swarmpy.agent.tasks.address_change import fail_tasks_on_old_address
-from swarmpy.agent.tasks.checkpoint import LocalTasks
+from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, TASK_STATE_FAILED, TASK_STATE_RUNNING
 from swarmpy.testing.builders import seal
-from tests.agent.bed import STATE, Bed, on_one_machine, task
+from tests.agent.bed import STATE, AgentHarness, agent_test, task
 
 
-@on_one_machine
-async def test_only_tasks_bound_to_the_old_address_fail(harness: Bed) -> None:
+@agent_test
+async def test_only_tasks_bound_to_the_old_address_fail(harness: AgentHarness) -> None:
     on_host = task("host", port=81)
     on_host.ports[0].mode = PUBLISH_MODE_HOST
     await harness.start_manager()
@@ -20,7 +20,7 @@ async def test_only_tasks_bound_to_the_old_address_fail(harness: Bed) -> None:
         await harness.until_state(task_id, TASK_STATE_RUNNING)
     await harness.stop_agent()
 
-    fail_tasks_on_old_address(LocalTasks(harness.disk, STATE / "tasks", seal()), now_ms=1)
+    fail_tasks_on_old_address(TaskCheckpoints(harness.disk, STATE / "tasks", seal()), now_ms=1)
     harness.start_agent()
     await harness.until_state("routed", TASK_STATE_FAILED)
     assert "previous address" in harness.manager.statuses["routed"].error

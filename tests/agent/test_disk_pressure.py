@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from swarmpy.agent.disk_pressure import GIB, disk_pressure
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from tests.core.scheduler.placement_rows import node, task
-from tests.core.scheduler.test_filters import ask
+from tests.core.scheduler.test_filters import run_filter
 
 
 @pytest.mark.parametrize(
@@ -44,21 +44,21 @@ def test_disk_reservations_cannot_exceed_capacity() -> None:
     on.description.resources.disk_bytes = 10 * GIB
     waiting.spec.reservations.disk_bytes = 4 * GIB
     other.spec.reservations.disk_bytes = 7 * GIB
-    assert ask("disk-reservations", waiting, on)[1:3] == (
+    assert run_filter("disk-reservations", waiting, on)[1:3] == (
         True,
         "needs 4 GiB of disk; 10 GiB of 10 GiB are free",
     )
-    _, passed, said, helps = ask("disk-reservations", waiting, on, other)
+    _, passed, message, remedy = run_filter("disk-reservations", waiting, on, other)
     assert not passed
-    assert said == "needs 4 GiB of disk; 3 GiB of 10 GiB are free"
-    assert helps == "free up 4 GiB of disk on host-a, or reserve less"
+    assert message == "needs 4 GiB of disk; 3 GiB of 10 GiB are free"
+    assert remedy == "free up 4 GiB of disk on host-a, or reserve less"
 
 
 def test_no_task_is_scheduled_under_disk_pressure() -> None:
     on = node("a")
-    assert ask("disk", task("t"), on)[1:3] == (True, "has free disk space")
+    assert run_filter("disk", task("t"), on)[1:3] == (True, "has free disk space")
     on.status.disk_pressure = "0.5 GiB of 20.0 GiB are free at /d"
-    _, passed, said, helps = ask("disk", task("t"), on)
+    _, passed, message, remedy = run_filter("disk", task("t"), on)
     assert not passed
-    assert said == "its disk is full: 0.5 GiB of 20.0 GiB are free at /d"
-    assert "free up disk space on" in helps
+    assert message == "its disk is full: 0.5 GiB of 20.0 GiB are free at /d"
+    assert "free up disk space on" in remedy

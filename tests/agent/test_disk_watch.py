@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from swarmpy.agent.disk_pressure import GIB
 from swarmpy.interfaces import DiskSpace
-from tests.agent.bed import Bed, on_one_machine
+from tests.agent.bed import AgentHarness, agent_test
 
 
-@on_one_machine
-async def test_disk_pressure_and_recovery_are_reported(harness: Bed) -> None:
+@agent_test
+async def test_disk_pressure_and_recovery_are_reported(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.start_agent()
     await harness.until(lambda: harness.manager.disks == [""])

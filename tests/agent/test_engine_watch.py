@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from tests.agent.bed import Bed, on_one_machine
+from tests.agent.bed import AgentHarness, agent_test
 
 
-@on_one_machine
-async def test_an_engine_outage_and_recovery_are_reported(harness: Bed) -> None:
+@agent_test
+async def test_an_engine_outage_and_recovery_are_reported(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.start_agent()
     await harness.until(lambda: harness.manager.engines == [""])

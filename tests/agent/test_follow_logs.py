@@ -5,27 +5,27 @@ from __future__ import annotations
 from swarmpy.pb.dispatcher_pb2 import LogOptions, LogRequest, ManagerMessage
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_PREPARING
-from tests.agent.bed import Bed, on_one_machine, task
+from tests.agent.bed import AgentHarness, agent_test, task
 
 
-async def follow_to_the_end(harness: Bed, assigned) -> list[bytes]:
+async def follow_to_the_end(harness: AgentHarness, assigned) -> list[bytes]:
     await harness.start_manager()
     harness.manager.assign(assigned)
     harness.start_agent()
     await harness.until_state("t1", TASK_STATE_PREPARING)
     options = LogOptions(follow=True, tail=0, stdout=True, stderr=True)
-    harness.manager.say(ManagerMessage(logs=LogRequest(id="r1", task_ids=["t1"], options=options)))
+    harness.manager.send(ManagerMessage(logs=LogRequest(id="r1", task_ids=["t1"], options=options)))
     await harness.until(lambda: harness.manager.log_requests_ended == ["r1"])
     return [line.data for line in harness.manager.lines]
 
 
-@on_one_machine
+@agent_test
 async def test_a_short_task_that_is_requested_before_it_starts_is_read_in_full(harness):
     short = task(prepare_s="2", start_s="1", exit_after_s="0.01", log="one\ntwo")
     assert await follow_to_the_end(harness, short) == [b"one", b"two"]
 
 
-@on_one_machine
+@agent_test
 async def test_a_container_that_starts_after_an_init_container_is_followed(harness):
     pod = task(prepare_s="1", exit_after_s="1", log="main")
     labels = {"fake.exit_after_s": "3", "fake.log": "init"}
@@ -33,6 +33,6 @@ async def test_a_container_that_starts_after_an_init_container_is_followed(harne
     assert await follow_to_the_end(harness, pod) == [b"init", b"main"]
 
 
-@on_one_machine
+@agent_test
 async def test_following_a_task_that_is_rejected_ends(harness):
     assert await follow_to_the_end(harness, task(prepare_s="2", refuse_start="no")) == []

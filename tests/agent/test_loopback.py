@@ -15,7 +15,7 @@ from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecRequest, LogOptions, LogReq
 from swarmpy.pb.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.rpc.error_interceptor import ErrorsOnTheWire
+from swarmpy.rpc.error_interceptor import ErrorInterceptor
 from swarmpy.testing.builders import seal
 from swarmpy.testing.fake_data_plane import FakeDataPlane
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
@@ -37,7 +37,7 @@ class PlainTransport:
         raise AssertionError("an agent runs no server")
 
 
-async def nobody_cares(_: Any) -> None:
+async def ignore(_: Any) -> None:
     """Ignore a callback."""
 
 
@@ -52,7 +52,7 @@ async def with_agent(
 ) -> None:
     clock = SystemClock()
     manager, runtime = FakeManager(clock), FakeRuntime("n1", clock)
-    server = grpc.aio.server(interceptors=[ErrorsOnTheWire()])
+    server = grpc.aio.server(interceptors=[ErrorInterceptor()])
     add_DispatcherServicer_to_server(manager, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
@@ -65,7 +65,7 @@ async def with_agent(
         runtime=runtime,
         data_plane=FakeDataPlane(),
         overlay=FakeOverlay(),
-        neighbours=FakeNeighbours(FakeGossip(clock), "n1", "127.0.0.1:7947"),
+        membership=FakeNeighbours(FakeGossip(clock), "n1", "127.0.0.1:7947"),
         transport=PlainTransport(),
         disk=LocalDisk(),
         directory=tmp_path / "agent",
@@ -75,8 +75,8 @@ async def with_agent(
         address="127.0.0.1",
         managers=managers,
         manager_status=lambda: None,
-        on_managers=nobody_cares,
-        on_role=nobody_cares,
+        on_managers=ignore,
+        on_role=ignore,
     )
     async with asyncio.TaskGroup() as group:
         running = group.create_task(agent.run())
@@ -91,7 +91,7 @@ async def test_a_task_runs_and_ends_over_real_grpc(tmp_path: Path) -> None:
         await until(lambda: manager.state("t1") == TASK_STATE_RUNNING)
         manager.assign(task(desired=TASK_STATE_REMOVE))
         await until(lambda: manager.state("t1") == TASK_STATE_SHUTDOWN)
-        manager.take_away("tasks", "t1")
+        manager.unassign("tasks", "t1")
         await until(lambda: not list((tmp_path / "agent" / "tasks").iterdir()))
         assert not runtime.running()
 
@@ -104,12 +104,12 @@ async def test_logs_and_exec_work_over_real_grpc(tmp_path: Path) -> None:
         await until(lambda: manager.state("t1") == TASK_STATE_RUNNING)
         options = LogOptions(tail=-1, stdout=True, stderr=True)
         request = LogRequest(id="r1", task_ids=["t1"], options=options)
-        manager.say(ManagerMessage(logs=request))
+        manager.send(ManagerMessage(logs=request))
         await until(lambda: manager.log_requests_ended == ["r1"])
         assert [line.data for line in manager.lines] == [b"one", b"two"]
         manager.stdin = [ExecInput(stdin=b"hello"), ExecInput(end=True)]
         command = ExecRequest(id="r2", task_id="t1", argv=["cat"], stdin=True)
-        manager.say(ManagerMessage(exec=command))
+        manager.send(ManagerMessage(exec=command))
         await until(lambda: manager.output and manager.output[-1].exited)
         assert [output.stdout for output in manager.output[1:-1]] == [b"hello"]
 

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 
 from swarmpy.agent.network import dns as module
-from swarmpy.agent.network.dns import Names
+from swarmpy.agent.network.dns import DnsSync
 from swarmpy.core.dns.answer import answer
 from swarmpy.core.dns.records import AddressRecord
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
@@ -44,19 +44,19 @@ WEB = ServiceEndpoints(
 )
 
 
-class Scene:
+class DnsFixture:
     def __init__(self, address: str = "10.0.0.1") -> None:
         self.server = FakeNameServer()
         self.networks = {"net": Network(id="net", spec=NetworkSpec())}
-        self.names = Names(self.server, "n1", address, self.networks)
+        self.dns = DnsSync(self.server, "n1", address, self.networks)
 
     def addresses(self, name: str) -> list[str]:
         """Resolve a name as a task on this node would."""
-        book = self.server.books[-1]
-        asker = book.asker("net", "10.1.0.77")
-        assert asker is not None
-        said = answer(book, asker, name, "A")
-        records = said.records if said else ()
+        zone = self.server.books[-1]
+        client = zone.client_scope("net", "10.1.0.77")
+        assert client is not None
+        response = answer(zone, client, name, "A")
+        records = response.records if response else ()
         return [one.address for one in records if isinstance(one, AddressRecord)]
 
     async def until(self, condition: Callable[[], object]) -> None:
@@ -66,50 +66,50 @@ class Scene:
 
 
 @pytest.fixture
-async def env(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
+async def env(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DnsFixture]:
     monkeypatch.setattr(module, "CHECK_S", 0.01)
-    made = Scene()
+    fixture = DnsFixture()
     async with TaskGroup() as group:
-        running = group.create_task(made.names.run())
-        yield made
+        running = group.create_task(fixture.dns.run())
+        yield fixture
         running.cancel()
 
 
-async def test_it_listens_only_on_networks_with_tasks(env: Scene) -> None:
+async def test_it_listens_only_on_networks_with_tasks(env: DnsFixture) -> None:
     ended, coming = task(3, "gone", TASK_STATE_FAILED), task(4, "to come", TASK_STATE_PREPARING)
-    env.names.take([task(1), task(2, "other"), ended, coming])
+    env.dns.set_tasks([task(1), task(2, "other"), ended, coming])
     await env.until(lambda: env.server.served)
     assert env.server.served == {"net": "10.1.0.254", "other": "10.1.0.254"}
-    env.names.take([task(1)])
+    env.dns.set_tasks([task(1)])
     await env.until(lambda: env.server.served == {"net": "10.1.0.254"})
 
 
-async def test_a_listen_error_is_reported_and_retried(env: Scene) -> None:
-    told: list[dict[str, str]] = []
-    env.names.on_faults = lambda: told.append(dict(env.names.faults))
+async def test_a_listen_error_is_reported_and_retried(env: DnsFixture) -> None:
+    reported: list[dict[str, str]] = []
+    env.dns.on_errors_changed = lambda: reported.append(dict(env.dns.errors))
     env.server.refused["net"] = "port 53 is in use by another program"
-    env.names.take([task(1)])
-    await env.until(lambda: told)
+    env.dns.set_tasks([task(1)])
+    await env.until(lambda: reported)
     env.server.refused.clear()
-    await env.until(lambda: len(told) == 2)
-    assert told == [{"net": "port 53 is in use by another program"}, {}]
+    await env.until(lambda: len(reported) == 2)
+    assert reported == [{"net": "port 53 is in use by another program"}, {}]
     assert env.server.served == {"net": "10.1.0.254"}
 
 
-async def test_no_zone_is_installed_before_the_first_assignments(env: Scene) -> None:
+async def test_no_zone_is_installed_before_the_first_assignments(env: DnsFixture) -> None:
     env.networks.clear()
-    env.names.follow({}, HOSTS)
-    env.names.take([task(1)])
+    env.dns.set_services({}, HOSTS)
+    env.dns.set_tasks([task(1)])
     await env.until(lambda: env.server.served)
     assert env.server.books == []
 
 
-async def test_each_change_is_installed_once(env: Scene) -> None:
-    env.names.follow({WEB.id: WEB}, HOSTS)
-    env.names.take([task(1)])
+async def test_each_change_is_installed_once(env: DnsFixture) -> None:
+    env.dns.set_services({WEB.id: WEB}, HOSTS)
+    env.dns.set_tasks([task(1)])
     await env.until(lambda: env.server.served)
     assert len(env.server.books) == 1
-    env.names.follow({}, HOSTS)
+    env.dns.set_services({}, HOSTS)
     await env.until(lambda: len(env.server.books) == 2)
     await asyncio.sleep(0.05)
     assert len(env.server.books) == 2
@@ -141,13 +141,13 @@ async def test_names_resolve_only_to_reachable_tasks(
     web: list[str],
     tasks: list[str],
 ) -> None:
-    env = Scene(address)
-    env.names.makes_overlays = spans
-    env.names.has_virtual_addresses = virtual
-    env.names.follow({WEB.id: WEB}, hosts)
-    env.names.take([task(1)])
+    env = DnsFixture(address)
+    env.dns.supports_overlays = spans
+    env.dns.has_virtual_addresses = virtual
+    env.dns.set_services({WEB.id: WEB}, hosts)
+    env.dns.set_tasks([task(1)])
     async with TaskGroup() as group:
-        running = group.create_task(env.names.run())
+        running = group.create_task(env.dns.run())
         await env.until(lambda: env.server.books)
         running.cancel()
     assert env.addresses("web") == [f"10.1.0.{number}" for number in web]

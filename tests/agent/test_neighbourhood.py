@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from structlog.testing import capture_logs
 
-from swarmpy.core.network.gossip_endpoints import itself
+from swarmpy.core.network.gossip_endpoints import node_announcement
 from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.types_pb2 import (
@@ -15,7 +15,7 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
 )
 from swarmpy.testing.fake_neighbours import FakeNeighbours
-from tests.agent.bed import Bed, on_one_machine, task
+from tests.agent.bed import AgentHarness, agent_test, task
 
 RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(32))], primary_id=1)
 BALANCER = ServiceEndpoints(
@@ -32,25 +32,25 @@ BALANCER = ServiceEndpoints(
 )
 
 
-def neighbour(harness: Bed, number: int) -> FakeNeighbours:
+def add_member(harness: AgentHarness, number: int) -> FakeNeighbours:
     other = FakeNeighbours(harness.gossip, f"n{number}", f"10.0.0.{number}:7947")
     other.set_keys(RING)
     return other
 
 
-def answering(task_id: str) -> GossipEndpoint:
+def task_endpoint(task_id: str) -> GossipEndpoint:
     ports = [PortBinding(target=80, host_port=5000)]
     return GossipEndpoint(network_id="mesh", task_id=task_id, service_id="s", ports=ports)
 
 
-def tasks(harness: Bed) -> set[str]:
+def tasks(harness: AgentHarness) -> set[str]:
     return {endpoint.task_id for endpoint in harness.data_plane.reachable(8080)}
 
 
-@on_one_machine
-async def test_tasks_are_announced_while_they_run(harness: Bed) -> None:
-    harness.neighbours.set_keys(RING)
-    other = neighbour(harness, 2)
+@agent_test
+async def test_tasks_are_announced_while_they_run(harness: AgentHarness) -> None:
+    harness.membership.set_keys(RING)
+    other = add_member(harness, 2)
     await harness.start_manager()
     harness.manager.assign(task(port=80))
     harness.start_agent()
@@ -60,12 +60,12 @@ async def test_tasks_are_announced_while_they_run(harness: Bed) -> None:
     await harness.until(lambda: not other.picture.endpoints)
 
 
-@on_one_machine
-async def test_routes_follow_gossip_without_managers(harness: Bed) -> None:
-    harness.neighbours.set_keys(RING)
-    second, third = neighbour(harness, 2), neighbour(harness, 3)
-    second.put_all([answering("a")])
-    third.put_all([answering("b")])
+@agent_test
+async def test_routes_follow_gossip_without_managers(harness: AgentHarness) -> None:
+    harness.membership.set_keys(RING)
+    second, third = add_member(harness, 2), add_member(harness, 3)
+    second.put_all([task_endpoint("a")])
+    third.put_all([task_endpoint("b")])
     await harness.start_manager()
     harness.manager.assign(BALANCER)
     harness.start_agent()
@@ -74,7 +74,7 @@ async def test_routes_follow_gossip_without_managers(harness: Bed) -> None:
 
     third.put_all([])
     await harness.until(lambda: tasks(harness) == {"a"})
-    third.put_all([answering("b"), answering("c")])
+    third.put_all([task_endpoint("b"), task_endpoint("c")])
     await harness.until(lambda: tasks(harness) == {"a", "b", "c"})
     harness.gossip.kill("n2", certain=False)
     await harness.until(lambda: tasks(harness) == {"b", "c"})
@@ -82,32 +82,34 @@ async def test_routes_follow_gossip_without_managers(harness: Bed) -> None:
     await harness.until(lambda: tasks(harness) == {"a", "b", "c"})
 
 
-@on_one_machine
-async def test_the_tunnel_to_a_node_stays_while_its_daemon_is_down(harness: Bed) -> None:
+@agent_test
+async def test_the_tunnel_to_a_node_stays_while_its_daemon_is_down(harness: AgentHarness) -> None:
     """Its kernel still forwards client traffic, which needs a return path."""
-    harness.neighbours.set_keys(RING)
-    second, third = neighbour(harness, 2), neighbour(harness, 3)
-    second.put_all([itself("n2", "10.0.0.2")])
+    harness.membership.set_keys(RING)
+    second, third = add_member(harness, 2), add_member(harness, 3)
+    second.put_all([node_announcement("n2", "10.0.0.2")])
     await harness.start_manager()
     harness.manager.assign(BALANCER)
     harness.start_agent()
 
-    def led_to() -> frozenset[str]:
+    def tunnel_nodes() -> frozenset[str]:
         return harness.data_plane.tables[-1].nodes if harness.data_plane.tables else frozenset()
 
-    await harness.until(lambda: led_to() == {"10.0.0.2"})
+    await harness.until(lambda: tunnel_nodes() == {"10.0.0.2"})
     harness.gossip.kill("n2")
-    third.put_all([itself("n3", "10.0.0.3")])
-    await harness.until(lambda: led_to() == {"10.0.0.2", "10.0.0.3"})
+    third.put_all([node_announcement("n3", "10.0.0.3")])
+    await harness.until(lambda: tunnel_nodes() == {"10.0.0.2", "10.0.0.3"})
     await second.leave()
-    await harness.until(lambda: led_to() == {"10.0.0.3"})
+    await harness.until(lambda: tunnel_nodes() == {"10.0.0.3"})
 
 
-@on_one_machine
-async def test_a_backend_removed_by_managers_stays_out_despite_gossip(harness: Bed) -> None:
-    harness.neighbours.set_keys(RING)
-    neighbour(harness, 2).put_all([answering("a")])
-    neighbour(harness, 3).put_all([answering("b")])
+@agent_test
+async def test_a_backend_removed_by_managers_stays_out_despite_gossip(
+    harness: AgentHarness,
+) -> None:
+    harness.membership.set_keys(RING)
+    add_member(harness, 2).put_all([task_endpoint("a")])
+    add_member(harness, 3).put_all([task_endpoint("b")])
     await harness.start_manager()
     harness.manager.assign(BALANCER)
     harness.start_agent()
@@ -121,10 +123,10 @@ async def test_a_backend_removed_by_managers_stays_out_despite_gossip(harness: B
     assert tasks(harness) == {"a"}
 
 
-@on_one_machine
-async def test_nothing_is_installed_before_the_first_assignments(harness: Bed) -> None:
-    harness.neighbours.set_keys(RING)
-    neighbour(harness, 2).put_all([answering("a")])
+@agent_test
+async def test_nothing_is_installed_before_the_first_assignments(harness: AgentHarness) -> None:
+    harness.membership.set_keys(RING)
+    add_member(harness, 2).put_all([task_endpoint("a")])
     harness.start_agent()
     await harness.clock.sleep(5)
     assert not harness.data_plane.tables, "the previous daemon's rules would be lost"
@@ -132,17 +134,17 @@ async def test_nothing_is_installed_before_the_first_assignments(harness: Bed) -
     await harness.until(lambda: harness.data_plane.tables)
 
 
-@on_one_machine
-async def test_a_member_going_down_and_up_is_logged(harness: Bed) -> None:
-    harness.neighbours.set_keys(RING)
-    neighbour(harness, 2)
+@agent_test
+async def test_a_member_going_down_and_up_is_logged(harness: AgentHarness) -> None:
+    harness.membership.set_keys(RING)
+    add_member(harness, 2)
     harness.start_agent()
     with capture_logs() as logs:
 
-        def told() -> list[str]:
+        def events() -> list[str]:
             return [one["event"] for one in logs if one.get("node") == "n2"]
 
         harness.gossip.kill("n2", certain=False)
-        await harness.until(lambda: told() == ["gossip_member_down"])
+        await harness.until(lambda: events() == ["gossip_member_down"])
         harness.gossip.revive("n2")
-        await harness.until(lambda: told() == ["gossip_member_down", "gossip_member_up"])
+        await harness.until(lambda: events() == ["gossip_member_down", "gossip_member_up"])

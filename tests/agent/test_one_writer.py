@@ -12,19 +12,19 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
-from tests.agent.bed import on_one_machine, task
-from tests.agent.test_neighbourhood import RING, neighbour
+from tests.agent.bed import agent_test, task
+from tests.agent.test_neighbourhood import RING, add_member
 
 
 def writer(task_id, desired=TASK_STATE_RUNNING, *, source="data", slot=1, pod=False, **labels):
     """Return a task that mounts `source` and takes 8 s to stop."""
-    made = task(task_id, desired, stop_s="8", **labels)
-    made.slot, made.service_id = slot, f"service-of-{task_id}"
+    assigned = task(task_id, desired, stop_s="8", **labels)
+    assigned.slot, assigned.service_id = slot, f"service-of-{task_id}"
     kind = MOUNT_TYPE_BIND if source.startswith("/") else MOUNT_TYPE_VOLUME
-    made.spec.containers[0].mounts.add(type=kind, source=source, target="/data")
+    assigned.spec.containers[0].mounts.add(type=kind, source=source, target="/data")
     if pod:
-        made.spec.container_restart = CONTAINER_RESTART_ALWAYS
-    return made
+        assigned.spec.container_restart = CONTAINER_RESTART_ALWAYS
+    return assigned
 
 
 async def begin(harness, old):
@@ -62,7 +62,7 @@ def test_a_replacement_waits_and_reports_why(source, kind, slot, pod):
         assert status.message == f"waiting for task old to stop: it still uses {kind} {source}"
         await until_new_runs_alone(harness)
 
-    on_one_machine(scenario)()
+    agent_test(scenario)()
 
 
 @pytest.mark.parametrize("different", [{"source": "other"}, {"slot": 2}])
@@ -73,10 +73,10 @@ def test_other_data_or_another_slot_is_not_waited_for(different):
         await harness.clock.sleep(1)
         assert harness.runtime.running() == {"old", "new"}
 
-    on_one_machine(scenario)()
+    agent_test(scenario)()
 
 
-@on_one_machine
+@agent_test
 async def test_start_first_runs_both(harness):
     await begin(harness, writer("old"))
     harness.manager.assign(writer("new"))
@@ -97,20 +97,20 @@ def test_a_container_that_is_still_starting_is_waited_for(pod):
         assert harness.runtime.running() == {"old"}
         await until_new_runs_alone(harness)
 
-    on_one_machine(scenario)()
+    agent_test(scenario)()
 
 
-@on_one_machine
+@agent_test
 async def test_a_task_that_was_deleted_while_the_daemon_was_down_is_waited_for(harness):
     await begin(harness, writer("old"))
     await harness.stop_agent()
-    harness.manager.forget_silently("tasks", "old")
+    harness.manager.unassign_silently("tasks", "old")
     harness.manager.assign(writer("new"))
     harness.start_agent()
     await until_new_runs_alone(harness)
 
 
-@on_one_machine
+@agent_test
 async def test_a_container_without_any_task_record_is_waited_for(harness):
     await leave_running(harness, writer("old"))
     await harness.start_manager()
@@ -119,7 +119,7 @@ async def test_a_container_without_any_task_record_is_waited_for(harness):
     await until_new_runs_alone(harness)
 
 
-@on_one_machine
+@agent_test
 async def test_desired_states_from_disk_do_not_count_as_start_first(harness):
     await begin(harness, writer("old"))
     harness.manager.assign(writer("new", start_after_ms=int(harness.clock.now() * 1000) + 5000))
@@ -131,7 +131,7 @@ async def test_desired_states_from_disk_do_not_count_as_start_first(harness):
     assert harness.runtime.running() == {"old"}
 
 
-@on_one_machine
+@agent_test
 async def test_a_container_of_a_previous_node_id_is_waited_for_with_a_remedy(harness):
     old = writer("old")
     old.node_id = "n0"
@@ -147,10 +147,10 @@ async def test_a_container_of_a_previous_node_id_is_waited_for_with_a_remedy(har
     await until_new_runs_alone(harness)
 
 
-@on_one_machine
+@agent_test
 async def test_a_live_node_that_shares_the_engine_is_not_waited_for(harness):
-    harness.neighbours.set_keys(RING)
-    neighbour(harness, 2)
+    harness.membership.set_keys(RING)
+    add_member(harness, 2)
     other = writer("other", slot=0)
     other.node_id = "n2"
     await harness.start_manager()

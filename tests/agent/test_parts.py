@@ -7,7 +7,7 @@ import pytest
 
 from swarmpy.agent.reporter import REPORTS_PER_BATCH, Reporter
 from swarmpy.agent.swarm_time import SwarmTime
-from swarmpy.agent.tasks.checkpoint import LocalTasks
+from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.errors import StorageCorrupt, StorageFull
 from swarmpy.pb.dispatcher_pb2 import AgentMessage, TaskReport
 from swarmpy.pb.objects_pb2 import TaskStatus
@@ -30,26 +30,26 @@ def with_disk(body: Callable[[FaultyDisk], None]) -> None:
 
 def test_tasks_are_read_back_as_they_were_written() -> None:
     def body(disk: FaultyDisk) -> None:
-        local = LocalTasks(disk, DIRECTORY, seal())
-        assert local.load() == []
-        local.write(task("t1"))
-        local.write(task("t2"))
-        local.write(task("t1", port=80))
-        local.remove("t2")
+        checkpoints = TaskCheckpoints(disk, DIRECTORY, seal())
+        assert checkpoints.load() == []
+        checkpoints.write(task("t1"))
+        checkpoints.write(task("t2"))
+        checkpoints.write(task("t1", port=80))
+        checkpoints.remove("t2")
         disk.crash()
-        assert LocalTasks(disk, DIRECTORY, seal()).load() == [task("t1", port=80)]
+        assert TaskCheckpoints(disk, DIRECTORY, seal()).load() == [task("t1", port=80)]
 
     with_disk(body)
 
 
 def test_a_corrupt_checkpoint_is_deleted() -> None:
     def body(disk: FaultyDisk) -> None:
-        local = LocalTasks(disk, DIRECTORY, seal())
-        local.load()
-        local.write(task("t1"))
+        checkpoints = TaskCheckpoints(disk, DIRECTORY, seal())
+        checkpoints.load()
+        checkpoints.write(task("t1"))
         disk.replace(DIRECTORY / "t2.task", b"\xff\xff\xff")
         disk.replace(DIRECTORY / "t3.task.new", b"half a task")
-        assert local.load() == [task("t1")]
+        assert checkpoints.load() == [task("t1")]
         assert disk.list_dir(DIRECTORY) == ["t1.task", "t3.task.new"]
 
     with_disk(body)
@@ -57,14 +57,16 @@ def test_a_corrupt_checkpoint_is_deleted() -> None:
 
 def test_checkpoints_are_encrypted() -> None:
     def body(disk: FaultyDisk) -> None:
-        local = LocalTasks(disk, DIRECTORY, seal())
-        local.load()
+        checkpoints = TaskCheckpoints(disk, DIRECTORY, seal())
+        checkpoints.load()
         secretive = task("t1")
         secretive.spec.containers.add(environment={"PASSWORD": "canary-4711"})
-        local.write(secretive)
+        checkpoints.write(secretive)
         assert b"canary" not in disk.read(DIRECTORY / "t1.task")
-        assert local.load() == [secretive]
-        assert LocalTasks(disk, DIRECTORY, seal("n2")).load() == [], "another key cannot read it"
+        assert checkpoints.load() == [secretive]
+        assert TaskCheckpoints(disk, DIRECTORY, seal("n2")).load() == [], (
+            "another key cannot read it"
+        )
 
     with_disk(body)
 
@@ -78,7 +80,7 @@ def test_a_disk_error_on_load_is_a_storage_error(error: type[Exception]) -> None
     async def main(rng: random.Random) -> None:
         disk = Broken(rng, VirtualClock(asyncio.get_running_loop()))
         with pytest.raises(error, match="cannot read this node's task checkpoints"):
-            LocalTasks(disk, DIRECTORY, seal()).load()
+            TaskCheckpoints(disk, DIRECTORY, seal()).load()
 
     run(main, seed=1)
 
@@ -142,7 +144,7 @@ def test_swarm_time_ignores_local_clock_jumps() -> None:
         clock = VirtualClock(asyncio.get_running_loop(), skew_s=-7200.0)
         time = SwarmTime(clock)
         assert time.now_ms() == int(clock.now() * 1000)
-        time.heard(1_000_000)
+        time.synchronize(1_000_000)
         await clock.sleep(2.5)
         clock.skew_s = 9000.0
         assert time.now_ms() == 1_002_500

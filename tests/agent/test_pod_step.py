@@ -29,19 +29,19 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     Probe,
 )
-from tests.agent.pod_world import PodWorld, running
+from tests.agent.pod_world import PodSimulator, running
 
-UNSAID, ALWAYS = CONTAINER_RESTART_UNSPECIFIED, CONTAINER_RESTART_ALWAYS
+UNSET, ALWAYS = CONTAINER_RESTART_UNSPECIFIED, CONTAINER_RESTART_ALWAYS
 ON_FAILURE, NEVER = CONTAINER_RESTART_ON_FAILURE, CONTAINER_RESTART_NEVER
 RUN = ExecAction(command=["true"])
 
 
-def world(
+def simulated_pod(
     *names: str,
     inits: tuple[str, ...] = (),
-    restart: ContainerRestart.ValueType = UNSAID,
+    restart: ContainerRestart.ValueType = UNSET,
     **web: Probe | Hook,
-) -> PodWorld:
+) -> PodSimulator:
     """Return a pod with these containers. `web` sets fields of the first one."""
     containers = [ContainerSpec(name=name, image="i", stop_grace_s=4) for name in names or ("web",)]
     for field, value in web.items():
@@ -51,7 +51,7 @@ def world(
         init_containers=[ContainerSpec(name=name, image="i") for name in inits],
         container_restart=restart,
     )
-    return PodWorld(Task(id="t1", spec=spec, desired_state=TASK_STATE_RUNNING))
+    return PodSimulator(Task(id="t1", spec=spec, desired_state=TASK_STATE_RUNNING))
 
 
 def probe(**fields: float) -> Probe:
@@ -62,46 +62,46 @@ def probe(**fields: float) -> Probe:
 
 
 def test_init_containers_run_one_by_one_and_then_all_others_at_once() -> None:
-    pod = world("web", "log", inits=("fetch", "migrate"))
+    pod = simulated_pod("web", "log", inits=("fetch", "migrate"))
     pod.settle()
     assert list(running(pod)) == ["fetch"]
     assert (pod.state, pod.status.message) == ("starting", "init 0/2: fetch: running")
-    pod.ends("fetch")
+    pod.exit_container("fetch")
     assert list(running(pod)) == ["migrate"]
-    pod.ends("migrate")
+    pod.exit_container("migrate")
     assert list(running(pod)) == ["web", "log"]
     assert pod.state == "running"
-    assert pod.told == ["prepare", "start fetch", "start migrate", "start web", "start log"]
+    assert pod.steps == ["prepare", "start fetch", "start migrate", "start web", "start log"]
 
 
 def test_a_pod_reports_its_image_digests() -> None:
-    pod = world("web", "log", inits=("fetch",))
+    pod = simulated_pod("web", "log", inits=("fetch",))
     pod.task.spec.containers[1].image = "log:1"
     pod.digests = {"i": "sha256:1", "log:1": "sha256:2", "other": "sha256:3"}
     pod.settle()
     assert dict(pod.status.image_digests) == {"i": "sha256:1", "log:1": "sha256:2"}
 
 
-@pytest.mark.parametrize("restart", [UNSAID, NEVER])
+@pytest.mark.parametrize("restart", [UNSET, NEVER])
 def test_an_init_container_that_fails_ends_its_task(restart: ContainerRestart.ValueType) -> None:
-    pod = world(inits=("migrate",), restart=restart)
+    pod = simulated_pod(inits=("migrate",), restart=restart)
     pod.settle()
-    pod.ends("migrate", 3)
+    pod.exit_container("migrate", 3)
     assert pod.state == "failed"
     assert pod.status.error == "init container migrate: terminated with exit code 3"
 
 
 def test_a_failed_init_container_is_restarted_under_policy_always() -> None:
-    pod = world(inits=("migrate",), restart=ALWAYS)
+    pod = simulated_pod(inits=("migrate",), restart=ALWAYS)
     pod.settle()
-    pod.ends("migrate", 3)
-    assert (pod.state, pod.of("migrate").restarts) == ("starting", 1)
-    pod.ends("migrate", 0)
-    assert (pod.state, pod.told[-1]) == ("running", "start web")
+    pod.exit_container("migrate", 3)
+    assert (pod.state, pod.status_of("migrate").restarts) == ("starting", 1)
+    pod.exit_container("migrate", 0)
+    assert (pod.state, pod.steps[-1]) == ("running", "start web")
 
 
 def test_a_pod_waits_for_its_start_time() -> None:
-    pod = world("web", "log")
+    pod = simulated_pod("web", "log")
     pod.task.start_after_ms = pod.now_ms + 5000
     pod.settle(4)
     assert (pod.state, list(running(pod))) == ("ready", [])
@@ -111,9 +111,9 @@ def test_a_pod_waits_for_its_start_time() -> None:
 
 # --- restarts in place
 
-ENDS = {
-    "unset, success": (UNSAID, 0, "complete"),
-    "unset, failure": (UNSAID, 3, "failed"),
+EXIT_CASES = {
+    "unset, success": (UNSET, 0, "complete"),
+    "unset, failure": (UNSET, 3, "failed"),
     "always, success": (ALWAYS, 0, "restarted"),
     "always, failure": (ALWAYS, 3, "restarted"),
     "on failure, success": (ON_FAILURE, 0, "runs on"),
@@ -123,127 +123,127 @@ ENDS = {
 }
 
 
-@pytest.mark.parametrize(("restart", "code", "then"), ENDS.values(), ids=ENDS.keys())
+@pytest.mark.parametrize(("restart", "code", "then"), EXIT_CASES.values(), ids=EXIT_CASES.keys())
 def test_the_restart_policy_decides_what_follows_an_exit(
     restart: ContainerRestart.ValueType, code: int, then: str
 ) -> None:
-    pod = world("web", "log", restart=restart)
+    pod = simulated_pod("web", "log", restart=restart)
     pod.settle()
-    pod.ends("web", code)
+    pod.exit_container("web", code)
     match then:
         case "restarted":
-            assert (pod.state, pod.of("web").restarts, pod.told[-1]) == (
+            assert (pod.state, pod.status_of("web").restarts, pod.steps[-1]) == (
                 "running", 1, "restart web",
             )  # fmt: skip
         case "runs on":
             assert (pod.state, list(running(pod))) == ("running", ["log"])
-            pod.ends("log", 0)
+            pod.exit_container("log", 0)
             assert pod.state == ("failed" if code else "complete")
         case ended:
             assert (pod.state, list(running(pod))) == (ended, [])
-            assert pod.told[-1] == "stop log within 4 s"
-            assert pod.of("log").exit_code == 143
+            assert pod.steps[-1] == "stop log within 4 s"
+            assert pod.status_of("log").exit_code == 143
 
 
 def test_restarts_back_off_and_report_crash_loop_back_off() -> None:
-    pod = world(restart=ALWAYS)
+    pod = simulated_pod(restart=ALWAYS)
     pod.settle()
     for restarts, delay_s in enumerate((0, 10, 20, 40, 80, 160, 300, 300), start=1):
-        pod.ends("web", 3)
+        pod.exit_container("web", 3)
         if delay_s:
-            assert pod.of("web").restarts == restarts - 1
+            assert pod.status_of("web").restarts == restarts - 1
             assert pod.status.message == (
                 f"CrashLoopBackOff: back-off {delay_s} s restarting web; "
                 "last run: terminated with exit code 3"
             )
             assert (pod.state, pod.status.unready) == ("running", True)
             pod.settle(delay_s - 1)
-            assert pod.of("web").restarts == restarts - 1
+            assert pod.status_of("web").restarts == restarts - 1
         pod.settle(1)
-        assert (pod.of("web").restarts, pod.status.unready) == (restarts, False)
+        assert (pod.status_of("web").restarts, pod.status.unready) == (restarts, False)
     assert [back_off_s(n) for n in (0, 1, 2, 99)] == [0, 10, 20, 300]
 
 
 def test_running_for_ten_minutes_resets_the_back_off() -> None:
-    pod = world(restart=ALWAYS)
+    pod = simulated_pod(restart=ALWAYS)
     pod.settle()
     for _ in range(3):
-        pod.ends("web", 3)
+        pod.exit_container("web", 3)
         pod.settle(20)
-    pod.ends("web", 3, after_s=600)
-    assert pod.told[-1] == "restart web"
-    assert (pod.of("web").restarts, pod.of("web").failures) == (4, 1)
+    pod.exit_container("web", 3, after_s=600)
+    assert pod.steps[-1] == "restart web"
+    assert (pod.status_of("web").restarts, pod.status_of("web").failures) == (4, 1)
 
 
 def test_restarts_are_counted_exactly_once_across_agent_restarts() -> None:
-    pod = world(restart=ALWAYS)
+    pod = simulated_pod(restart=ALWAYS)
     pod.settle()
-    pod.ends("web", 3)
-    pod.ends("web", 3)  # now in its back-off
+    pod.exit_container("web", 3)
+    pod.exit_container("web", 3)  # now in its back-off
     pod.restart_agent()
     pod.settle(9)
-    assert pod.of("web").restarts == 1
+    assert pod.status_of("web").restarts == 1
     pod.settle(1)
-    assert pod.of("web").restarts == 2
+    assert pod.status_of("web").restarts == 2
     pod.restart_agent()
     pod.settle(5)
-    assert (pod.of("web").restarts, pod.told[-1]) == (2, "restart web")
+    assert (pod.status_of("web").restarts, pod.steps[-1]) == (2, "restart web")
 
 
 def test_setting_the_clock_back_does_not_extend_a_back_off() -> None:
-    pod = world(restart=ALWAYS)
+    pod = simulated_pod(restart=ALWAYS)
     pod.settle()
-    pod.ends("web", 3)
-    pod.ends("web", 3)
+    pod.exit_container("web", 3)
+    pod.exit_container("web", 3)
     pod.now_ms -= 900_000
     pod.settle(301)
-    assert pod.of("web").restarts == 2
+    assert pod.status_of("web").restarts == 2
 
 
 # --- probes
 
 
 def test_the_startup_probe_gates_running_and_the_other_probes() -> None:
-    pod = world(startup_probe=probe(period_s=1), liveness_probe=probe(period_s=1))
-    pod.answers["web/startup"] = "refused"
+    pod = simulated_pod(startup_probe=probe(period_s=1), liveness_probe=probe(period_s=1))
+    pod.results["web/startup"] = "refused"
     pod.settle(1)
     assert (pod.state, pod.status.message) == ("starting", "web: starting")
-    assert set(pod.told) == {"prepare", "start web", "probe web startup"}
-    pod.answers.clear()
+    assert set(pod.steps) == {"prepare", "start web", "probe web startup"}
+    pod.results.clear()
     pod.settle(1)
-    assert (pod.state, pod.told[-1]) == ("running", "probe web liveness")
-    asked = pod.told.count("probe web startup")
+    assert (pod.state, pod.steps[-1]) == ("running", "probe web liveness")
+    attempts = pod.steps.count("probe web startup")
     pod.settle(5)
-    assert pod.told.count("probe web startup") == asked
+    assert pod.steps.count("probe web startup") == attempts
 
 
 def test_a_container_that_does_not_start_in_time_is_restarted() -> None:
-    pod = world(restart=ALWAYS, startup_probe=probe(period_s=1, failure_threshold=3))
-    pod.answers["web/startup"] = "refused"
+    pod = simulated_pod(restart=ALWAYS, startup_probe=probe(period_s=1, failure_threshold=3))
+    pod.results["web/startup"] = "refused"
     pod.settle(2)
-    assert (pod.state, pod.of("web").restarts) == ("starting", 1)
-    assert "stop web within 4 s" in pod.told
+    assert (pod.state, pod.status_of("web").restarts) == ("starting", 1)
+    assert "stop web within 4 s" in pod.steps
 
 
 def test_a_failing_readiness_probe_makes_a_task_unready_without_stopping_it() -> None:
-    pod = world(readiness_probe=probe(period_s=1, failure_threshold=2))
+    pod = simulated_pod(readiness_probe=probe(period_s=1, failure_threshold=2))
     pod.settle()
     assert (pod.state, pod.status.unready) == ("running", False)
     since_ms = pod.status.readiness_since_ms
-    pod.answers["web/readiness"] = "HTTP status 503"
+    pod.results["web/readiness"] = "HTTP status 503"
     pod.settle(1)
     assert not pod.status.unready, "once is not enough"
     pod.settle(1)
     assert (pod.state, pod.status.unready) == ("running", True)
     assert pod.status.message == "web: readiness probe failed: HTTP status 503"
     assert pod.status.readiness_since_ms == since_ms + 2000
-    pod.answers.clear()
+    pod.results.clear()
     pod.settle(1)
     assert (pod.status.unready, list(running(pod))) == (False, ["web"])
 
 
 def test_a_task_is_unready_until_its_readiness_probe_passes() -> None:
-    pod = world(readiness_probe=probe(period_s=1, initial_delay_s=3))
+    pod = simulated_pod(readiness_probe=probe(period_s=1, initial_delay_s=3))
     pod.settle(2)
     assert (pod.state, pod.status.unready) == ("running", True)
     pod.settle(1)
@@ -251,28 +251,28 @@ def test_a_task_is_unready_until_its_readiness_probe_passes() -> None:
 
 
 def test_an_agent_that_restarts_keeps_a_ready_task_ready() -> None:
-    pod = world(readiness_probe=probe(period_s=1))
+    pod = simulated_pod(readiness_probe=probe(period_s=1))
     pod.settle(1)
     pod.restart_agent()
-    pod.answers["web/readiness"] = "refused"
+    pod.results["web/readiness"] = "refused"
     pod.settle(1)
     assert not pod.status.unready
     pod.settle(2)
     assert pod.status.unready
 
 
-@pytest.mark.parametrize("restart", [UNSAID, ALWAYS, ON_FAILURE])
+@pytest.mark.parametrize("restart", [UNSET, ALWAYS, ON_FAILURE])
 def test_a_failing_liveness_probe_restarts_the_container_in_place(
     restart: ContainerRestart.ValueType,
 ) -> None:
-    pod = world("web", "log", restart=restart, liveness_probe=probe(period_s=1, grace_s=2))
+    pod = simulated_pod("web", "log", restart=restart, liveness_probe=probe(period_s=1, grace_s=2))
     pod.settle(1)
-    pod.answers["web/liveness"] = "no answer within 1 s"
+    pod.results["web/liveness"] = "no answer within 1 s"
     pod.settle(3)
-    assert (pod.state, pod.of("web").restarts, list(running(pod))) == (
+    assert (pod.state, pod.status_of("web").restarts, list(running(pod))) == (
         "running", 1, ["web", "log"],
     )  # fmt: skip
-    assert "stop web within 2 s" in pod.told
+    assert "stop web within 2 s" in pod.steps
     pod.settle(3)
     assert pod.status.message == (
         "CrashLoopBackOff: back-off 10 s restarting web; "
@@ -281,8 +281,8 @@ def test_a_failing_liveness_probe_restarts_the_container_in_place(
 
 
 def test_a_failing_liveness_probe_fails_the_task_under_policy_never() -> None:
-    pod = world(restart=NEVER, liveness_probe=probe(period_s=1, failure_threshold=1))
-    pod.answers["web/liveness"] = "refused"
+    pod = simulated_pod(restart=NEVER, liveness_probe=probe(period_s=1, failure_threshold=1))
+    pod.results["web/liveness"] = "refused"
     pod.settle(1)
     assert pod.state == "failed"
     assert pod.status.error == "container web: liveness probe failed: refused"
@@ -292,17 +292,17 @@ def test_a_failing_liveness_probe_fails_the_task_under_policy_never() -> None:
 
 
 def test_a_container_has_started_once_its_post_start_hook_has_run() -> None:
-    pod = world(post_start=Hook(exec=RUN), readiness_probe=probe())
+    pod = simulated_pod(post_start=Hook(exec=RUN), readiness_probe=probe())
     pod.settle()
-    assert pod.told == ["prepare", "start web", "post-start web", "probe web readiness"]
+    assert pod.steps == ["prepare", "start web", "post-start web", "probe web readiness"]
     pod.restart_agent()
     pod.settle()
-    assert pod.told.count("post-start web") == 1
+    assert pod.steps.count("post-start web") == 1
 
 
 def test_a_post_start_hook_that_fails_ends_its_container() -> None:
-    pod = world(restart=NEVER, post_start=Hook(exec=RUN))
-    pod.answers["web/post-start"] = "exit code 2"
+    pod = simulated_pod(restart=NEVER, post_start=Hook(exec=RUN))
+    pod.results["web/post-start"] = "exit code 2"
     pod.settle()
     assert pod.status.error == "container web: post-start hook failed: exit code 2"
 
@@ -311,31 +311,31 @@ def test_a_post_start_hook_that_fails_ends_its_container() -> None:
 
 
 def test_a_pod_leaves_the_routes_and_then_all_its_containers_are_stopped() -> None:
-    pod = world("web", "log", restart=ALWAYS)
+    pod = simulated_pod("web", "log", restart=ALWAYS)
     pod.task.ports.append(PortConfig(target=80))
     pod.settle()
     pod.task.desired_state = TASK_STATE_SHUTDOWN
     pod.settle()
-    assert pod.told[-2:] == ["stop web within 4 s", "stop log within 4 s"]
+    assert pod.steps[-2:] == ["stop web within 4 s", "stop log within 4 s"]
     assert pod.state == "shutdown"
     assert [one.exit_code for one in pod.status.containers] == [143, 143]
     pod.task.desired_state = TASK_STATE_REMOVE
     pod.settle()
-    assert (pod.told[-1], pod.pod.containers) == ("remove", {})
+    assert (pod.steps[-1], pod.pod.containers) == ("remove", {})
 
 
 def test_a_pod_stopped_before_its_start_releases_its_gpus() -> None:
-    pod = world("web", "log")
+    pod = simulated_pod("web", "log")
     pod.task.spec.containers[1].device_requests.add(count=1, capabilities=["gpu"])
     pod.task.start_after_ms = pod.now_ms + 60_000
     pod.settle()
     pod.task.desired_state = TASK_STATE_SHUTDOWN
     pod.settle()
-    assert (pod.state, pod.told[-1], pod.pod.containers) == ("shutdown", "remove", {})
+    assert (pod.state, pod.steps[-1], pod.pod.containers) == ("shutdown", "remove", {})
 
 
 def test_a_pod_whose_container_or_sandbox_is_gone_has_failed() -> None:
-    pod = world("web", "log")
+    pod = simulated_pod("web", "log")
     pod.settle()
     early = Container("t1", "s", running=False, name=SANDBOX)
     pod.pod = type(pod.pod)({**pod.pod.containers, SANDBOX: early})
@@ -345,7 +345,7 @@ def test_a_pod_whose_container_or_sandbox_is_gone_has_failed() -> None:
         ("log", "container log no longer exists"),
         (SANDBOX, "the pod sandbox has exited"),
     ):
-        pod = world("web", "log")
+        pod = simulated_pod("web", "log")
         pod.settle()
         containers = dict(pod.pod.containers)
         if lost == SANDBOX:
@@ -363,16 +363,16 @@ def test_a_pod_whose_container_or_sandbox_is_gone_has_failed() -> None:
 
 def test_what_makes_a_task_a_pod() -> None:
     assert not is_pod(TaskSpec(containers=[ContainerSpec(name="web")]))
-    assert is_pod(world("web", "log").task.spec)
-    assert is_pod(world(inits=("fetch",)).task.spec)
-    assert is_pod(world(restart=NEVER).task.spec)
-    assert is_pod(world(readiness_probe=probe()).task.spec)
+    assert is_pod(simulated_pod("web", "log").task.spec)
+    assert is_pod(simulated_pod(inits=("fetch",)).task.spec)
+    assert is_pod(simulated_pod(restart=NEVER).task.spec)
+    assert is_pod(simulated_pod(readiness_probe=probe()).task.spec)
     shared = Mount(type=MOUNT_TYPE_EPHEMERAL, source="s", target="/s")
     assert is_pod(TaskSpec(containers=[ContainerSpec(name="web", mounts=[shared])]))
 
 
 def test_a_container_is_found_by_its_name() -> None:
-    pod, plain = world("web", "log", inits=("fetch",)).task.spec, world().task.spec
+    pod, plain = simulated_pod("web", "log", inits=("fetch",)).task.spec, simulated_pod().task.spec
     assert [container_key(pod, name) for name in ("", "log", "fetch", "no")] == [
         "web", "log", "fetch", None,
     ]  # fmt: skip
@@ -382,7 +382,7 @@ def test_a_container_is_found_by_its_name() -> None:
 # --- any interleaving
 
 EVENTS = st.sampled_from(["end 0", "end 1", "agent", "sick", "well", "wait", "long", "lose"])
-POLICIES = st.sampled_from([UNSAID, ALWAYS, ON_FAILURE, NEVER])
+POLICIES = st.sampled_from([UNSET, ALWAYS, ON_FAILURE, NEVER])
 
 
 @given(POLICIES, st.lists(st.tuples(EVENTS, st.sampled_from(["web", "log", "fetch"])), max_size=25))
@@ -390,14 +390,14 @@ POLICIES = st.sampled_from([UNSAID, ALWAYS, ON_FAILURE, NEVER])
 def test_states_never_regress_and_every_pod_is_removed_in_the_end(
     restart: ContainerRestart.ValueType, life: list[tuple[str, str]]
 ) -> None:
-    pod = world(
+    pod = simulated_pod(
         "web", "log", inits=("fetch",), restart=restart,
         liveness_probe=probe(period_s=1), readiness_probe=probe(period_s=2),
     )  # fmt: skip
     pod.settle()
     restarts = 0
     for event, name in life:
-        happen(pod, event, name)
+        apply_event(pod, event, name)
         pod.settle({"wait": 3, "long": 40}.get(event, 0))
         now = sum(one.restarts for one in pod.status.containers)
         assert now >= restarts
@@ -410,17 +410,17 @@ def test_states_never_regress_and_every_pod_is_removed_in_the_end(
     assert pod.pod.containers == {}
 
 
-def happen(pod: PodWorld, event: str, name: str) -> None:
+def apply_event(pod: PodSimulator, event: str, name: str) -> None:
     container = pod.pod.containers.get(name)
     match event.split():
         case ["end", code] if container is not None and container.running:
-            pod.ends(name, int(code))
+            pod.exit_container(name, int(code))
         case ["agent"]:
             pod.restart_agent()
         case ["sick"]:
-            pod.answers |= {"web/liveness": "refused", "web/readiness": "refused"}
+            pod.results |= {"web/liveness": "refused", "web/readiness": "refused"}
         case ["well"]:
-            pod.answers.clear()
+            pod.results.clear()
         case ["lose"] if container is not None:
             left = {key: one for key, one in pod.pod.containers.items() if key != name}
             pod.pod = type(pod.pod)(left)

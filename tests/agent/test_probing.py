@@ -28,7 +28,7 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.fake_runtime import FakeRuntime
 
-SOON_S = 0.3
+TIMEOUT_S = 0.3
 
 
 def target(port: int = 0, *, address: str = "127.0.0.1") -> Target:
@@ -37,28 +37,28 @@ def target(port: int = 0, *, address: str = "127.0.0.1") -> Target:
 
 
 @asynccontextmanager
-async def answering(answer: bytes) -> AsyncIterator[tuple[int, list[bytes]]]:
+async def fixed_response_server(answer: bytes) -> AsyncIterator[tuple[int, list[bytes]]]:
     """Send a fixed response to every client, and record the requests."""
-    asked: list[bytes] = []
+    requests: list[bytes] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if answer:
-            asked.append(await reader.readuntil(b"\r\n\r\n"))
+            requests.append(await reader.readuntil(b"\r\n\r\n"))
         writer.write(answer)
         await writer.drain()
         writer.close()
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     async with server:
-        yield server.sockets[0].getsockname()[1], asked
+        yield server.sockets[0].getsockname()[1], requests
 
 
-async def ask(action: Probe | Hook, where: Target | None = None) -> str:
+async def run_probe(action: Probe | Hook, where: Target | None = None) -> str:
     runtime = FakeRuntime("n1", VirtualClock(asyncio.get_running_loop()))
     spec = TaskSpec(containers=[ContainerSpec(name="web"), ContainerSpec(name="log")])
     await runtime.prepare(Task(id="t1", spec=spec), Dependencies({}, {}, {}))
     await runtime.start("t1", "web")
-    return await attempt(runtime, where or target(), action, SOON_S)
+    return await attempt(runtime, where or target(), action, TIMEOUT_S)
 
 
 @pytest.mark.parametrize(
@@ -74,10 +74,10 @@ async def ask(action: Probe | Hook, where: Target | None = None) -> str:
     ],
 )
 async def test_http_passes_with_200_to_399(answer: bytes, message: str) -> None:
-    async with answering(answer) as (port, asked):
+    async with fixed_response_server(answer) as (port, requests):
         action = HttpAction(port=port, path="/healthz?x=1", headers={"Host": "shop", "X-A": "b"})
-        assert await ask(Probe(http_get=action)) == message
-    (request,) = asked
+        assert await run_probe(Probe(http_get=action)) == message
+    (request,) = requests
     lines = request.decode().split("\r\n")
     assert lines[0] == "GET /healthz?x=1 HTTP/1.1"
     assert {"host: shop", "x-a: b", "connection: close"} <= set(lines)
@@ -85,23 +85,23 @@ async def test_http_passes_with_200_to_399(answer: bytes, message: str) -> None:
 
 
 async def test_a_hook_can_target_another_host() -> None:
-    async with answering(b"HTTP/1.1 200 OK\r\n\r\n") as (port, _):
+    async with fixed_response_server(b"HTTP/1.1 200 OK\r\n\r\n") as (port, _):
         hook = Hook(http_get=HttpAction(port=port, host="127.0.0.1"))
-        assert await ask(hook, target(address="192.0.2.1")) == ""
+        assert await run_probe(hook, target(address="192.0.2.1")) == ""
 
 
 async def test_the_port_binding_is_used_when_a_container_has_no_address() -> None:
-    async with answering(b"") as (port, _):
-        assert await ask(Probe(tcp_socket=TcpAction(port=80)), target(port, address="")) == ""
+    async with fixed_response_server(b"") as (port, _):
+        assert await run_probe(Probe(tcp_socket=TcpAction(port=80)), target(port, address="")) == ""
 
 
 async def test_tcp_passes_when_it_accepts() -> None:
-    async with answering(b"") as (port, _):
-        assert await ask(Probe(tcp_socket=TcpAction(port=port))) == ""
+    async with fixed_response_server(b"") as (port, _):
+        assert await run_probe(Probe(tcp_socket=TcpAction(port=port))) == ""
     with socket.socket() as held:
         held.bind(("127.0.0.1", 0))
         refused = Probe(tcp_socket=TcpAction(port=held.getsockname()[1]))
-        assert "refused" in (await ask(refused)).lower() or await ask(refused)
+        assert "refused" in (await run_probe(refused)).lower() or await run_probe(refused)
 
 
 async def test_a_probe_fails_on_timeout() -> None:
@@ -115,7 +115,7 @@ async def test_a_probe_fails_on_timeout() -> None:
 
     server = await asyncio.start_server(silent, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    message = await ask(Probe(http_get=HttpAction(port=port)))
+    message = await run_probe(Probe(http_get=HttpAction(port=port)))
     await ended.wait()
     server.close()
     assert message == "no response within 0.3 s"
@@ -133,25 +133,25 @@ async def test_grpc_passes_with_status_serving() -> None:
     )
     await servicer.set("db", not_serving)
     try:
-        assert await ask(Probe(grpc=GrpcAction(port=port))) == ""
+        assert await run_probe(Probe(grpc=GrpcAction(port=port))) == ""
         assert (
-            await ask(Probe(grpc=GrpcAction(port=port, service="db")))
+            await run_probe(Probe(grpc=GrpcAction(port=port, service="db")))
             == "gRPC health status NOT_SERVING"
         )
         await servicer.set("db", serving)
-        assert await ask(Probe(grpc=GrpcAction(port=port, service="db"))) == ""
-        unknown = await ask(Probe(grpc=GrpcAction(port=port, service="no")))
+        assert await run_probe(Probe(grpc=GrpcAction(port=port, service="db"))) == ""
+        unknown = await run_probe(Probe(grpc=GrpcAction(port=port, service="no")))
         assert unknown.startswith("gRPC NOT_FOUND")
     finally:
         await server.stop(0)
 
 
 async def test_exec_passes_with_exit_code_0() -> None:
-    assert await ask(Probe(exec=ExecAction(command=["echo", "hi"]))) == ""
-    message = await ask(Probe(exec=ExecAction(command=["sh", "-c", "exit 7"])))
+    assert await run_probe(Probe(exec=ExecAction(command=["echo", "hi"]))) == ""
+    message = await run_probe(Probe(exec=ExecAction(command=["sh", "-c", "exit 7"])))
     assert message == "exit code 7"
-    assert "no program" in await ask(Probe(exec=ExecAction(command=["nothing"])))
+    assert "no program" in await run_probe(Probe(exec=ExecAction(command=["nothing"])))
 
 
 async def test_an_unknown_action_fails_with_a_message() -> None:
-    assert "does not support" in await ask(Probe())
+    assert "does not support" in await run_probe(Probe())

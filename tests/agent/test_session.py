@@ -19,7 +19,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     PortConfig,
 )
-from tests.agent.bed import Bed, on_one_machine, task
+from tests.agent.bed import AgentHarness, agent_test, task
 from tests.agent.fake_manager import FakeManager
 
 BALANCER = ServiceEndpoints(
@@ -34,8 +34,8 @@ BALANCER = ServiceEndpoints(
 )
 
 
-@on_one_machine
-async def test_an_agent_sends_hello_and_heartbeats(harness: Bed) -> None:
+@agent_test
+async def test_an_agent_sends_hello_and_heartbeats(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.start_agent()
     await harness.until(lambda: harness.manager.heartbeats >= 3)
@@ -45,8 +45,8 @@ async def test_an_agent_sends_hello_and_heartbeats(harness: Bed) -> None:
     assert hello.description.engine == "fake"
 
 
-@on_one_machine
-async def test_a_node_without_an_engine_opens_no_session(harness: Bed) -> None:
+@agent_test
+async def test_a_node_without_an_engine_opens_no_session(harness: AgentHarness) -> None:
     harness.runtime.available = False
     await harness.start_manager()
     harness.start_agent()
@@ -56,8 +56,8 @@ async def test_a_node_without_an_engine_opens_no_session(harness: Bed) -> None:
     await harness.until(lambda: harness.manager.hellos)
 
 
-@on_one_machine
-async def test_an_agent_follows_a_redirect_to_the_leader(harness: Bed) -> None:
+@agent_test
+async def test_an_agent_follows_a_redirect_to_the_leader(harness: AgentHarness) -> None:
     follower = FakeManager(harness.clock)
     follower.refusal = NotLeader.ask("m2:4243")
     await harness.start_manager("m1", follower)
@@ -68,16 +68,16 @@ async def test_an_agent_follows_a_redirect_to_the_leader(harness: Bed) -> None:
     assert harness.clock.monotonic() - began < 1.0
 
 
-@on_one_machine
-async def test_an_agent_tries_every_manager_it_knows(harness: Bed) -> None:
+@agent_test
+async def test_an_agent_tries_every_manager_it_knows(harness: AgentHarness) -> None:
     harness.known_managers = ["m2:4243", "m1:4243"]
     await harness.start_manager("m1")
     harness.start_agent()
     await harness.until(lambda: harness.manager.hellos)
 
 
-@on_one_machine
-async def test_tasks_and_routes_outlive_all_managers(harness: Bed) -> None:
+@agent_test
+async def test_tasks_and_routes_outlive_all_managers(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(task(exit_after_s="20"), task("t2"), BALANCER)
     harness.start_agent()
@@ -90,19 +90,19 @@ async def test_tasks_and_routes_outlive_all_managers(harness: Bed) -> None:
     await harness.until_state("t1", TASK_STATE_COMPLETE)
 
 
-@on_one_machine
-async def test_routes_follow_the_balancers(harness: Bed) -> None:
+@agent_test
+async def test_routes_follow_the_balancers(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.start_agent()
     await harness.until(lambda: harness.manager.hellos)
     harness.manager.assign(BALANCER)
     await harness.until(lambda: harness.data_plane.reachable(8080))
-    harness.manager.take_away("service_endpoints", "s1")
+    harness.manager.unassign("service_endpoints", "s1")
     await harness.until(lambda: not harness.data_plane.reachable(8080))
 
 
-@on_one_machine
-async def test_a_port_that_is_taken_is_tried_again(harness: Bed) -> None:
+@agent_test
+async def test_a_port_that_is_taken_is_tried_again(harness: AgentHarness) -> None:
     harness.data_plane.taken["tcp", 8080] = "address in use"
     await harness.start_manager()
     harness.manager.assign(BALANCER)
@@ -116,8 +116,8 @@ async def test_a_port_that_is_taken_is_tried_again(harness: Bed) -> None:
     assert len(harness.data_plane.tables) == installed + 1
 
 
-@on_one_machine
-async def test_closed_ports_are_reported_once_per_session(harness: Bed) -> None:
+@agent_test
+async def test_closed_ports_are_reported_once_per_session(harness: AgentHarness) -> None:
     harness.data_plane.taken["tcp", 8080] = "address in use"
     await harness.start_manager()
     harness.manager.assign(BALANCER)
@@ -133,8 +133,8 @@ async def test_closed_ports_are_reported_once_per_session(harness: Bed) -> None:
     assert harness.manager.closed_ports == [[8080], []]
 
 
-@on_one_machine
-async def test_a_report_is_sent_again_until_it_is_acknowledged(harness: Bed) -> None:
+@agent_test
+async def test_a_report_is_sent_again_until_it_is_acknowledged(harness: AgentHarness) -> None:
     harness.manager.acknowledges = False
     await harness.start_manager()
     harness.manager.assign(task())
@@ -147,14 +147,14 @@ async def test_a_report_is_sent_again_until_it_is_acknowledged(harness: Bed) -> 
     await harness.until(lambda: ("t1", TASK_STATE_RUNNING) in harness.manager.reports)
 
 
-@on_one_machine
-async def test_a_lost_diff_restarts_the_session(harness: Bed) -> None:
+@agent_test
+async def test_a_lost_diff_restarts_the_session(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(task("t1"), task("t2"))
     harness.start_agent()
     await harness.until_state("t1", TASK_STATE_RUNNING)
     harness.manager.skip_a_version()
-    harness.manager.forget_silently("tasks", "t2")
+    harness.manager.unassign_silently("tasks", "t2")
     harness.manager.assign(task("t3"))
     await harness.until_state("t3", TASK_STATE_RUNNING)
     await harness.until(lambda: harness.runtime.running() == {"t1", "t3"})
@@ -162,20 +162,20 @@ async def test_a_lost_diff_restarts_the_session(harness: Bed) -> None:
     assert harness.runtime.starts["t1"] == 1
 
 
-@on_one_machine
-async def test_roles_and_managers_are_passed_on(harness: Bed) -> None:
+@agent_test
+async def test_roles_and_managers_are_passed_on(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.start_agent()
     await harness.until(lambda: harness.manager.heartbeats)
-    harness.manager.say(ManagerMessage(managers=Managers(api_addresses=["m2:4243", "m1:4243"])))
-    harness.manager.say(ManagerMessage(role=NODE_ROLE_MANAGER))
-    await harness.until(lambda: harness.told_roles)
-    assert harness.told_managers == [["m2:4243", "m1:4243"]]
-    assert harness.told_roles == [NODE_ROLE_MANAGER]
+    harness.manager.send(ManagerMessage(managers=Managers(api_addresses=["m2:4243", "m1:4243"])))
+    harness.manager.send(ManagerMessage(role=NODE_ROLE_MANAGER))
+    await harness.until(lambda: harness.received_roles)
+    assert harness.received_managers == [["m2:4243", "m1:4243"]]
+    assert harness.received_roles == [NODE_ROLE_MANAGER]
 
 
-@on_one_machine
-async def test_logs_are_published_for_every_requested_task(harness: Bed) -> None:
+@agent_test
+async def test_logs_are_published_for_every_requested_task(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(
         task("t1", log="one\ntwo", log_err="oops"), task("t2", log="three"), task("t3", log="no")
@@ -184,7 +184,7 @@ async def test_logs_are_published_for_every_requested_task(harness: Bed) -> None
     await harness.until(lambda: len(harness.runtime.running()) == 3)
     options = LogOptions(tail=-1, stdout=True, stderr=True)
     request = LogRequest(id="r1", task_ids=["t1", "t2", "gone"], options=options)
-    harness.manager.say(ManagerMessage(logs=request))
+    harness.manager.send(ManagerMessage(logs=request))
     await harness.until(lambda: harness.manager.log_requests_ended == ["r1"])
     found: dict[str, list[bytes]] = {"t1": [], "t2": []}
     for line in harness.manager.lines:
@@ -193,54 +193,54 @@ async def test_logs_are_published_for_every_requested_task(harness: Bed) -> None
     assert harness.manager.warnings == []
 
 
-@on_one_machine
-async def test_unreadable_logs_produce_a_warning(harness: Bed) -> None:
+@agent_test
+async def test_unreadable_logs_produce_a_warning(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(task("t1", log="one", unreadable="write-only log driver"))
     harness.start_agent()
     await harness.until_state("t1", TASK_STATE_RUNNING)
     options = LogOptions(tail=-1, stdout=True, stderr=True)
     request = LogRequest(id="r1", task_ids=["t1"], options=options)
-    harness.manager.say(ManagerMessage(logs=request))
+    harness.manager.send(ManagerMessage(logs=request))
     await harness.until(lambda: harness.manager.log_requests_ended == ["r1"])
     assert harness.manager.warnings == ["cannot read the logs of task t1: write-only log driver"]
 
 
-@on_one_machine
-async def test_a_command_runs_in_a_task_with_its_input(harness: Bed) -> None:
+@agent_test
+async def test_a_command_runs_in_a_task_with_its_input(harness: AgentHarness) -> None:
     harness.manager.stdin = [ExecInput(stdin=b"hello"), ExecInput(end=True)]
     await harness.start_manager()
     harness.manager.assign(task())
     harness.start_agent()
     await harness.until_state("t1", TASK_STATE_RUNNING)
     request = ExecRequest(id="r1", task_id="t1", argv=["cat"], stdin=True)
-    harness.manager.say(ManagerMessage(exec=request))
+    harness.manager.send(ManagerMessage(exec=request))
     await harness.until(lambda: harness.manager.output and harness.manager.output[-1].exited)
     assert harness.manager.output[0].request_id == "r1"
     assert harness.manager.output[1].stdout == b"hello"
 
 
-@on_one_machine
-async def test_a_command_that_cannot_run_returns_an_error(harness: Bed) -> None:
+@agent_test
+async def test_a_command_that_cannot_run_returns_an_error(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(task())
     harness.start_agent()
     await harness.until_state("t1", TASK_STATE_RUNNING)
     request = ExecRequest(id="r1", task_id="t1", argv=["no-such-program"])
-    harness.manager.say(ManagerMessage(exec=request))
+    harness.manager.send(ManagerMessage(exec=request))
     await harness.until(lambda: harness.manager.output and harness.manager.output[-1].error)
     assert "no-such-program" in harness.manager.output[-1].error
     assert harness.manager.heartbeats
 
 
-@on_one_machine
-async def test_an_agent_measures_the_requested_tasks(harness: Bed) -> None:
+@agent_test
+async def test_an_agent_measures_the_requested_tasks(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.start_agent()
     await harness.until(lambda: harness.manager.heartbeats)
     harness.manager.assign(task("t1"))
     await harness.until_state("t1", TASK_STATE_RUNNING)
-    harness.manager.say(ManagerMessage(usage=UsageRequest(id="q1", task_ids=["t1", "unknown"])))
+    harness.manager.send(ManagerMessage(usage=UsageRequest(id="q1", task_ids=["t1", "unknown"])))
     await harness.until(lambda: harness.manager.usages)
     (report,) = harness.manager.usages
     assert report.request_id == "q1"
@@ -249,8 +249,10 @@ async def test_an_agent_measures_the_requested_tasks(harness: Bed) -> None:
     assert usage.at_ms
 
 
-@on_one_machine
-async def test_an_agent_leaves_a_leader_whose_protocol_versions_it_lacks(harness: Bed) -> None:
+@agent_test
+async def test_an_agent_leaves_a_leader_whose_protocol_versions_it_lacks(
+    harness: AgentHarness,
+) -> None:
     await harness.start_manager()
     harness.manager.protocols = to_wire({**SUPPORTED, "dispatcher": VersionRange(9, 9)})
     harness.start_agent()

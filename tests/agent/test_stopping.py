@@ -11,8 +11,8 @@ from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ON_FAILURE,
 )
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING
-from tests.agent.bed import on_one_machine, task
-from tests.agent.test_pods import begin, container, of, pod
+from tests.agent.bed import agent_test, task
+from tests.agent.test_pods import begin, container, container_status, pod
 
 NOTHING = Dependencies({}, {}, {})
 
@@ -23,7 +23,7 @@ async def seconds_until_stopped(harness, task_id):
     return harness.clock.monotonic() - began
 
 
-@on_one_machine
+@agent_test
 async def test_orphans_get_their_own_grace_periods_concurrently(harness):
     for task_id in ("a", "b"):
         orphan = task(task_id, stop_s="25")
@@ -36,7 +36,7 @@ async def test_orphans_get_their_own_grace_periods_concurrently(harness):
     assert await seconds_until_stopped(harness, "b") < 1
 
 
-@on_one_machine
+@agent_test
 async def test_an_orphaned_pod_is_not_killed_because_one_container_has_exited(harness):
     await harness.runtime.prepare(pod(container("done"), container("db", stop_s="5")), NOTHING)
     await harness.runtime.start("t1", "db")
@@ -58,10 +58,10 @@ def test_a_container_that_does_not_record_its_grace_period(has_spec, expected_s)
         )
         assert harness.clock.monotonic() - began == pytest.approx(expected_s)
 
-    on_one_machine(scenario)()
+    agent_test(scenario)()
 
 
-@on_one_machine
+@agent_test
 async def test_an_interrupted_task_has_failed_despite_exit_code_0(harness):
     await begin(harness, task())
     await harness.until_state("t1", TASK_STATE_RUNNING)
@@ -71,20 +71,25 @@ async def test_an_interrupted_task_has_failed_despite_exit_code_0(harness):
     assert (status.exit_code, status.error) == (0, "it was stopped from outside the swarm")
 
 
-@on_one_machine
+@agent_test
 async def test_an_interrupted_container_of_a_pod_is_restarted_on_failure(harness):
     await begin(harness, pod(container("main"), restart=CONTAINER_RESTART_ON_FAILURE))
     await harness.until_state("t1", TASK_STATE_RUNNING)
     harness.runtime.interrupt("t1", "main")
-    await harness.until(lambda: of(harness, "main").restarts == 1 and of(harness, "main").ready)
+    await harness.until(
+        lambda: (
+            container_status(harness, "main").restarts == 1
+            and container_status(harness, "main").ready
+        )
+    )
     assert harness.manager.state("t1") == TASK_STATE_RUNNING
 
 
-@on_one_machine
+@agent_test
 async def test_an_interrupted_init_container_does_not_count_as_done(harness):
     inits = (container("migrate"),)
     await begin(harness, pod(container("main"), inits=inits, restart=CONTAINER_RESTART_NEVER))
-    await harness.until(lambda: of(harness, "migrate").run_id)
+    await harness.until(lambda: container_status(harness, "migrate").run_id)
     harness.runtime.interrupt("t1", "migrate")
     await harness.until_state("t1", TASK_STATE_FAILED)
     assert not harness.runtime.starts["t1/main"]

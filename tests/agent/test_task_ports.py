@@ -26,8 +26,8 @@ from swarmpy.pb.types_pb2 import (
     PortBinding,
     PortConfig,
 )
-from tests.agent.bed import on_one_machine
-from tests.agent.test_overlays import neighbour, net, on_net, run_on_net
+from tests.agent.bed import agent_test
+from tests.agent.test_overlays import add_member, net, on_net, run_on_net
 
 HOST = "10.0.0.2"
 PORT = NodePort(HOST, "tcp", 40000)
@@ -45,10 +45,10 @@ def service(*, plaintext=False, has_backend=True):
     return ServiceEndpoints(id="s", frontends=frontends, plaintext=plaintext)
 
 
-async def start(harness, *rows):
+async def start(harness, *assignments):
     harness.overlay.tunnels_task_ports = True
-    other = neighbour(harness)
-    await run_on_net(harness, net(), on_net(), *rows)
+    other = add_member(harness)
+    await run_on_net(harness, net(), on_net(), *assignments)
     return other
 
 
@@ -73,21 +73,21 @@ def test_encryption_wins_when_two_services_share_a_port():
 
 
 def test_a_peer_stays_ready_while_its_daemon_restarts():
-    def heard(key, *, is_ready):
+    def gossiped(key, *, is_ready):
         return {(TUNNEL_ENDS, "n2"): announcement("n2", HOST, key, is_ready=is_ready)}
 
     hosts = {"n2": HOST}
-    peers = next_peers({}, hosts, heard(b"a", is_ready=False), ())
+    peers = next_peers({}, hosts, gossiped(b"a", is_ready=False), ())
     assert peers == {"n2": Peer(HOST, HOST, b"a", is_ready=False)}
-    peers = next_peers(peers, hosts, heard(b"a", is_ready=True), ())
+    peers = next_peers(peers, hosts, gossiped(b"a", is_ready=True), ())
     peers = next_peers(peers, hosts, {}, {"n2"})
-    peers = next_peers(peers, hosts, heard(b"b", is_ready=False), ())
+    peers = next_peers(peers, hosts, gossiped(b"b", is_ready=False), ())
     assert peers == {"n2": Peer(HOST, HOST, b"b", is_ready=True)}
     assert next_peers(peers, {**hosts, "successor": HOST}, {}, {"n2"}) == {}
     assert next_peers(peers, {}, {}, ()) == {}
 
 
-@on_one_machine
+@agent_test
 async def test_a_member_may_connect_directly_until_it_announces_its_tunnel(harness):
     other = await start(harness, service())
     await harness.clock.sleep(SYNC_S + GRACE_S + 2 * CHECK_S)
@@ -103,7 +103,7 @@ async def test_a_member_may_connect_directly_until_it_announces_its_tunnel(harne
     assert set(harness.overlay.task_ports.preshared) == {b"key"}
 
 
-@on_one_machine
+@agent_test
 async def test_a_backend_stays_routed_for_a_while_after_it_is_gone(harness):
     await start(harness, service(plaintext=True))
     await harness.clock.sleep(SYNC_S + ANNOUNCEMENTS_S + 1)
@@ -115,7 +115,7 @@ async def test_a_backend_stays_routed_for_a_while_after_it_is_gone(harness):
     assert harness.overlay.task_ports.remote == {}
 
 
-@on_one_machine
+@agent_test
 async def test_the_ports_of_an_unready_task_are_routed_for_port_forwarding(harness):
     other = await start(harness)
     other.put_all(list(unready_endpoints([bound(state=TASK_STATE_STARTING)])))
@@ -127,12 +127,12 @@ async def test_the_ports_of_an_unready_task_are_routed_for_port_forwarding(harne
 def test_a_starting_agent_keeps_the_tunnels_until_gossip_knows_the_backends_node(
     member_after_s, announcement_after_s
 ):
-    @on_one_machine
+    @agent_test
     async def scenario(harness):
         harness.overlay.tunnels_task_ports = True
         await run_on_net(harness, net(), on_net(), service())
         await harness.clock.sleep(member_after_s)
-        other = neighbour(harness)
+        other = add_member(harness)
         await harness.clock.sleep(announcement_after_s)
         assert harness.overlay.task_ports is None
         other.put_all([announcement("n2", HOST, b"key", is_ready=True)])

@@ -8,18 +8,18 @@ from swarmpy.agent.tasks.task_step import next_step
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.container.step import (
     AwaitExit,
-    Nothing,
+    Idle,
+    ObservedState,
     Prepare,
     Remove,
     Report,
-    Seen,
     Start,
     Step,
     Stop,
     Wait,
     retry_delay_s,
 )
-from swarmpy.core.model.task import may_become
+from swarmpy.core.model.task import is_valid_transition
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import (
@@ -43,15 +43,15 @@ from swarmpy.pb.types_pb2 import (
 NOW = 1_000_000
 PORTS = (PortBinding(target=80, host_port=32768),)
 
-MADE = Container("t1", "c1", running=False)
+CREATED = Container("t1", "c1", running=False)
 UP = Container("t1", "c1", running=True)
-CHECKED = Container("t1", "c1", running=True, healthy=False)
+STARTING = Container("t1", "c1", running=True, healthy=False)
 HEALTHY = Container("t1", "c1", running=True, healthy=True)
-SICK = Container("t1", "c1", running=True, healthy=False, unhealthy=True)
+UNHEALTHY = Container("t1", "c1", running=True, healthy=False, unhealthy=True)
 DONE = Container("t1", "c1", running=False, exit=Exit(0))
-BROKEN = Container("t1", "c1", running=False, exit=Exit(3))
-HOGGED = Container("t1", "c1", running=False, exit=Exit(137, oom_killed=True))
-SICK_AND_GONE = Container("t1", "c1", running=False, exit=Exit(0), healthy=False, unhealthy=True)
+CRASHED = Container("t1", "c1", running=False, exit=Exit(3))
+OOM_KILLED = Container("t1", "c1", running=False, exit=Exit(137, oom_killed=True))
+EXITED_UNHEALTHY = Container("t1", "c1", running=False, exit=Exit(0), healthy=False, unhealthy=True)
 
 
 def task(desired: TaskState.ValueType = TASK_STATE_RUNNING, **fields: Any) -> Task:
@@ -59,7 +59,7 @@ def task(desired: TaskState.ValueType = TASK_STATE_RUNNING, **fields: Any) -> Ta
     return Task(id="t1", spec=spec, desired_state=desired, **fields)
 
 
-def computing() -> Task:
+def gpu_task() -> Task:
     """Return a task that requests a GPU and should stop."""
     row = task(TASK_STATE_SHUTDOWN)
     row.spec.containers[0].device_requests.add(count=1, capabilities=["gpu"])
@@ -70,10 +70,12 @@ def step(
     state: TaskState.ValueType,
     container: Container | None = None,
     wanted: Task | None = None,
-    **seen: Any,
+    **observed: Any,
 ) -> Step:
     status = TaskStatus(state=state)
-    return next_step(wanted or task(), Seen(status=status, container=container, **seen), NOW)
+    return next_step(
+        wanted or task(), ObservedState(status=status, container=container, **observed), NOW
+    )
 
 
 def reported(found: Step) -> TaskState.ValueType:
@@ -88,28 +90,28 @@ REPORTS: dict[str, tuple[TaskState.ValueType, Container | None, Task, TaskState.
         TASK_STATE_ASSIGNED, None, task(TASK_STATE_SHUTDOWN), TASK_STATE_ACCEPTED),
     "an accepted one begins to be prepared": (
         TASK_STATE_ACCEPTED, None, task(), TASK_STATE_PREPARING),
-    "a created container is ready": (TASK_STATE_PREPARING, MADE, task(), TASK_STATE_READY),
+    "a created container is ready": (TASK_STATE_PREPARING, CREATED, task(), TASK_STATE_READY),
     "one that runs without a health check is running": (
         TASK_STATE_READY, UP, task(), TASK_STATE_RUNNING),
     "one with a health check is starting first": (
-        TASK_STATE_READY, CHECKED, task(), TASK_STATE_STARTING),
+        TASK_STATE_READY, STARTING, task(), TASK_STATE_STARTING),
     "and running once it is healthy": (TASK_STATE_STARTING, HEALTHY, task(), TASK_STATE_RUNNING),
     "a container found running continues": (TASK_STATE_ACCEPTED, UP, task(), TASK_STATE_RUNNING),
     "one that ended with code 0 is complete": (
         TASK_STATE_RUNNING, DONE, task(), TASK_STATE_COMPLETE),
-    "one that ended otherwise has failed": (TASK_STATE_RUNNING, BROKEN, task(), TASK_STATE_FAILED),
+    "one that ended otherwise has failed": (TASK_STATE_RUNNING, CRASHED, task(), TASK_STATE_FAILED),
     "one found ended is reported as well": (
-        TASK_STATE_READY, BROKEN, task(), TASK_STATE_FAILED),
-    "one out of memory has failed": (TASK_STATE_RUNNING, HOGGED, task(), TASK_STATE_FAILED),
+        TASK_STATE_READY, CRASHED, task(), TASK_STATE_FAILED),
+    "one out of memory has failed": (TASK_STATE_RUNNING, OOM_KILLED, task(), TASK_STATE_FAILED),
     "one that was unhealthy has failed, whatever its code": (
-        TASK_STATE_RUNNING, SICK_AND_GONE, task(), TASK_STATE_FAILED),
+        TASK_STATE_RUNNING, EXITED_UNHEALTHY, task(), TASK_STATE_FAILED),
     "a container that is gone has failed": (TASK_STATE_RUNNING, None, task(), TASK_STATE_FAILED),
     "a running task with an unstarted container has failed": (
-        TASK_STATE_RUNNING, MADE, task(), TASK_STATE_FAILED),
+        TASK_STATE_RUNNING, CREATED, task(), TASK_STATE_FAILED),
     "a stopped one is shut down": (
-        TASK_STATE_RUNNING, BROKEN, task(TASK_STATE_SHUTDOWN), TASK_STATE_SHUTDOWN),
+        TASK_STATE_RUNNING, CRASHED, task(TASK_STATE_SHUTDOWN), TASK_STATE_SHUTDOWN),
     "one that never started needs no stopping": (
-        TASK_STATE_READY, MADE, task(TASK_STATE_SHUTDOWN), TASK_STATE_SHUTDOWN),
+        TASK_STATE_READY, CREATED, task(TASK_STATE_SHUTDOWN), TASK_STATE_SHUTDOWN),
     "nor one without a container": (
         TASK_STATE_PREPARING, None, task(TASK_STATE_REMOVE), TASK_STATE_SHUTDOWN),
 }  # fmt: skip
@@ -131,18 +133,18 @@ STEPS: dict[str, tuple[TaskState.ValueType, Container | None, Task, Step]] = {
     "a container is created": (TASK_STATE_PREPARING, None, task(), Prepare()),
     "and recreated if it disappeared before its start": (
         TASK_STATE_READY, None, task(), Prepare()),
-    "a ready one is started": (TASK_STATE_READY, MADE, task(), Start()),
+    "a ready one is started": (TASK_STATE_READY, CREATED, task(), Start()),
     "not before its desired state is running": (
-        TASK_STATE_READY, MADE, task(TASK_STATE_READY), Nothing()),
+        TASK_STATE_READY, CREATED, task(TASK_STATE_READY), Idle()),
     "not before its time": (
-        TASK_STATE_READY, MADE, task(start_after_ms=NOW + 500), Wait(NOW + 500)),
-    "at its start time": (TASK_STATE_READY, MADE, task(start_after_ms=NOW), Start()),
+        TASK_STATE_READY, CREATED, task(start_after_ms=NOW + 500), Wait(NOW + 500)),
+    "at its start time": (TASK_STATE_READY, CREATED, task(start_after_ms=NOW), Start()),
     "a running one is left alone": (TASK_STATE_RUNNING, UP, task(), AwaitExit()),
-    "one that waits for its health as well": (TASK_STATE_STARTING, CHECKED, task(), AwaitExit()),
+    "one that waits for its health as well": (TASK_STATE_STARTING, STARTING, task(), AwaitExit()),
     "one that fails one health check stays running": (
-        TASK_STATE_RUNNING, CHECKED, task(), AwaitExit()),
+        TASK_STATE_RUNNING, STARTING, task(), AwaitExit()),
     "an unhealthy one is stopped": (
-        TASK_STATE_RUNNING, SICK, task(), Stop(4.0, "health check failed")),
+        TASK_STATE_RUNNING, UNHEALTHY, task(), Stop(4.0, "health check failed")),
     "a job's task keeps running": (
         TASK_STATE_RUNNING, UP, task(TASK_STATE_COMPLETE), AwaitExit()),
     "one without ports is stopped at once": (
@@ -154,16 +156,16 @@ STEPS: dict[str, tuple[TaskState.ValueType, Container | None, Task, Step]] = {
         TASK_STATE_RUNNING, UP,
         task(TASK_STATE_SHUTDOWN, ports=[PortConfig(target=80)], drain_s=2.5), Wait(NOW + 2500)),
     "one that was in no route does not": (
-        TASK_STATE_STARTING, CHECKED, task(TASK_STATE_SHUTDOWN, ports=[PortConfig(target=80)]),
+        TASK_STATE_STARTING, STARTING, task(TASK_STATE_SHUTDOWN, ports=[PortConfig(target=80)]),
         Stop(4.0)),
     "an ended one keeps its container": (
-        TASK_STATE_SHUTDOWN, DONE, task(TASK_STATE_SHUTDOWN), Nothing()),
+        TASK_STATE_SHUTDOWN, DONE, task(TASK_STATE_SHUTDOWN), Idle()),
     "until it is to be removed": (TASK_STATE_SHUTDOWN, DONE, task(TASK_STATE_REMOVE), Remove()),
-    "then nothing is left": (TASK_STATE_SHUTDOWN, None, task(TASK_STATE_REMOVE), Nothing()),
+    "then nothing is left": (TASK_STATE_SHUTDOWN, None, task(TASK_STATE_REMOVE), Idle()),
     "one that never ran keeps its container, too": (
-        TASK_STATE_SHUTDOWN, MADE, task(TASK_STATE_SHUTDOWN), Nothing()),
-    "unless it holds GPUs": (TASK_STATE_SHUTDOWN, MADE, computing(), Remove()),
-    "an exited one with GPUs is kept": (TASK_STATE_SHUTDOWN, DONE, computing(), Nothing()),
+        TASK_STATE_SHUTDOWN, CREATED, task(TASK_STATE_SHUTDOWN), Idle()),
+    "unless it holds GPUs": (TASK_STATE_SHUTDOWN, CREATED, gpu_task(), Remove()),
+    "an exited one with GPUs is kept": (TASK_STATE_SHUTDOWN, DONE, gpu_task(), Idle()),
     "an orphaned one that still runs is stopped": (
         TASK_STATE_ORPHANED, UP, task(TASK_STATE_SHUTDOWN), Stop(4.0)),
 }  # fmt: skip
@@ -204,7 +206,7 @@ def test_a_task_that_is_refused_is_rejected_before_its_start_and_failed_after() 
     before = step(TASK_STATE_PREPARING, None, refused="no such image")
     assert isinstance(before, Report)
     assert (before.status.state, before.status.error) == (TASK_STATE_REJECTED, "no such image")
-    assert reported(step(TASK_STATE_STARTING, MADE, refused="no")) == TASK_STATE_FAILED
+    assert reported(step(TASK_STATE_STARTING, CREATED, refused="no")) == TASK_STATE_FAILED
 
 
 def test_engine_calls_wait_for_the_back_off() -> None:
@@ -218,7 +220,7 @@ def test_an_unreachable_engine_does_not_fail_the_task() -> None:
 
 
 def test_a_task_waits_for_its_dependencies() -> None:
-    assert step(TASK_STATE_PREPARING, None, has_dependencies=False) == Nothing()
+    assert step(TASK_STATE_PREPARING, None, has_dependencies=False) == Idle()
 
 
 def test_a_running_task_reports_its_ports_and_start_time() -> None:
@@ -232,14 +234,14 @@ def test_a_running_task_reports_its_ports_and_start_time() -> None:
 def test_changed_ports_are_reported_without_a_state_change() -> None:
     moved = Container("t1", "c1", running=True, ports=PORTS)
     status = TaskStatus(state=TASK_STATE_RUNNING, since_ms=5, started_at_ms=5)
-    found = next_step(task(), Seen(status=status, container=moved), NOW)
+    found = next_step(task(), ObservedState(status=status, container=moved), NOW)
     assert isinstance(found, Report)
     assert (found.status.since_ms, tuple(found.status.ports)) == (5, PORTS)
 
 
 def test_an_exit_report_has_the_start_time_and_exit_code() -> None:
     status = TaskStatus(state=TASK_STATE_RUNNING, started_at_ms=7)
-    found = next_step(task(), Seen(status=status, container=BROKEN), NOW)
+    found = next_step(task(), ObservedState(status=status, container=CRASHED), NOW)
     assert isinstance(found, Report)
     assert found.status.started_at_ms == 7
     assert (found.status.exited, found.status.exit_code) == (True, 3)
@@ -255,10 +257,10 @@ def test_retries_grow_further_apart_up_to_a_limit() -> None:
 # --- any interleaving
 
 EVENTS = st.sampled_from(["step", "step", "exit 0", "exit 1", "sick", "well", "lose"])
-DESIRES = st.sampled_from(
+DESIRED_STATES = st.sampled_from(
     [TASK_STATE_READY, TASK_STATE_RUNNING, TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN]
 )
-LIVES = st.lists(st.tuples(EVENTS, DESIRES), max_size=30)
+HISTORIES = st.lists(st.tuples(EVENTS, DESIRED_STATES), max_size=30)
 
 
 class Engine:
@@ -269,32 +271,32 @@ class Engine:
 
     def do(self, found: Step) -> None:
         if isinstance(found, Prepare):
-            self.container = MADE
+            self.container = CREATED
         elif isinstance(found, Start):
-            self.container = CHECKED
+            self.container = STARTING
         elif isinstance(found, Stop) and self.container is not None:
-            self.container = BROKEN
+            self.container = CRASHED
         elif isinstance(found, Remove):
             self.container = None
 
-    def suffer(self, event: str) -> None:
+    def apply_event(self, event: str) -> None:
         if self.container is None or not self.container.running:
             return
-        ends = {"exit 0": DONE, "exit 1": BROKEN, "sick": SICK, "well": HEALTHY, "lose": None}
+        ends = {"exit 0": DONE, "exit 1": CRASHED, "sick": UNHEALTHY, "well": HEALTHY, "lose": None}
         self.container = ends.get(event, self.container)
 
 
 def advance(engine: Engine, wanted: Task, status: TaskStatus, now_ms: int) -> TaskStatus:
-    seen = Seen(status=status, container=engine.container, stop_since_ms=0)
-    found = next_step(wanted, seen, now_ms)
+    observed = ObservedState(status=status, container=engine.container, stop_since_ms=0)
+    found = next_step(wanted, observed, now_ms)
     engine.do(found)
     if not isinstance(found, Report):
         return status
-    assert may_become(status.state, found.status.state)
+    assert is_valid_transition(status.state, found.status.state)
     return found.status
 
 
-@given(LIVES)
+@given(HISTORIES)
 def test_states_never_regress_and_every_task_is_removed_in_the_end(
     life: list[tuple[str, TaskState.ValueType]],
 ) -> None:
@@ -302,7 +304,7 @@ def test_states_never_regress_and_every_task_is_removed_in_the_end(
     wanted = task(TASK_STATE_READY, ports=[PortConfig(target=80)])
     for event, desired in life:
         wanted.desired_state = max(wanted.desired_state, desired)
-        engine.suffer(event)
+        engine.apply_event(event)
         status = advance(engine, wanted, status, NOW)
     wanted.desired_state = TASK_STATE_REMOVE
     for _ in range(10):

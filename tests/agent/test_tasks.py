@@ -16,10 +16,10 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_STARTING,
     FileReference,
 )
-from tests.agent.bed import STATE, Bed, on_one_machine, task
+from tests.agent.bed import STATE, AgentHarness, agent_test, task
 
 
-async def running(harness: Bed, *tasks: Task) -> None:
+async def running(harness: AgentHarness, *tasks: Task) -> None:
     """Start everything, with these tasks assigned, and wait until t1 runs."""
     await harness.start_manager()
     harness.manager.assign(*tasks or [task()])
@@ -27,8 +27,8 @@ async def running(harness: Bed, *tasks: Task) -> None:
     await harness.until_state("t1", TASK_STATE_RUNNING)
 
 
-@on_one_machine
-async def test_an_assigned_task_runs_and_reports_its_ports(harness: Bed) -> None:
+@agent_test
+async def test_an_assigned_task_runs_and_reports_its_ports(harness: AgentHarness) -> None:
     await running(harness, task(port=80))
     status = harness.manager.statuses["t1"]
     assert [(port.target, port.host_port) for port in status.ports] == [(80, 32768)]
@@ -39,8 +39,8 @@ async def test_an_assigned_task_runs_and_reports_its_ports(harness: Bed) -> None
     )
 
 
-@on_one_machine
-async def test_a_task_with_a_health_check_runs_once_it_is_healthy(harness: Bed) -> None:
+@agent_test
+async def test_a_task_with_a_health_check_runs_once_it_is_healthy(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(task(health=True, healthy_after_s="5"))
     harness.start_agent()
@@ -50,16 +50,16 @@ async def test_a_task_with_a_health_check_runs_once_it_is_healthy(harness: Bed) 
     assert 4.5 < harness.clock.monotonic() - began < 5.5
 
 
-@on_one_machine
-async def test_an_unhealthy_task_is_stopped_and_fails(harness: Bed) -> None:
+@agent_test
+async def test_an_unhealthy_task_is_stopped_and_fails(harness: AgentHarness) -> None:
     await running(harness, task(health=True, unhealthy_after_s="5"))
     await harness.until_state("t1", TASK_STATE_FAILED)
     assert harness.manager.statuses["t1"].error == "health check failed"
     assert not harness.runtime.running()
 
 
-@on_one_machine
-async def test_the_exit_status_is_reported(harness: Bed) -> None:
+@agent_test
+async def test_the_exit_status_is_reported(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(
         task("good", exit_after_s="1"),
@@ -74,8 +74,8 @@ async def test_the_exit_status_is_reported(harness: Bed) -> None:
     assert "memory" in harness.manager.statuses["greedy"].error
 
 
-@on_one_machine
-async def test_a_rejected_task_reports_the_engine_error(harness: Bed) -> None:
+@agent_test
+async def test_a_rejected_task_reports_the_engine_error(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(task(image="missing"), task("t2", refuse_start="no such program"))
     harness.start_agent()
@@ -85,9 +85,9 @@ async def test_a_rejected_task_reports_the_engine_error(harness: Bed) -> None:
     assert "no such program" in harness.manager.statuses["t2"].error
 
 
-@on_one_machine
+@agent_test
 async def test_the_start_time_is_honored_despite_clock_skew(
-    harness: Bed,
+    harness: AgentHarness,
 ) -> None:
     harness.clock.skew_s = -3600.0
     harness.manager.skew_ms = 3_600_000
@@ -101,39 +101,39 @@ async def test_the_start_time_is_honored_despite_clock_skew(
     assert 4.0 < harness.clock.monotonic() - began < 6.0
 
 
-@on_one_machine
-async def test_a_stopped_task_serves_until_it_has_left_the_routes(harness: Bed) -> None:
+@agent_test
+async def test_a_stopped_task_serves_until_it_has_left_the_routes(harness: AgentHarness) -> None:
     await running(harness, task(port=80))
     harness.manager.assign(task(port=80, desired=TASK_STATE_SHUTDOWN))
     await harness.clock.sleep(0.9)
     assert harness.runtime.running() == {"t1"}
-    harness.manager.say(ManagerMessage(left=LeftTasks(ids=["t1", "unknown"])))
+    harness.manager.send(ManagerMessage(left=LeftTasks(ids=["t1", "unknown"])))
     await harness.clock.sleep(0.9)
     assert not harness.runtime.running()
     await harness.until_state("t1", TASK_STATE_SHUTDOWN)
     assert [one.task_id for one in await harness.runtime.containers()] == ["t1"]
 
 
-@on_one_machine
-async def test_a_removed_task_leaves_nothing(harness: Bed) -> None:
+@agent_test
+async def test_a_removed_task_leaves_nothing(harness: AgentHarness) -> None:
     await running(harness)
     harness.manager.assign(task(desired=TASK_STATE_REMOVE))
     await harness.until_state("t1", TASK_STATE_SHUTDOWN)
-    harness.manager.take_away("tasks", "t1")
+    harness.manager.unassign("tasks", "t1")
     await harness.until(lambda: not harness.disk.list_dir(STATE / "tasks"))
     assert await harness.runtime.containers() == []
 
 
-@on_one_machine
-async def test_an_unassigned_task_is_stopped_and_removed(harness: Bed) -> None:
+@agent_test
+async def test_an_unassigned_task_is_stopped_and_removed(harness: AgentHarness) -> None:
     await running(harness)
-    harness.manager.take_away("tasks", "t1")
+    harness.manager.unassign("tasks", "t1")
     await harness.until(lambda: not harness.disk.list_dir(STATE / "tasks"))
     assert await harness.runtime.containers() == []
 
 
-@on_one_machine
-async def test_a_pull_is_cancelled_when_the_task_is_stopped(harness: Bed) -> None:
+@agent_test
+async def test_a_pull_is_cancelled_when_the_task_is_stopped(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(task(prepare_s="1000"))
     harness.start_agent()
@@ -142,15 +142,15 @@ async def test_a_pull_is_cancelled_when_the_task_is_stopped(harness: Bed) -> Non
     await harness.until_state("t1", TASK_STATE_SHUTDOWN)
 
 
-@on_one_machine
-async def test_a_container_that_vanishes_has_failed(harness: Bed) -> None:
+@agent_test
+async def test_a_container_that_vanishes_has_failed(harness: AgentHarness) -> None:
     await running(harness)
     harness.runtime.lose("t1")
     await harness.until_state("t1", TASK_STATE_FAILED)
 
 
-@on_one_machine
-async def test_an_engine_outage_fails_no_task(harness: Bed) -> None:
+@agent_test
+async def test_an_engine_outage_fails_no_task(harness: AgentHarness) -> None:
     await running(harness)
     harness.runtime.available = False
     harness.manager.assign(task(), task("t2"))
@@ -161,8 +161,10 @@ async def test_an_engine_outage_fails_no_task(harness: Bed) -> None:
     assert harness.runtime.starts["t1"] == 1
 
 
-@on_one_machine
-async def test_a_task_waits_for_its_secret_which_never_reaches_the_disk(harness: Bed) -> None:
+@agent_test
+async def test_a_task_waits_for_its_secret_which_never_reaches_the_disk(
+    harness: AgentHarness,
+) -> None:
     wanted = task()
     wanted.spec.containers[0].secrets.append(
         FileReference(id="s1", name="password", target="/run/secrets/password")
@@ -185,8 +187,8 @@ async def test_a_task_waits_for_its_secret_which_never_reaches_the_disk(harness:
     assert not any(b"letmein" in harness.disk.read(STATE / "tasks" / name) for name in files)
 
 
-@on_one_machine
-async def test_a_task_does_not_start_before_it_is_checkpointed(harness: Bed) -> None:
+@agent_test
+async def test_a_task_does_not_start_before_it_is_checkpointed(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.disk.make_dir(STATE / "tasks")
     harness.disk.fail()
@@ -199,8 +201,8 @@ async def test_a_task_does_not_start_before_it_is_checkpointed(harness: Bed) -> 
     await harness.until_state("t1", TASK_STATE_RUNNING)
 
 
-@on_one_machine
-async def test_an_agent_that_restarts_keeps_its_containers(harness: Bed) -> None:
+@agent_test
+async def test_an_agent_that_restarts_keeps_its_containers(harness: AgentHarness) -> None:
     await running(harness, task(exit_after_s="30"))
     await harness.stop_agent()
     assert harness.runtime.running() == {"t1"}
@@ -209,8 +211,8 @@ async def test_an_agent_that_restarts_keeps_its_containers(harness: Bed) -> None
     assert harness.runtime.starts["t1"] == 1
 
 
-@on_one_machine
-async def test_a_restarted_agent_resumes_without_a_manager(harness: Bed) -> None:
+@agent_test
+async def test_a_restarted_agent_resumes_without_a_manager(harness: AgentHarness) -> None:
     await running(harness, task(port=80), task("t2"))
     harness.manager.assign(task(port=80, desired=TASK_STATE_SHUTDOWN))
     await harness.clock.sleep(0.1)
@@ -223,8 +225,8 @@ async def test_a_restarted_agent_resumes_without_a_manager(harness: Bed) -> None
     assert harness.runtime.starts["t2"] == 1
 
 
-@on_one_machine
-async def test_tasks_lost_in_a_power_failure_are_reported_as_failed(harness: Bed) -> None:
+@agent_test
+async def test_tasks_lost_in_a_power_failure_are_reported_as_failed(harness: AgentHarness) -> None:
     await running(harness)
     await harness.stop_agent()
     harness.runtime.crash()
@@ -233,8 +235,10 @@ async def test_tasks_lost_in_a_power_failure_are_reported_as_failed(harness: Bed
     await harness.until_state("t1", TASK_STATE_FAILED)
 
 
-@on_one_machine
-async def test_orphaned_containers_are_removed_after_the_first_full_set(harness: Bed) -> None:
+@agent_test
+async def test_orphaned_containers_are_removed_after_the_first_full_set(
+    harness: AgentHarness,
+) -> None:
     await harness.runtime.prepare(task("stray"), Dependencies({}, {}, {}))
     await harness.runtime.start("stray")
     harness.start_agent()

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 
 import pytest
 
-from swarmpy.agent.network.diagnostics import Trials
-from swarmpy.agent.network.dns import Names
-from swarmpy.agent.network.routes import Routes
-from swarmpy.core.dns.zone import Book
+from swarmpy.agent.network.diagnostics import ConnectivityChecker
+from swarmpy.agent.network.dns import DnsSync
+from swarmpy.agent.network.routes import RouteSync
+from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.ports import NO_ANSWER, REFUSED
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import NotFound, Unavailable
-from swarmpy.interfaces import Dependencies, Place
+from swarmpy.interfaces import Dependencies, ProbeOrigin
 from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeRequest
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec
@@ -27,28 +27,30 @@ GATEWAY, WEB = "10.1.0.254", "10.1.0.200"
 NETWORKS = {"front": Network(id="front", subnet="10.1.0.0/24", spec=NetworkSpec(name="shop_front"))}
 
 
-class Answers:
+class ScriptedProber:
     """A `ConnectivityProber` with scripted results."""
 
     def __init__(self, results: Mapping[str, str], named: frozenset[str] | None) -> None:
-        self.places: set[Place] = set()
-        self._said = results
-        self._named = named
+        self.origins: set[ProbeOrigin] = set()
+        self._errors = results
+        self._addresses = named
 
-    async def call(self, place: Place, host: str, port: int) -> str:
-        self.places.add(place)
-        if self._said.get(host) == "away":
+    async def call(self, place: ProbeOrigin, host: str, port: int) -> str:
+        self.origins.add(place)
+        if self._errors.get(host) == "away":
             raise Unavailable("root is required")
-        return self._said.get(host, "")
+        return self._errors.get(host, "")
 
-    async def look_up(self, place: Place, server: str, port: int, name: str) -> frozenset[str]:
-        self.places.add(place)
-        if self._named is None:
+    async def look_up(
+        self, place: ProbeOrigin, server: str, port: int, name: str
+    ) -> frozenset[str]:
+        self.origins.add(place)
+        if self._addresses is None:
             raise NotFound(NO_ANSWER)
-        return self._named
+        return self._addresses
 
 
-async def tried(
+async def run_checks(
     results: Mapping[str, str],
     named: frozenset[str] | None = frozenset({WEB}),
     *,
@@ -62,13 +64,15 @@ async def tried(
     await runtime.prepare(own, Dependencies({}, {}, {}))
     if runs:
         await runtime.start(own.id)
-    names = Names(FakeNameServer(), "n1", "10.0.0.1", NETWORKS)
-    names.book, names.tasks = Book([service("web", "", {"front": 200}, [11])], [own]), [own]
-    asking = Answers(results, named)
-    trials = Trials(asking, runtime, Routes(FakeDataPlane()), names, NETWORKS, "10.0.0.1")
-    found = await trials.run(ProbeRequest(), "n1")
+    names = DnsSync(FakeNameServer(), "n1", "10.0.0.1", NETWORKS)
+    names.zone, names.tasks = Zone([service("web", "", {"front": 200}, [11])], [own]), [own]
+    prober = ScriptedProber(results, named)
+    checker = ConnectivityChecker(
+        prober, runtime, RouteSync(FakeDataPlane()), names, NETWORKS, "10.0.0.1"
+    )
+    found = await checker.run(ProbeRequest(), "n1")
     assert (found.from_id, found.to_id) == ("n1", "n1")
-    assert asking.places <= {Place("10.1.0.77", pid=1)}
+    assert prober.origins <= {ProbeOrigin("10.1.0.77", pid=1)}
     return {one.purpose: one for one in found.ports}, list(found.untried)
 
 
@@ -93,16 +97,16 @@ async def tried(
 async def test_a_failed_check_reports_its_reason(
     results: dict[str, str], named: set[str] | None, errors: dict[str, str]
 ) -> None:
-    found, left_out = await tried(results, None if named is None else frozenset(named))
+    found, skipped = await run_checks(results, None if named is None else frozenset(named))
     assert {purpose: one.error for purpose, one in found.items()} == errors
     assert all(one.HasField("stream_s") is not bool(one.error) for one in found.values())
     assert found["names"].address == f"{GATEWAY}:53"
     assert (found["names"].about, found["virtual"].about) == ("shop_front", "web")
-    assert not left_out
+    assert not skipped
 
 
 async def test_a_check_that_cannot_run_is_skipped() -> None:
-    found, left_out = await tried({WEB: "away"})
-    assert ([*found], left_out) == (["names"], ["root is required"])
-    found, left_out = await tried({}, runs=False)
-    assert (found, left_out) == ({}, ["the engine reports no running container at 10.1.0.77"])
+    found, skipped = await run_checks({WEB: "away"})
+    assert ([*found], skipped) == (["names"], ["root is required"])
+    found, skipped = await run_checks({}, runs=False)
+    assert (found, skipped) == ({}, ["the engine reports no running container at 10.1.0.77"])

@@ -9,7 +9,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
-from tests.agent.bed import Bed, on_one_machine, task
+from tests.agent.bed import AgentHarness, agent_test, task
 
 
 def data(*, removing: bool = False) -> Volume:
@@ -18,14 +18,14 @@ def data(*, removing: bool = False) -> Volume:
 
 
 def with_data() -> Task:
-    row = task()
-    row.spec.containers[0].mounts.add(source="data", target="/data")
-    row.volumes["data"] = "v0"
-    return row
+    assigned = task()
+    assigned.spec.containers[0].mounts.add(source="data", target="/data")
+    assigned.volumes["data"] = "v0"
+    return assigned
 
 
-@on_one_machine
-async def test_a_task_waits_for_the_volume_it_refers_to(harness: Bed) -> None:
+@agent_test
+async def test_a_task_waits_for_the_volume_it_refers_to(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(with_data())
     harness.start_agent()
@@ -38,8 +38,8 @@ async def test_a_task_waits_for_the_volume_it_refers_to(harness: Bed) -> None:
     assert harness.runtime.volumes == {"v0": "data-db-0"}
 
 
-@on_one_machine
-async def test_a_marked_volume_is_removed_once_unused_and_reported(harness: Bed) -> None:
+@agent_test
+async def test_a_marked_volume_is_removed_once_unused_and_reported(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.manager.assign(data(), with_data())
     harness.start_agent()
@@ -56,9 +56,9 @@ async def test_a_marked_volume_is_removed_once_unused_and_reported(harness: Bed)
     assert harness.manager.volumes_removed == [["v0"]]
 
 
-@on_one_machine
+@agent_test
 async def test_a_returning_node_removes_the_volume_and_reports_it_in_each_session(
-    harness: Bed,
+    harness: AgentHarness,
 ) -> None:
     await harness.start_manager()
     harness.manager.assign(data(removing=True))
@@ -71,8 +71,8 @@ async def test_a_returning_node_removes_the_volume_and_reports_it_in_each_sessio
     await harness.until(lambda: len(harness.manager.volumes_removed) == 2)
 
 
-@on_one_machine
-async def test_an_unassigned_volume_is_not_removed(harness: Bed) -> None:
+@agent_test
+async def test_an_unassigned_volume_is_not_removed(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.runtime.volumes["v9"] = "other-data"
     harness.start_agent()
@@ -80,9 +80,9 @@ async def test_an_unassigned_volume_is_not_removed(harness: Bed) -> None:
     assert harness.runtime.volumes == {"v9": "other-data"}
 
 
-@on_one_machine
+@agent_test
 async def test_the_inventory_is_sent_on_change_and_only_to_a_leader_that_accepts_it(
-    harness: Bed,
+    harness: AgentHarness,
 ) -> None:
     harness.runtime.volumes["v0"] = "data"
     await harness.start_manager()
@@ -99,8 +99,8 @@ async def test_the_inventory_is_sent_on_change_and_only_to_a_leader_that_accepts
     assert harness.manager.inventories == [["v0"], []]
 
 
-@on_one_machine
-async def test_templates_in_labels_and_driver_options_are_expanded(harness: Bed) -> None:
+@agent_test
+async def test_templates_in_labels_and_driver_options_are_expanded(harness: AgentHarness) -> None:
     volume = data()
     volume.spec.labels.update({"owner": "{{.Service.Name}}", "earlier": "not a {{template"})
     volume.spec.options["device"] = ":/export/{{.Task.Slot}}"
@@ -113,8 +113,10 @@ async def test_templates_in_labels_and_driver_options_are_expanded(harness: Bed)
     assert dict(spec.options) == {"device": ":/export/1"}
 
 
-@on_one_machine
-async def test_expanded_driver_options_must_meet_the_pod_security_standard(harness: Bed) -> None:
+@agent_test
+async def test_expanded_driver_options_must_meet_the_pod_security_standard(
+    harness: AgentHarness,
+) -> None:
     volume, confined = data(), with_data()
     volume.spec.options.update({"type": "nfs", "o": '{{"bind"}}', "device": "/srv"})
     confined.pod_security = "baseline"

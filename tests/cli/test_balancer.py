@@ -20,7 +20,9 @@ def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> No
     assert dict(row.spec.selector) == {"app": "web", "color": "blue"}
     ports = [(p.port, p.target, p.target_name, p.published, p.publish) for p in row.spec.ports]
     assert ports == [(80, 0, "http", 8080, True), (53, 5353, "", 0, True), (132, 0, "", 0, False)]
-    assert [(one.network, list(one.aliases)) for one in row.spec.networks] == [("back", ["site"])]
+    assert [(item.network, list(item.aliases)) for item in row.spec.networks] == [
+        ("back", ["site"])
+    ]
     assert row.spec.mode == ENDPOINT_MODE_DNS
     assert row.spec.affinity_s
     assert row.spec.client_address == CLIENT_ADDRESS_LOCAL_ONLY
@@ -40,13 +42,13 @@ def test_select_replaces_the_selector(run: Run, control: FakeControl) -> None:
 def test_weights_are_set_replaced_and_cleared(run: Run, control: FakeControl) -> None:
     run("balancer", "create", "front", "-s", "app=web", "--weight", "version=a=b:9")
     (row,) = control.rows["load_balancers"].values()
-    assert [(one.label, one.value, one.weight) for one in row.spec.weights] == [
+    assert [(item.label, item.value, item.weight) for item in row.spec.weights] == [
         ("version", "a=b", 9)
     ]
     done = run("balancer", "weigh", "front", "version=1:3", "version=2:0")
     assert done.stdout == "front: 2 tasks\n"
     (row,) = control.rows["load_balancers"].values()
-    assert [(one.value, one.weight) for one in row.spec.weights] == [("1", 3), ("2", 0)]
+    assert [(item.value, item.weight) for item in row.spec.weights] == [("1", 3), ("2", 0)]
     run("balancer", "weigh", "front")
     (row,) = control.rows["load_balancers"].values()
     assert not row.spec.weights

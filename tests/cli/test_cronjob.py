@@ -8,7 +8,7 @@ from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
 
 
-def only(control: FakeControl) -> CronJob:
+def only_cron_job(control: FakeControl) -> CronJob:
     [row] = control.rows["cron_jobs"].values()
     assert isinstance(row, CronJob)
     return row
@@ -22,7 +22,7 @@ def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> No
         "--active-deadline", "1h", "--ttl-after-finish", "1d", "-e", "A=1", "--", "dump", "all",
     )  # fmt: skip
     assert result.exit_code == 0, result.output
-    row = only(control)
+    row = only_cron_job(control)
     assert result.stdout == f"{row.id} nightly\n"
     spec, job = row.spec, row.spec.job
     assert (spec.schedule, spec.time_zone) == ("30 3 * * *", "Europe/Berlin")
@@ -36,13 +36,13 @@ def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> No
 
 def test_update_applies_the_given_flags(run: Run, control: FakeControl) -> None:
     assert run("cronjob", "create", "@hourly", "backup:2", "--suspend", "-e", "A=1").exit_code == 0
-    assert only(control).spec.suspend
+    assert only_cron_job(control).spec.suspend
     result = run(
         "cronjob", "update", "backup", "--schedule", "@daily", "--image", "backup:3", "--env-rm",
         "A", "--env-add", "B=2", "--failed-history", "5", "--no-suspend", "--args", "dump all",
     )  # fmt: skip
     assert result.stdout == "backup\n", result.output
-    spec = only(control).spec
+    spec = only_cron_job(control).spec
     assert (spec.schedule, spec.failed_history, spec.suspend) == ("@daily", 5, False)
     [container] = spec.job.task.containers
     assert (container.image, dict(container.environment)) == ("backup:3", {"B": "2"})
@@ -52,10 +52,10 @@ def test_update_applies_the_given_flags(run: Run, control: FakeControl) -> None:
 def test_a_cron_job_is_suspended_resumed_run_and_removed(run: Run, control: FakeControl) -> None:
     run("cronjob", "create", "@hourly", "backup:2")
     assert run("cronjob", "suspend", "backup").stdout == "backup\n"
-    assert only(control).spec.suspend
+    assert only_cron_job(control).spec.suspend
     assert "suspended" in run("cronjob", "ls").stdout
     run("cronjob", "resume", "backup")
-    assert not only(control).spec.suspend
+    assert not only_cron_job(control).spec.suspend
     assert run("cronjob", "run", "backup", "--detach").exit_code == 0
     listed = run("cronjob", "runs", "backup").stdout
     assert "manual" in listed

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy.errors import Locked, OutcomeUnknown
-from swarmpy.security.backup_file import ClosedBackup
+from swarmpy.security.backup_file import EncryptedBackup
 from swarmpy.security.operator_keys import UNLOCK_KEY
 from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
@@ -73,7 +73,7 @@ def test_a_backup_is_encrypted_under_a_key_that_is_shown_once(run: Run, tmp_path
     result = run("backup", str(file))
     assert result.exit_code == 0, result.output
     key = result.stdout.split()[-1]
-    assert ClosedBackup("b", file.read_bytes()).open(key).index == 7
+    assert EncryptedBackup("b", file.read_bytes()).open(key).index == 7
     again = run("backup", str(file))
     assert again.exit_code == 6
     assert "already exists" in again.stderr
@@ -87,7 +87,7 @@ def test_a_backup_takes_a_passphrase_from_stdin(run: Run, tmp_path: Path) -> Non
     result = run("backup", str(file), "--passphrase", stdin="open sesame\n")
     assert result.exit_code == 0, result.output
     assert "SWMBAK" not in result.stdout
-    assert ClosedBackup("b", file.read_bytes()).open("open sesame").term == 2
+    assert EncryptedBackup("b", file.read_bytes()).open("open sesame").term == 2
 
 
 @pytest.mark.parametrize(

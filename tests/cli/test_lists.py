@@ -73,7 +73,7 @@ def test_node_ls_marks_the_leader(populated: Run) -> None:
 
 def test_json_keeps_numbers_and_uses_enum_names(populated: Run) -> None:
     services = json.loads(populated("service", "ls", "--format", "json").stdout)
-    service = next(one for one in services if one["spec"]["name"] == "web")
+    service = next(item for item in services if item["spec"]["name"] == "web")
     assert service["spec"]["replicated"]["replicas"] == 1
     assert (service["running"], service["wanted"]) == (1, 1)
     [task] = json.loads(populated("task", "ls", "--format", "json").stdout)
@@ -156,12 +156,12 @@ def test_network_inspect_shows_attached_tasks(populated: Run, control: FakeContr
 
 
 def test_network_create_applies_flags_and_inspect_shows_them(run: Run) -> None:
-    made = run("network", "create", "lan", "--opt", "mtu=1400", "-o", "encrypted=false")
-    assert made.exit_code == 0, made.output
+    created = run("network", "create", "lan", "--opt", "mtu=1400", "-o", "encrypted=false")
+    assert created.exit_code == 0, created.output
     shown = yaml.safe_load(run("network", "inspect", "lan").stdout)
     assert (shown["spec"]["mtu_bytes"], shown["spec"]["encrypted"]) == (1400, False)
     assert shown["attached"] == []
-    by_id = run("network", "inspect", made.stdout.strip()[:6])
+    by_id = run("network", "inspect", created.stdout.strip()[:6])
     assert yaml.safe_load(by_id.stdout) == shown
     assert "no network has a name or an ID" in run("network", "inspect", "nowhere").output
     assert run("network", "create", "six", "--subnet", "fd00:5::/64", "--ipv6").exit_code == 0

@@ -10,10 +10,10 @@ from typer.testing import CliRunner
 
 from swarmpy.cli.main import app
 from swarmpy.client.local import LocalClient
-from swarmpy.core.scheduler.taint import shown
+from swarmpy.core.scheduler.taint import format_taint
 from swarmpy.daemon import bootstrap, dev
 from swarmpy.daemon.diagnostics.doctor import Finding
-from swarmpy.daemon.keys.key_choice import NO_WISH
+from swarmpy.daemon.keys.key_choice import DEFAULT_KEY_OPTIONS
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.errors import TokenRefused
 from swarmpy.pb.local_pb2 import GetStatusResponse
@@ -43,7 +43,7 @@ def daemon_calls(monkeypatch: pytest.MonkeyPatch) -> DaemonCalls:
     def record(name: str) -> Any:
         def called(*args: Any, **flags: Any) -> Any:
             calls.append((name, *args, *flags.values()))
-            return bootstrap.Prepared(args[0]) if name.startswith("prepare") else None
+            return bootstrap.PreparedNode(args[0]) if name.startswith("prepare") else None
 
         return called
 
@@ -67,10 +67,10 @@ def test_init_starts_the_daemon_and_shows_how_to_join(
                       "--generic-resource", "gpu=2", "--default-addr-pool", "10.20.0.0/16",
                       "--dispatcher-heartbeat", "5s")  # fmt: skip
     assert result.exit_code == 0, result.output
-    [(_, settings, wish, *of_the_swarm), started] = daemon_calls
+    [(_, settings, key_options, *cluster_args), started] = daemon_calls
     assert started == ("start", settings)
-    assert (wish, of_the_swarm) == (
-        NO_WISH,
+    assert (key_options, cluster_args) == (
+        DEFAULT_KEY_OPTIONS,
         [False, ClusterSpec(heartbeat_s=5, address_pools=["10.20.0.0/16"])],
     )
     assert isinstance(settings, Settings)
@@ -103,9 +103,9 @@ def test_start_uses_the_saved_settings(
     daemon_calls: DaemonCalls, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(LocalClient, "status", lambda _: GetStatusResponse(ready=True))
-    nobody = invoke("start", "--state-dir", str(tmp_path))
-    assert (nobody.exit_code, daemon_calls) == (1, [])
-    assert "swarmpy init" in nobody.stderr
+    no_node = invoke("start", "--state-dir", str(tmp_path))
+    assert (no_node.exit_code, daemon_calls) == (1, [])
+    assert "swarmpy init" in no_node.stderr
     settings = Settings(state_dir=tmp_path, advertise_address="192.0.2.7")
     save(settings, LocalDisk())
     assert invoke("start", "--state-dir", str(tmp_path)).exit_code == 0
@@ -205,7 +205,7 @@ def test_nodes_are_drained_labelled_promoted_and_removed(run: Run, control: Fake
     assert not beta.spec.labels
     tainted = run("node", "update", "beta", "--taint-add", "dedicated=db:no-execute")
     assert tainted.exit_code == 0
-    assert [shown(taint) for taint in beta.spec.taints] == ["dedicated=db:no-execute"]
+    assert [format_taint(taint) for taint in beta.spec.taints] == ["dedicated=db:no-execute"]
     assert "effect: no-execute" in run("node", "inspect", "beta").stdout
     assert run("node", "update", "beta", "--taint-rm", "dedicated").exit_code == 0
     assert not beta.spec.taints
@@ -245,7 +245,7 @@ def test_rebalance_moves_tasks(run: Run, control: FakeControl) -> None:
 def test_draining_a_node_with_bound_volumes_requires_confirmation(
     run: Run, control: FakeControl
 ) -> None:
-    beta = next(node for node in control.rows["nodes"].values() if _is(node, "beta"))
+    beta = next(node for node in control.rows["nodes"].values() if _has_hostname(node, "beta"))
     spec = VolumeSpec(name="data-db-0", scope=VOLUME_SCOPE_SLOT)
     control.put("volumes", Volume(spec=spec, node_ids=[beta.id]))
     for args in (["node", "drain", "beta"], ["node", "update", "--availability", "drain", "beta"]):
@@ -268,5 +268,5 @@ def test_drain_warns_about_node_local_volumes(run: Run, control: FakeControl) ->
     assert result.exit_code == 0
 
 
-def _is(node: Node, hostname: str) -> bool:
+def _has_hostname(node: Node, hostname: str) -> bool:
     return node.description.hostname == hostname

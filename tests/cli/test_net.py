@@ -149,8 +149,8 @@ def test_a_local_problem_is_reported_with_its_remedy(
     run: Run, control: FakeControl, port: PortProbe, expected: str
 ) -> None:
     _, b = ids(control)
-    well = PortProbe(purpose="names", address="10.2.0.254:53", about="back", stream_s=0.001)
-    control.probes = [NodeProbe(from_id=b, to_id=b, ports=[well])]
+    healthy = PortProbe(purpose="names", address="10.2.0.254:53", about="back", stream_s=0.001)
+    control.probes = [NodeProbe(from_id=b, to_id=b, ports=[healthy])]
     shown = run("net", "doctor")
     assert shown.exit_code == 0
     assert "✔ 1 of 1 DNS, service and published port checks passed" in shown.stdout

@@ -15,7 +15,7 @@ def test_a_password_comes_from_stdin_and_is_never_printed(run: Run, control: Fak
     assert done.exit_code == 0, done.output
     assert control.passwords == [b"hush-4711"]
     shown = [done, run("registry", "ls"), run("registry", "ls", "--format", "json")]
-    assert all("hush" not in one.output for one in shown)
+    assert all("hush" not in result.output for result in shown)
     assert run("registry", "ls", "-q").stdout == "r.example\n"
     assert run("registry", "rm", "r.example").exit_code == 0
     gone = run("registry", "rm", "r.example")
@@ -29,12 +29,12 @@ def test_keys_come_from_files_literals_and_env_files(
     (tmp_path / "d").mkdir()
     (tmp_path / "d" / "app.conf").write_text("one")
     (tmp_path / "x.env").write_text("LEVEL=debug\n# nothing\n")
-    made = run(
+    created = run(
         "config", "create", "app", "--from-file", str(tmp_path / "d"), "--from-file",
         f"other={tmp_path / 'd' / 'app.conf'}", "--from-literal", "a=b=c", "--from-env-file",
         str(tmp_path / "x.env"),
     )  # fmt: skip
-    assert made.exit_code == 0, made.output
+    assert created.exit_code == 0, created.output
     [row] = control.rows["configs"].values()
     assert dict(row.spec.entries) == {
         "app.conf": b"one", "other": b"one", "a": b"b=c", "LEVEL": b"debug"

@@ -25,7 +25,7 @@ class Terminal(io.StringIO):
         return True
 
 
-def shown(monkeypatch: pytest.MonkeyPatch, columns: int) -> list[str]:
+def render_lines(monkeypatch: pytest.MonkeyPatch, columns: int) -> list[str]:
     """Render the table on a terminal of the given width and return its lines."""
     terminal = Terminal()
     monkeypatch.setattr("sys.stdout", terminal)
@@ -38,7 +38,7 @@ def shown(monkeypatch: pytest.MonkeyPatch, columns: int) -> list[str]:
 def test_a_message_that_does_not_fit_is_printed_below_its_row(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    head, first, second, *why = shown(monkeypatch, 40)
+    head, first, second, *why = render_lines(monkeypatch, 40)
     assert head.split() == ["ID", "IMAGE"]
     assert first.startswith("t8f3k2m9x0q1  registry.example.com/"), "IDs are never truncated"
     assert first.endswith("…")
@@ -47,6 +47,6 @@ def test_a_message_that_does_not_fit_is_printed_below_its_row(
 
 
 def test_a_wide_terminal_shows_each_row_on_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
-    _, first, second = shown(monkeypatch, 120)
+    _, first, second = render_lines(monkeypatch, 120)
     assert first.split() == list(ROWS[0][:2])
     assert second.endswith(ROWS[1][2])

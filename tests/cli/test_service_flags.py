@@ -24,9 +24,16 @@ def test_tolerations_and_dependencies_are_added_and_removed(run: Run, control: F
     assert spec.revisions_kept == 3
     waits = [(wait.service, wait.condition) for wait in spec.depends_on]
     assert waits == [("db", DEPENDENCY_CONDITION_HEALTHY), ("hub", DEPENDENCY_CONDITION_STARTED)]
-    gone = ("--toleration-rm", "repair", "--depends-on-rm", "db", "--depends-on-add", "hub:healthy")
-    assert run("service", "update", "demo", *gone, "-d").exit_code == 0
-    assert [one.key for one in only_spec(control).task.placement.tolerations] == ["dedicated"]
+    removals = (
+        "--toleration-rm",
+        "repair",
+        "--depends-on-rm",
+        "db",
+        "--depends-on-add",
+        "hub:healthy",
+    )
+    assert run("service", "update", "demo", *removals, "-d").exit_code == 0
+    assert [item.key for item in only_spec(control).task.placement.tolerations] == ["dedicated"]
     assert [wait.service for wait in only_spec(control).depends_on] == ["hub"]
     for args in (["--toleration", "a=b:never"], ["--depends-on", "db:ready"]):
         assert run("service", "create", "demo", *args).exit_code == 2

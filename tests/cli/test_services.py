@@ -184,8 +184,8 @@ def test_logs_are_merged_and_an_unresponsive_node_causes_a_warning(
 def test_logs_accept_docker_flags(run: Run, control: FakeControl) -> None:
     service = control.store_service(web(replicas=1))
     [task] = control.tasks_of(service)
-    habits = ["--no-trunc", "--no-task-ids", "--details", "--tail", "all"]
-    result = run("service", "logs", "web", *habits, "--since", "2026-01-02T13:23:37Z")
+    docker_flags = ["--no-trunc", "--no-task-ids", "--details", "--tail", "all"]
+    result = run("service", "logs", "web", *docker_flags, "--since", "2026-01-02T13:23:37Z")
     assert result.stdout == "web.1@beta | hello 1\n"
     result = run("service", "logs", "web", "--no-resolve")
     assert result.stdout == f"{task.id}@{task.node_id} | hello 1\n"
@@ -210,9 +210,9 @@ def test_an_invalid_manifest_reports_every_error_with_its_position(
     manifest.write_text("services:\n  web:\n    image: demo\n    prots: []\n    imagine: x\n")
     result = run("stack", "deploy", "-c", str(manifest), "shop")
     assert result.exit_code == 2
-    faults = [line for line in result.stderr.splitlines() if line.startswith("error: ")]
-    assert len(faults) == 2
-    assert all(f"{manifest}:" in fault for fault in faults)
+    errors = [line for line in result.stderr.splitlines() if line.startswith("error: ")]
+    assert len(errors) == 2
+    assert all(f"{manifest}:" in error for error in errors)
 
 
 def test_why_shows_every_filter_on_every_node_once_for_similar_tasks(

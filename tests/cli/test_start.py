@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from typer.testing import CliRunner
 
-from swarmpy.cli.diagnose.faults import GOSSIP_REMEDY, faults_of
+from swarmpy.cli.diagnose.faults import GOSSIP_REMEDY, path_problems
 from swarmpy.cli.local import readiness
 from swarmpy.cli.main import app
 from swarmpy.client.local import LocalClient
@@ -46,7 +46,7 @@ def test_exit_codes(conditions, default_code, code_with_timeout, monkeypatch, tm
         result = CliRunner().invoke(app, ["start", "--state-dir", str(tmp_path), *flags])
         assert result.exit_code == code, result.output
         assert ("✔" in result.output) == status.ready
-        assert all(one.message in result.output for one in conditions[-1:])
+        assert all(item.message in result.output for item in conditions[-1:])
 
 
 def test_a_node_token_from_an_older_manager_is_revoked(run, control):
@@ -58,8 +58,8 @@ def test_a_node_token_from_an_older_manager_is_revoked(run, control):
 
 def test_a_lost_address_is_not_reported_as_a_closed_port():
     probe, nodes = NodeProbe(from_id="a", to_id="b"), {"a": Node(id="a"), "b": Node(id="b")}
-    assert [fault.remedy for fault in faults_of(probe, nodes)] == [GOSSIP_REMEDY]
+    assert [problem.remedy for problem in path_problems(probe, nodes)] == [GOSSIP_REMEDY]
     nodes["b"] = Node(id="b", description=NodeDescription(missing_addresses=["10.0.0.2"]))
-    [fault] = faults_of(probe, nodes)
-    assert "no longer has the address 10.0.0.2" in fault.what
-    assert "--advertise-addr" in fault.remedy
+    [problem] = path_problems(probe, nodes)
+    assert "no longer has the address 10.0.0.2" in problem.description
+    assert "--advertise-addr" in problem.remedy

@@ -18,7 +18,7 @@ from swarmpy.pb.types_pb2 import (
 EXIT = "it ended with exit code 1"
 
 
-def standing(state: TaskState.ValueType, reason: str) -> Progress:
+def progress_with(state: TaskState.ValueType, reason: str) -> Progress:
     is_up = state == TASK_STATE_RUNNING
     task = TaskProgress("t", "web.1", state, reason, "n", served=is_up, unplaced=False)
     service = ServiceProgress(
@@ -31,11 +31,11 @@ def standing(state: TaskState.ValueType, reason: str) -> Progress:
 
 def test_a_repeated_failure_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
     again = [
-        standing(TASK_STATE_FAILED, EXIT),
-        standing(TASK_STATE_PREPARING, BEFORE + EXIT),
-        standing(TASK_STATE_STARTING, BEFORE + EXIT),
+        progress_with(TASK_STATE_FAILED, EXIT),
+        progress_with(TASK_STATE_PREPARING, BEFORE + EXIT),
+        progress_with(TASK_STATE_STARTING, BEFORE + EXIT),
     ]
-    _print_lines(iter([*again, *again, standing(TASK_STATE_RUNNING, "")]))
+    _print_lines(iter([*again, *again, progress_with(TASK_STATE_RUNNING, "")]))
     assert capsys.readouterr().out.splitlines() == [
         f"web: 0/1 running, web.1 failed: {EXIT}",
         "web: 1/1 running",

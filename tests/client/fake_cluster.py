@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Any
 
-from swarmpy.core.cluster.settings import take_over
+from swarmpy.core.cluster.settings import merge_settings
 from swarmpy.errors import WrongState
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.keys_pb2 import BackupContent
@@ -30,7 +30,7 @@ class FakeCluster(FakeSwarm):
         if request.HasField("autolock"):
             self.cluster.spec.autolock = request.autolock
             self.key = request.unlock_key if request.autolock else ""
-        take_over(self.cluster.spec, request.settings)
+        merge_settings(self.cluster.spec, request.settings)
         return self.cluster
 
     async def GetUnlockKey(self, request: Any, context: Any) -> api.UnlockKey:

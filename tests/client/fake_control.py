@@ -112,7 +112,7 @@ class FakeControl(
         node.spec.labels.update(request.labels_add)
         for label in request.labels_remove:
             node.spec.labels.pop(label, None)
-        kept = [one for one in node.spec.taints if one.key not in request.taints_remove]
+        kept = [taint for taint in node.spec.taints if taint.key not in request.taints_remove]
         del node.spec.taints[:]
         node.spec.taints.extend([*kept, *request.taints_add])
         if request.HasField("maintenance"):
@@ -141,10 +141,10 @@ class FakeControl(
         service.spec.CopyFrom(request.spec)
         service.spec_version += 1
         service.ClearField("rollout")
-        answer = Service()
-        answer.CopyFrom(self.put("services", service))
+        response = Service()
+        response.CopyFrom(self.put("services", service))
         self.run_tasks(service)
-        return answer
+        return response
 
     async def ScaleService(self, request: Any, context: Any) -> Service:
         self.called("ScaleService")
@@ -369,8 +369,10 @@ class FakeControl(
 
     async def Logs(self, request: Any, context: Any) -> AsyncIterator[api.LogsResponse]:
         self.called("Logs")
-        one = self.rows["tasks"].get(request.target)
-        tasks = [one] if one else self.tasks_of(self.find("services", request.target))
+        target_task = self.rows["tasks"].get(request.target)
+        tasks = (
+            [target_task] if target_task else self.tasks_of(self.find("services", request.target))
+        )
         lines = [
             LogLine(task_id=task.id, node_id=task.node_id, at_ms=index, data=b"hello %d" % index)
             for index, task in enumerate(tasks, start=1)

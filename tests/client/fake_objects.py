@@ -6,7 +6,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from swarmpy.core.auth.rbac import USER, rule_for
+from swarmpy.core.auth.rbac import USER_PREFIX, rule_for
 from swarmpy.errors import AlreadyExists
 from swarmpy.manager.api.objects import TABLES as KINDS
 from swarmpy.pb import control_pb2 as api
@@ -20,7 +20,7 @@ from tests.client.fake_swarm import FakeSwarm
 class FakeObjects(FakeSwarm):
     async def ApplyObjects(self, request: Any, context: Any) -> api.ApplyObjectsResponse:
         self.called("ApplyObjects")
-        answer = api.ApplyObjectsResponse()
+        response = api.ApplyObjectsResponse()
         for spec in request.stacks:
             stack = self.put("stacks", Stack(name=spec.name))
             for service in spec.services:
@@ -28,10 +28,10 @@ class FakeObjects(FakeSwarm):
                 if not is_new and request.mode == api.APPLY_MODE_CREATE:
                     raise AlreadyExists.named("service", service.name)
                 action = "created" if is_new else "unchanged"
-                answer.changes.add(kind="service", name=service.name, action=action)
+                response.changes.add(kind="service", name=service.name, action=action)
                 if is_new:
-                    answer.services.append(self.store_service(service, stack.id))
-        return answer
+                    response.services.append(self.store_service(service, stack.id))
+        return response
 
     async def CertifyAccount(self, request: Any, context: Any) -> api.CertifyAccountResponse:
         self.called("CertifyAccount")
@@ -39,7 +39,9 @@ class FakeObjects(FakeSwarm):
         authority = Authority.create("c1", now_s)
         certificate_pem = authority.sign(
             request.csr_pem,
-            node_id=self.find("accounts", request.account.removeprefix(USER).replace(":", "_")).id,
+            node_id=self.find(
+                "accounts", request.account.removeprefix(USER_PREFIX).replace(":", "_")
+            ).id,
             role=NODE_ROLE_UNSPECIFIED,
             cluster_id="c1",
             ttl_s=request.ttl_s or 3600,
@@ -77,13 +79,13 @@ class FakeObjects(FakeSwarm):
 
     async def DeleteObjects(self, request: Any, context: Any) -> api.DeleteObjectsResponse:
         self.called("DeleteObjects")
-        answer = api.DeleteObjectsResponse()
-        for one in request.objects:
-            table = KINDS[one.kind]
-            rows = self.named(table, one.name)
-            answer.changes.add(
-                kind=one.kind, name=one.name, action="removed" if rows else "missing"
+        response = api.DeleteObjectsResponse()
+        for target in request.objects:
+            table = KINDS[target.kind]
+            rows = self.named(table, target.name)
+            response.changes.add(
+                kind=target.kind, name=target.name, action="removed" if rows else "missing"
             )
             for row in () if request.dry_run else rows:
                 self.drop(table, row.id)
-        return answer
+        return response

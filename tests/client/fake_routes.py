@@ -24,7 +24,7 @@ SHOP = Route(
     ),
 )
 TASK = Task(id="t1", service_name="shop_web", slot=1)
-BEHIND = ServiceEndpoints(
+ENDPOINTS = ServiceEndpoints(
     id="s1",
     name="shop_web",
     frontends=[
@@ -56,7 +56,7 @@ class FakeRoutes(FakeSwarm):
 
     async def ExplainUrl(self, request: Any, context: Any) -> api.UrlExplanation:
         self.called("ExplainUrl")
-        explanation = explain_url(request, ingress_table([SHOP], [BEHIND]))
+        explanation = explain_url(request, ingress_table([SHOP], [ENDPOINTS]))
         explanation.upstreams.append(self._upstream())
         explanation.tasks.append(TASK)
         return explanation

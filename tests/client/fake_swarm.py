@@ -104,14 +104,14 @@ class FakeSwarm:
         row.updated_at_ms = now_ms
         self.rows[table][row.id] = row
         change = api.WatchChange(**{TABLES[table]: row})
-        self._tell(api.WatchBatch(index=self.index, changes=[change]))
+        self._notify(api.WatchBatch(index=self.index, changes=[change]))
         return row
 
     def drop(self, table: str, row_id: str) -> None:
         self.index += 1
         del self.rows[table][row_id]
         change = api.WatchChange(removed=api.RemovedRow(table=table, id=row_id))
-        self._tell(api.WatchBatch(index=self.index, changes=[change]))
+        self._notify(api.WatchBatch(index=self.index, changes=[change]))
 
     def end_watches(self, error: SwarmPyError | None = None) -> None:
         """End every watch, as when a manager goes down."""
@@ -122,7 +122,7 @@ class FakeSwarm:
     def watchers(self) -> int:
         return len(self.queues)
 
-    def _tell(self, batch: api.WatchBatch) -> None:
+    def _notify(self, batch: api.WatchBatch) -> None:
         for queue in self.queues:
             queue.put_nowait(batch)
 
@@ -147,10 +147,10 @@ class FakeSwarm:
             raise AlreadyExists.named("service", spec.name)
         service = Service(spec=spec, spec_version=1, stack_id=stack_id, ports_allocated=True)
         service.ports.extend(spec.endpoint.ports)
-        answer = Service()
-        answer.CopyFrom(self.put("services", service))
+        response = Service()
+        response.CopyFrom(self.put("services", service))
         self.run_tasks(service)
-        return answer
+        return response
 
     def services_in(self, stack: str) -> list[Service]:
         stack_id = self.find("stacks", stack).id if stack else ""
@@ -162,9 +162,9 @@ class FakeSwarm:
 
     def run_tasks(self, service: Service) -> None:
         """Create tasks as the `fake` label specifies, and shut down those of the old spec."""
-        fate = service.spec.labels.get("fake", "")
-        if fate.startswith("rolled back: "):
-            message = fate.removeprefix("rolled back: ")
+        outcome = service.spec.labels.get("fake", "")
+        if outcome.startswith("rolled back: "):
+            message = outcome.removeprefix("rolled back: ")
             service.spec_version += 1
             service.rollout.CopyFrom(
                 RolloutStatus(state=ROLLOUT_STATE_ROLLED_BACK, message=message)
@@ -181,16 +181,16 @@ class FakeSwarm:
         }
         for slot in range(1, service.spec.replicated.replicas + 1):
             if slot not in live:
-                self._run_slot(service, slot, fate)
+                self._run_slot(service, slot, outcome)
 
-    def _run_slot(self, service: Service, slot: int, fate: str) -> None:
-        kind, _, why = fate.partition(": ")
+    def _run_slot(self, service: Service, slot: int, outcome: str) -> None:
+        kind, _, reason = outcome.partition(": ")
         match kind:
             case "":
                 self.put("tasks", self.new_task(service, slot, TASK_STATE_RUNNING))
             case "pending":
                 task = self.new_task(service, slot, TASK_STATE_PENDING)
-                task.node_id, task.pending_reason = "", why
+                task.node_id, task.pending_reason = "", reason
                 self.put("tasks", task)
             case "preparing":
                 task = self.new_task(service, slot, TASK_STATE_PREPARING)
@@ -199,9 +199,9 @@ class FakeSwarm:
             case "failing":
                 for _ in range(3):
                     task = self.put("tasks", self.new_task(service, slot, TASK_STATE_RUNNING))
-                    self.end_task(task, TASK_STATE_FAILED, why)
+                    self.end_task(task, TASK_STATE_FAILED, reason)
             case _:
-                raise AssertionError(fate)
+                raise AssertionError(outcome)
 
     def new_task(self, service: Service, slot: int, state: Any) -> Task:
         nodes = list(self.rows["nodes"])

@@ -32,17 +32,17 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert (await client.rotate_ca(pause=True)).ca_rotation.paused
     assert (await client.backup()).index == 7
     token = await client.create_token(NODE_ROLE_MANAGER, ttl_s=60, uses=3)
-    assert [one.uses_left for one in await client.tokens()] == [3]
+    assert [item.uses_left for item in await client.tokens()] == [3]
     await client.revoke_token(token.token.id)
     service = await client.create_service(web())
     await client.update_service("web", web(replicas=3), version=service.version)
-    assert [one.number for one in await client.revisions("web")] == [1, 2]
+    assert [item.number for item in await client.revisions("web")] == [1, 2]
     await client.rollback("web")
     assert (await client.pause("web")).paused
     assert not (await client.resume("web")).paused
     assert (await client.restart("web")).spec.task.force_update == 1
     assert (await client.scale("web", 1)).spec.replicated.replicas == 1
-    assert [one.id for one in (await client.services()).services] == [service.id]
+    assert [item.id for item in (await client.services()).services] == [service.id]
     assert (await client.service("web")).id == service.id
     assert [task.slot for task in await client.tasks(service="web")] == [1]
     assert (await client.task("web.1")).service_id == service.id
@@ -54,47 +54,47 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     cron_job = await client.create_cron_job(nightly())
     await client.update_cron_job("nightly", nightly(), version=cron_job.version)
     run = await client.run_cron_job("nightly")
-    assert [one.active for one in await client.cron_jobs()] == [1]
-    assert [one.id for one in (await client.cron_job("nightly")).runs] == [run.id]
+    assert [item.active for item in await client.cron_jobs()] == [1]
+    assert [item.id for item in (await client.cron_job("nightly")).runs] == [run.id]
     await client.remove_cron_job("nightly")
     await client.create_config("motd", b"hello", labels={"a": "b"})
     await client.create_secret("key", b"hush")
-    assert await client.create_configs(ConfigSpec(name=one) for one in "ab") == ["id-a", "id-b"]
+    assert await client.create_configs(ConfigSpec(name=item) for item in "ab") == ["id-a", "id-b"]
     assert await client.create_secrets([SecretSpec(name="c")]) == ["id-c"]
     assert (await client.update_config("motd", b"hello")).spec.name == "motd"
     assert (await client.config("motd")).spec.data == b"hello"
     await client.update_secret("key", entries={"a": b"hush"})
     assert not (await client.secret("key")).spec.entries
     await client.login_registry("registry.example", "me", "hush")
-    assert [one.username for one in await client.registries()] == ["me"]
+    assert [item.username for item in await client.registries()] == ["me"]
     await client.logout_registry("registry.example")
     await client.create_network(NetworkSpec(name="back"))
-    assert [one.spec.data for one in await client.configs()] == [b"hello"]
-    assert [one.spec.data for one in await client.secrets()] == [b""]
-    assert [one.subnet for one in await client.networks()] == ["10.128.0.0/24"]
+    assert [item.spec.data for item in await client.configs()] == [b"hello"]
+    assert [item.spec.data for item in await client.secrets()] == [b""]
+    assert [item.subnet for item in await client.networks()] == ["10.128.0.0/24"]
     await client.remove_config("motd")
     await client.remove_secret("key")
     await client.remove_network("back")
     balancer = await client.create_load_balancer(LoadBalancerSpec(name="front"))
     spec = LoadBalancerSpec(name="front", selector={"app": "web"})
     assert (await client.update_load_balancer(spec)).id == balancer.id
-    assert [one.tasks_ready for one in await client.load_balancers()] == [2]
+    assert [item.tasks_ready for item in await client.load_balancers()] == [2]
     assert (await client.load_balancer("front")).load_balancer.spec == spec
     await client.remove_load_balancer("front")
     volume = await client.create_volume(VolumeSpec(name="data"))
-    assert [one.volume.id for one in await client.volumes()] == [volume.id]
+    assert [item.volume.id for item in await client.volumes()] == [volume.id]
     assert (await client.volume("data")).volume.id == volume.id
     assert (await client.reattach_volume("data", "n2")).node_ids == ["n2"]
     assert not (await client.resolve_images(["web:1"])).errors
     await client.remove_volume("data")
-    answer = await client.deploy(StackSpec(name="shop", services=[web("shop_web")]))
-    assert [change.action for change in answer.changes] == ["created"]
-    assert [one.tasks_running for one in await client.stacks()] == [2]
-    assert [one.number for one in await client.stack_revisions("shop")] == [1]
+    response = await client.deploy(StackSpec(name="shop", services=[web("shop_web")]))
+    assert [change.action for change in response.changes] == ["created"]
+    assert [item.tasks_running for item in await client.stacks()] == [2]
+    assert [item.number for item in await client.stack_revisions("shop")] == [1]
     assert len((await client.stack("shop")).tasks) == 2
     blog = StackSpec(name="blog", services=[web("blog_web")])
-    made = await client.apply_objects(ApplyObjectsRequest(stacks=[blog]))
-    assert [change.action for change in made.changes] == ["created"]
+    applied = await client.apply_objects(ApplyObjectsRequest(stacks=[blog]))
+    assert [change.action for change in applied.changes] == ["created"]
     control.put("accounts", Account(spec=AccountSpec(name="blog_writer")))
     assert (await client.certify_account("blog_writer")).pem.count(b"BEGIN CERTIFICATE") == 2
     assert (await client.check_access()).allowed
@@ -103,13 +103,13 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     async def request():
         yield b"hi"
 
-    assert [one.data async for one in client.port_forward("web.1", 80, request())] == [b"", b"HI"]
-    assert [one.user for one in await client.credentials("blog:writer")] == ["blog:writer"]
+    assert [item.data async for item in client.port_forward("web.1", 80, request())] == [b"", b"HI"]
+    assert [item.user for item in await client.credentials("blog:writer")] == ["blog:writer"]
     assert (await client.revoke_credential("3f")).credential.id == "3f"
-    gone = await client.delete_objects([ObjectName(kind="service", name="blog_web")])
-    assert [change.action for change in gone] == ["removed"]
-    assert [piece async for piece in client.logs("shop_web")]
-    assert [piece async for piece in client.exec("shop_web.1", ["true"])]
+    deleted = await client.delete_objects([ObjectName(kind="service", name="blog_web")])
+    assert [change.action for change in deleted] == ["removed"]
+    assert [chunk async for chunk in client.logs("shop_web")]
+    assert [chunk async for chunk in client.exec("shop_web.1", ["true"])]
     async for _ in client.watch():
         break
     await client.remove_stack("shop")
@@ -120,7 +120,7 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     await client.remove_node("beta", force=True)
     assert len((await client.nodes()).nodes) == 1
     assert not (await client.explain_network()).probes
-    assert [one.tasks_ready for one in await client.routes()] == [1]
+    assert [item.tasks_ready for item in await client.routes()] == [1]
     assert (await client.route("shop_web")).troubles
     assert len((await client.ingress()).nodes) == 2
     assert "shop_web" in (await client.explain_url("shop.example/cart")).summary
@@ -149,9 +149,9 @@ async def test_an_update_from_a_stale_version_is_a_conflict(client: Client) -> N
 
 async def test_exec_sends_stdin_and_returns_output(client: Client) -> None:
     await client.create_service(web(replicas=1))
-    said = b""
+    stdout = b""
     async for output in client.exec("web.1", ["cat"], stdin=b"hello"):
-        said += output.stdout
-    assert said == b"cat\nHELLO"
+        stdout += output.stdout
+    assert stdout == b"cat\nHELLO"
     assert output.exited
     assert output.exit_code == 0

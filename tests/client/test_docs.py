@@ -35,8 +35,13 @@ def test_every_block_of_the_guide_runs(tmp_path: Path) -> None:
             check=False,
         )
     assert done.returncode == 0, done.stderr
-    for said in ("alpha 10.0.0.2 leader", "3 of 3 run", "exit code 0", "created service shop_web"):
-        assert said in done.stdout
+    for expected in (
+        "alpha 10.0.0.2 leader",
+        "3 of 3 run",
+        "exit code 0",
+        "created service shop_web",
+    ):
+        assert expected in done.stdout
 
 
 def _indented(block: str) -> str:

@@ -118,6 +118,8 @@ async def test_followed_logs_resume_after_a_leader_change_and_end_with_the_servi
             raise error
 
     async with serving(Interrupted(), tmp_path / "m.sock"), client_of(tmp_path, "m") as client:
-        seen = [line async for answer in client.logs("web", follow=True) for line in answer.lines]
+        seen = [
+            line async for response in client.logs("web", follow=True) for line in response.lines
+        ]
     assert seen == lines
     assert attempts == []

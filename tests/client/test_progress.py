@@ -47,32 +47,32 @@ from swarmpy.pb.types_pb2 import (
     TaskState,
 )
 
-ASKED_AT = 50
+REQUEST_VERSION = 50
 NEW, PENDING, PREPARING = TASK_STATE_NEW, TASK_STATE_PENDING, TASK_STATE_PREPARING
 RUNNING, COMPLETE = TASK_STATE_RUNNING, TASK_STATE_COMPLETE
 FAILED, REJECTED, SHUTDOWN = TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_SHUTDOWN
 
 
 @dataclass(frozen=True)
-class T:
+class TaskCase:
     """A task in a test case."""
 
     slot: int
     state: TaskState.ValueType
     spec: int = 2
     desired: TaskState.ValueType = RUNNING
-    why: str = ""
+    pending_reason: str = ""
     error: str = ""
-    version: int = ASKED_AT + 1
+    version: int = REQUEST_VERSION + 1
     node: str = "n1"
 
 
 @dataclass(frozen=True)
-class Row:
+class Case:
     """A service's state and the expected progress."""
 
     mode: ServiceSpec
-    tasks: list[T]
+    tasks: list[TaskCase]
     done: bool = False
     running: int = 0
     failing: str = ""
@@ -92,128 +92,154 @@ def job(completions: int) -> ServiceSpec:
     return ServiceSpec(replicated_job=ReplicatedJobMode(completions=completions))
 
 
-EVERYWHERE = ServiceSpec(**{"global": GlobalMode()})  # type: ignore[arg-type]  # a keyword
+GLOBAL_MODE = ServiceSpec(**{"global": GlobalMode()})  # type: ignore[arg-type]  # a keyword
 PORT = EndpointSpec(ports=[PortConfig(target=80)])
 
-ROWS = {
-    "all run": Row(replicas(2), [T(1, RUNNING), T(2, RUNNING)], done=True, running=2),
-    "one is missing": Row(replicas(2), [T(1, RUNNING)], running=1),
-    "one starts": Row(replicas(2), [T(1, RUNNING), T(2, PREPARING)], running=1),
-    "none are wanted": Row(replicas(0), [], done=True),
-    "one too many, not yet shutting down": Row(
-        replicas(1), [T(1, RUNNING), T(2, RUNNING)], running=2
+CASES = {
+    "all run": Case(
+        replicas(2), [TaskCase(1, RUNNING), TaskCase(2, RUNNING)], done=True, running=2
     ),
-    "one too many, shutting down": Row(
-        replicas(1), [T(1, RUNNING), T(2, RUNNING, desired=SHUTDOWN)], done=True, running=1
+    "one is missing": Case(replicas(2), [TaskCase(1, RUNNING)], running=1),
+    "one starts": Case(replicas(2), [TaskCase(1, RUNNING), TaskCase(2, PREPARING)], running=1),
+    "none are wanted": Case(replicas(0), [], done=True),
+    "one too many, not yet shutting down": Case(
+        replicas(1), [TaskCase(1, RUNNING), TaskCase(2, RUNNING)], running=2
     ),
-    "an old one still runs": Row(replicas(1), [T(1, RUNNING, spec=1)]),
-    "the old one stops": Row(
+    "one too many, shutting down": Case(
         replicas(1),
-        [T(1, RUNNING, spec=1, desired=SHUTDOWN), T(1, RUNNING)],
+        [TaskCase(1, RUNNING), TaskCase(2, RUNNING, desired=SHUTDOWN)],
         done=True,
         running=1,
     ),
-    "new ones run, but the rollout continues": Row(
-        replicas(1), [T(1, RUNNING)], running=1, rollout=ROLLOUT_STATE_UPDATING
-    ),
-    "the rollout has stopped": Row(
-        replicas(1), [T(1, RUNNING)], running=1, rollout=ROLLOUT_STATE_PAUSED
-    ),
-    "ports are not allocated yet": Row(
-        replicas(1), [T(1, RUNNING)], running=1, fields={"ports_allocated": False}
-    ),
-    "a port is taken": Row(
+    "an old one still runs": Case(replicas(1), [TaskCase(1, RUNNING, spec=1)]),
+    "the old one stops": Case(
         replicas(1),
-        [T(1, NEW)],
+        [TaskCase(1, RUNNING, spec=1, desired=SHUTDOWN), TaskCase(1, RUNNING)],
+        done=True,
+        running=1,
+    ),
+    "new ones run, but the rollout continues": Case(
+        replicas(1), [TaskCase(1, RUNNING)], running=1, rollout=ROLLOUT_STATE_UPDATING
+    ),
+    "the rollout has stopped": Case(
+        replicas(1), [TaskCase(1, RUNNING)], running=1, rollout=ROLLOUT_STATE_PAUSED
+    ),
+    "ports are not allocated yet": Case(
+        replicas(1), [TaskCase(1, RUNNING)], running=1, fields={"ports_allocated": False}
+    ),
+    "a port is taken": Case(
+        replicas(1),
+        [TaskCase(1, NEW)],
         unplaced="web: port 80 is taken",
         fields={"ports_allocated": False, "allocation_error": "port 80 is taken"},
     ),
-    "all unschedulable": Row(
+    "all unschedulable": Case(
         replicas(2),
-        [T(1, PENDING, why="needs 2 cpus"), T(2, PENDING, why="needs 2 cpus")],
+        [
+            TaskCase(1, PENDING, pending_reason="needs 2 cpus"),
+            TaskCase(2, PENDING, pending_reason="needs 2 cpus"),
+        ],
         unplaced="web.1: needs 2 cpus",
     ),
-    "one is unschedulable, another is starting": Row(
-        replicas(2), [T(1, PENDING, why="needs 2 cpus"), T(2, PREPARING)]
+    "one is unschedulable, another is starting": Case(
+        replicas(2), [TaskCase(1, PENDING, pending_reason="needs 2 cpus"), TaskCase(2, PREPARING)]
     ),
-    "one is unschedulable, the others run": Row(
+    "one is unschedulable, the others run": Case(
         replicas(2),
-        [T(1, RUNNING), T(2, PENDING, why="needs 2 cpus")],
+        [TaskCase(1, RUNNING), TaskCase(2, PENDING, pending_reason="needs 2 cpus")],
         running=1,
         unplaced="web.2: needs 2 cpus",
     ),
-    "two failures are not yet unhealthy": Row(
+    "two failures are not yet unhealthy": Case(
         replicas(1),
-        [T(1, FAILED, desired=SHUTDOWN), T(1, FAILED, desired=SHUTDOWN), T(1, PENDING)],
+        [
+            TaskCase(1, FAILED, desired=SHUTDOWN),
+            TaskCase(1, FAILED, desired=SHUTDOWN),
+            TaskCase(1, PENDING),
+        ],
     ),
-    "three failures are unhealthy": Row(
+    "three failures are unhealthy": Case(
         replicas(1),
-        [*(T(1, FAILED, desired=SHUTDOWN, error="exit code 1") for _ in range(3)), T(1, PENDING)],
+        [
+            *(TaskCase(1, FAILED, desired=SHUTDOWN, error="exit code 1") for _ in range(3)),
+            TaskCase(1, PENDING),
+        ],
         failing="web.1 failed 3 times: exit code 1",
     ),
-    "three failures before the wait are ignored": Row(
-        replicas(1), [*(T(1, FAILED, desired=SHUTDOWN, version=9) for _ in range(3)), T(1, NEW)]
-    ),
-    "failures of an old spec are ignored": Row(
-        replicas(1), [*(T(1, FAILED, spec=1, desired=SHUTDOWN) for _ in range(3)), T(1, NEW)]
-    ),
-    "failures during a rollout are left to the rollout": Row(
+    "three failures before the wait are ignored": Case(
         replicas(1),
-        [*(T(1, FAILED, desired=SHUTDOWN) for _ in range(3)), T(1, NEW)],
+        [*(TaskCase(1, FAILED, desired=SHUTDOWN, version=9) for _ in range(3)), TaskCase(1, NEW)],
+    ),
+    "failures of an old spec are ignored": Case(
+        replicas(1),
+        [*(TaskCase(1, FAILED, spec=1, desired=SHUTDOWN) for _ in range(3)), TaskCase(1, NEW)],
+    ),
+    "failures during a rollout are left to the rollout": Case(
+        replicas(1),
+        [*(TaskCase(1, FAILED, desired=SHUTDOWN) for _ in range(3)), TaskCase(1, NEW)],
         rollout=ROLLOUT_STATE_UPDATING,
     ),
-    "it failed, and runs again": Row(
+    "it failed, and runs again": Case(
         replicas(1),
-        [*(T(1, FAILED, desired=SHUTDOWN) for _ in range(3)), T(1, RUNNING)],
+        [*(TaskCase(1, FAILED, desired=SHUTDOWN) for _ in range(3)), TaskCase(1, RUNNING)],
         done=True,
         running=1,
     ),
-    "it is not to be replaced yet": Row(replicas(1), [T(1, FAILED)]),
-    "without restarts one failure is enough": Row(
+    "it is not to be replaced yet": Case(replicas(1), [TaskCase(1, FAILED)]),
+    "without restarts one failure is enough": Case(
         replicas(1),
-        [T(1, REJECTED, desired=COMPLETE, error="no such image")],
+        [TaskCase(1, REJECTED, desired=COMPLETE, error="no such image")],
         failing="web.1 failed: no such image",
         restart=RESTART_CONDITION_NONE,
     ),
-    "a one-shot that ended well is done": Row(
+    "a one-shot that ended well is done": Case(
         replicas(1),
-        [T(1, COMPLETE, desired=COMPLETE)],
+        [TaskCase(1, COMPLETE, desired=COMPLETE)],
         done=True,
         running=1,
         restart=RESTART_CONDITION_ON_FAILURE,
     ),
-    "a service that keeps ending with code 0 is unhealthy": Row(
+    "a service that keeps ending with code 0 is unhealthy": Case(
         replicas(1),
-        [*(T(1, COMPLETE, desired=SHUTDOWN) for _ in range(3)), T(1, NEW)],
+        [*(TaskCase(1, COMPLETE, desired=SHUTDOWN) for _ in range(3)), TaskCase(1, NEW)],
         failing="web.1 failed 3 times: terminated",
     ),
-    "a job runs": Row(job(2), [T(1, COMPLETE), T(2, RUNNING, desired=COMPLETE)], running=1),
-    "a job has completed": Row(job(2), [T(1, COMPLETE), T(2, COMPLETE)], done=True, running=2),
-    "one on every node": Row(
-        EVERYWHERE, [T(0, RUNNING, node="n1"), T(0, RUNNING, node="n2")], done=True, running=2
+    "a job runs": Case(
+        job(2), [TaskCase(1, COMPLETE), TaskCase(2, RUNNING, desired=COMPLETE)], running=1
     ),
-    "one on every node, one starts": Row(
-        EVERYWHERE, [T(0, RUNNING, node="n1"), T(0, PREPARING, node="n2")], running=1
+    "a job has completed": Case(
+        job(2), [TaskCase(1, COMPLETE), TaskCase(2, COMPLETE)], done=True, running=2
     ),
-    "one on every node, one waits for its node to come back": Row(
-        EVERYWHERE,
-        [T(0, RUNNING, node="n1"), T(0, RUNNING, spec=1, node="n2")],
+    "one on every node": Case(
+        GLOBAL_MODE,
+        [TaskCase(0, RUNNING, node="n1"), TaskCase(0, RUNNING, node="n2")],
+        done=True,
+        running=2,
+    ),
+    "one on every node, one starts": Case(
+        GLOBAL_MODE, [TaskCase(0, RUNNING, node="n1"), TaskCase(0, PREPARING, node="n2")], running=1
+    ),
+    "one on every node, one waits for its node to come back": Case(
+        GLOBAL_MODE,
+        [TaskCase(0, RUNNING, node="n1"), TaskCase(0, RUNNING, spec=1, node="n2")],
         done=True,
         running=1,
         rolled_out=2,
     ),
-    "one on every node, one is not updated yet": Row(
-        EVERYWHERE, [T(0, RUNNING, node="n1"), T(0, RUNNING, spec=1, node="n2")], running=1
+    "one on every node, one is not updated yet": Case(
+        GLOBAL_MODE,
+        [TaskCase(0, RUNNING, node="n1"), TaskCase(0, RUNNING, spec=1, node="n2")],
+        running=1,
     ),
-    "global, and no node matches": Row(EVERYWHERE, [], unplaced="web: no suitable node"),
+    "global, and no node matches": Case(GLOBAL_MODE, [], unplaced="web: no suitable node"),
 }
 
 
-def stands(row: Row, asked_spec_version: int = 2) -> ServiceProgress:
+def progress_of(row: Case, asked_spec_version: int = 2) -> ServiceProgress:
     service = Service(
         id="s1",
         spec_version=2,
-        version=ASKED_AT,
+        version=REQUEST_VERSION,
         ports_allocated=True,
         rollout=RolloutStatus(state=row.rollout, spec_version=row.rolled_out),
         spec=ServiceSpec(
@@ -238,23 +264,23 @@ def stands(row: Row, asked_spec_version: int = 2) -> ServiceProgress:
             spec_version=task.spec,
             spec=service.spec.task,
             desired_state=task.desired,
-            pending_reason=task.why,
+            pending_reason=task.pending_reason,
             status=TaskStatus(state=task.state, error=task.error),
         )
         for number, task in enumerate(row.tasks)
     ]
-    picture.take(Changes(ASKED_AT, True, (service, *tasks), ()))
+    picture.take(Changes(REQUEST_VERSION, True, (service, *tasks), ()))
     return service_progress(
         service,
         picture,
-        since_version=ASKED_AT,
+        since_version=REQUEST_VERSION,
         asked_spec_version=asked_spec_version,
     )
 
 
-@pytest.mark.parametrize("row", ROWS.values(), ids=ROWS)
-def test_service_progress(row: Row) -> None:
-    progress = stands(row)
+@pytest.mark.parametrize("row", CASES.values(), ids=CASES)
+def test_service_progress(row: Case) -> None:
+    progress = progress_of(row)
     assert (progress.running, progress.failing, progress.unplaced, progress.done) == (
         row.running,
         row.failing,
@@ -264,15 +290,15 @@ def test_service_progress(row: Row) -> None:
 
 
 def test_a_rollback_is_a_failure_only_if_another_spec_was_requested() -> None:
-    row = Row(replicas(1), [T(1, RUNNING)], rollout=ROLLOUT_STATE_ROLLED_BACK)
-    asked_for, instead_of = stands(row), stands(row, asked_spec_version=1)
-    assert (asked_for.done, asked_for.undone) == (True, False)
-    assert (instead_of.done, instead_of.undone) == (False, True)
+    row = Case(replicas(1), [TaskCase(1, RUNNING)], rollout=ROLLOUT_STATE_ROLLED_BACK)
+    requested, unrequested = progress_of(row), progress_of(row, asked_spec_version=1)
+    assert (requested.done, requested.undone) == (True, False)
+    assert (unrequested.done, unrequested.undone) == (False, True)
 
 
 def test_overall_progress_is_done_or_stuck_only_when_every_service_is() -> None:
     done, stuck, moving = (
-        stands(ROWS[name]) for name in ("all run", "all unschedulable", "one starts")
+        progress_of(CASES[name]) for name in ("all run", "all unschedulable", "one starts")
     )
     assert Progress((done, done)).done
     assert not Progress((done, stuck)).done

@@ -51,7 +51,7 @@ def test_calls_return_results_and_raise_errors(client: swarmpy.SyncClient) -> No
 def test_streams_are_iterators(client: swarmpy.SyncClient) -> None:
     service = client.create_service(web(replicas=1))
     assert [progress.done for progress in client.wait(service, steady_s=0)] == [True]
-    assert [len(answer.lines) for answer in client.logs("web")] == [1, 0]
+    assert [len(response.lines) for response in client.logs("web")] == [1, 0]
 
 
 def test_leaving_a_stream_early_ends_it(client: swarmpy.SyncClient, control: FakeControl) -> None:

@@ -36,8 +36,8 @@ async def test_it_yields_each_step_with_the_reason_for_missing_tasks(
 
 
 async def test_a_stack_is_waited_for_as_a_whole(client: Client) -> None:
-    answer = await client.deploy(StackSpec(name="shop", services=[web("shop_a"), web("shop_b")]))
-    progress = await client.wait_done(answer, steady_s=0)
+    response = await client.deploy(StackSpec(name="shop", services=[web("shop_a"), web("shop_b")]))
+    progress = await client.wait_done(response, steady_s=0)
     assert [service.name for service in progress.services] == ["shop_a", "shop_b"]
     assert await client.wait_done(await client.stack("shop"), steady_s=0) == progress
 

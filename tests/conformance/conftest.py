@@ -11,7 +11,7 @@ import pytest
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.runtime.docker.runtime import DockerRuntime
-from tests.machine import one_machine
+from tests.machine import host_namespace
 
 MakeRuntime = Callable[[str], DockerRuntime]
 IMAGE = "swarmpy/hello:1"
@@ -20,7 +20,7 @@ IMAGE = "swarmpy/hello:1"
 @pytest.fixture
 def machine() -> Iterator[str]:
     """The name of a network namespace that simulates a separate host."""
-    with one_machine() as name:
+    with host_namespace() as name:
         yield name
 
 
@@ -42,18 +42,18 @@ def node_id() -> str:
 @pytest.fixture
 async def docker_runtime(docker_host: str, tmp_path: Path) -> AsyncIterator[MakeRuntime]:
     """Return a factory that creates a runtime for a node id."""
-    made: list[DockerRuntime] = []
+    created: list[DockerRuntime] = []
     node_ids: list[str] = []
 
     def make(node_id: str) -> DockerRuntime:
         directory = tmp_path / node_id
         runtime = DockerRuntime(node_id, "127.0.0.1", docker_host, directory, SystemClock())
-        made.append(runtime)
+        created.append(runtime)
         node_ids.append(node_id)
         return runtime
 
     yield make
-    for runtime in made:
+    for runtime in created:
         await runtime.close()
     for sweeper in map(make, dict.fromkeys(node_ids)):
         await sweeper.remove_all()

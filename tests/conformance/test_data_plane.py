@@ -7,7 +7,13 @@ import pytest
 from swarmpy.core.model.protocol import PROTOCOLS, TCP, UDP
 from swarmpy.testing.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Promise
 from tests.dataplane.namespaces import require_namespaces
-from tests.dataplane.stages import loopback, machines, pretended, spoken, virtual_mesh
+from tests.dataplane.stages import (
+    fake_stage,
+    kernel_stage,
+    loopback,
+    supported_protocols,
+    virtual_mesh,
+)
 
 promises = pytest.mark.parametrize("promise", PROMISES, ids=lambda one: one.__name__)
 with_virtual = pytest.mark.parametrize(
@@ -26,20 +32,20 @@ async def test_mesh(promise: Promise, protocol: str) -> None:
 @pytest.mark.parametrize("promise", VIRTUAL_PROMISES, ids=lambda one: one.__name__)
 async def test_mesh_on_a_network(promise: Promise, protocol: str) -> None:
     require_namespaces()
-    async with machines(virtual_mesh) as stage:
+    async with kernel_stage(virtual_mesh) as stage:
         await promise(stage, protocol)
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @with_virtual
 async def test_fake(promise: Promise, protocol: str) -> None:
-    async with pretended() as stage:
+    async with fake_stage() as stage:
         await promise(stage, protocol)
 
 
-@pytest.mark.parametrize("protocol", spoken())
+@pytest.mark.parametrize("protocol", supported_protocols())
 @with_virtual
 async def test_nftables(promise: Promise, protocol: str) -> None:
     require_namespaces()
-    async with machines() as stage:
+    async with kernel_stage() as stage:
         await promise(stage, protocol)

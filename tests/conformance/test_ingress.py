@@ -5,18 +5,18 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.testing.conformance.ingress import PROMISES, Promise
-from tests.ingress.stages import pretended, real
+from tests.ingress.stages import fake_environment, real_environment
 
 promises = pytest.mark.parametrize("promise", PROMISES, ids=lambda one: one.__name__)
 
 
 @promises
 async def test_fake(promise: Promise) -> None:
-    async with pretended() as stage:
+    async with fake_environment() as stage:
         await promise(stage)
 
 
 @promises
 async def test_router(promise: Promise) -> None:
-    async with real() as stage:
+    async with real_environment() as stage:
         await promise(stage)

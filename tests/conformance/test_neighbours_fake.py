@@ -18,9 +18,9 @@ def test_fake_membership(promise: Promise) -> None:
         gossip = FakeGossip(VirtualClock(asyncio.get_running_loop()))
 
         def side(node_id: str) -> Side:
-            neighbours = FakeNeighbours(gossip, node_id, f"{node_id}:7947")
-            neighbours.set_keys(GossipKeyRing(keys=[GossipKey(id=1, key=bytes(32))], primary_id=1))
-            return Side(node_id, neighbours)
+            membership = FakeNeighbours(gossip, node_id, f"{node_id}:7947")
+            membership.set_keys(GossipKeyRing(keys=[GossipKey(id=1, key=bytes(32))], primary_id=1))
+            return Side(node_id, membership)
 
         await promise(side("n1"), side("n2"))
 

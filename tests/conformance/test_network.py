@@ -21,12 +21,12 @@ def test_memory_peer_network(promise: Promise) -> None:
     async def main(rng: random.Random) -> None:
         network = MemoryNetwork(rng)
 
-        def ear(node_id: str) -> Ear:
+        def endpoint(node_id: str) -> Ear:
             network.add_host(node_id)
             address = f"{node_id}:4242"
             return Ear(node_id, address, MemoryPeerNetwork(network, node_id, address))
 
-        await promise(ear("m1"), ear("m2"))
+        await promise(endpoint("m1"), endpoint("m2"))
 
     run(main, seed=1)
 
@@ -34,20 +34,20 @@ def test_memory_peer_network(promise: Promise) -> None:
 @each_promise
 async def test_tls_peer_network(promise: Promise) -> None:
     identities = SwarmIdentities()
-    async with asyncio.TaskGroup() as parts:
+    async with asyncio.TaskGroup() as group:
         tasks: list[asyncio.Task[None]] = []
         ports: list[ClusterPort] = []
 
-        def ear(node_id: str) -> Ear:
+        def endpoint(node_id: str) -> Ear:
             identity = identities.of(node_id, NODE_ROLE_MANAGER)
             port = ClusterPort(lambda: identity)
             address = port.bind("127.0.0.1:0")
             network = TlsPeerNetwork(node_id, port, SystemClock())
-            tasks.extend(parts.create_task(part.run()) for part in (port, network))
+            tasks.extend(group.create_task(part.run()) for part in (port, network))
             ports.append(port)
             return Ear(node_id, address, network)
 
-        await promise(ear("m1"), ear("m2"))
+        await promise(endpoint("m1"), endpoint("m2"))
         for task in tasks:
             task.cancel()
     for port in ports:

@@ -6,22 +6,22 @@ import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from swarmpy.core.model.task import counts_for_service
+from swarmpy.core.model.task import is_serving
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TaskState
-from tests.core.toy_world import ToyWorld
+from tests.core.toy_world import ToyCluster
 
 
 @dataclass
-class ReadyWorld(ToyWorld):
+class ReadinessCluster(ToyCluster):
     ready_after_ms: dict[str, float] = field(default_factory=dict)
     """By image, how long tasks run before they are ready. Other images are ready at once."""
 
     def ready(self) -> int:
         """Return the number of serving tasks."""
-        return sum(counts_for_service(task) for task in self.tasks())
+        return sum(is_serving(task) for task in self.tasks())
 
-    def say_ready(self, task: Task, *, ready: bool = True) -> bool:
+    def report_ready(self, task: Task, *, ready: bool = True) -> bool:
         """Report a running task's readiness."""
         with self.change() as tx, tx.tasks.edit(task.id) as row:
             row.status.unready = not ready
@@ -32,8 +32,8 @@ class ReadyWorld(ToyWorld):
         after_ms = self.ready_after_ms.get(task.spec.containers[0].image, math.inf)
         return task.status.started_at_ms + after_ms
 
-    def _moments(self) -> Iterator[int]:
-        yield from super()._moments()
+    def _deadlines(self) -> Iterator[int]:
+        yield from super()._deadlines()
         for task in self.view.tasks:
             ready_ms = self._ready_ms(task)
             if task.status.unready and self.clock.now_ms < ready_ms < math.inf:
@@ -41,7 +41,7 @@ class ReadyWorld(ToyWorld):
 
     def _run(self, task: Task) -> bool:
         if task.status.unready and self._ready_ms(task) <= self.clock.now_ms:
-            return self.say_ready(task)
+            return self.report_ready(task)
         return super()._run(task)
 
     def _report(self, task: Task, state: TaskState.ValueType) -> bool:

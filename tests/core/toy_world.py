@@ -11,16 +11,16 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from swarmpy.core.allocator.volume_affinity import Homes
+from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
 from swarmpy.core.model.actions import AllocateTask, AssignTask
-from swarmpy.core.model.task import is_ended, is_live, keeps_slot, wants_to_run
-from swarmpy.core.orchestrator.eviction import takes_tasks
+from swarmpy.core.model.task import is_live, is_terminated, occupies_slot, should_run
+from swarmpy.core.orchestrator.eviction import is_eligible_node
 from swarmpy.ids import IdSource
 from swarmpy.manager.api.service_rows import set_spec
-from swarmpy.manager.controllers.apply_actions import finder, perform
-from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.controllers.registry import ORCHESTRATION_LOOPS
-from swarmpy.manager.queries.service_revisions import record
+from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
+from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.controllers.registry import ORCHESTRATION_CONTROLLERS
+from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.pb.objects_pb2 import Cluster, Event, Node, Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import (
@@ -37,13 +37,13 @@ from swarmpy.pb.types_pb2 import (
     TaskState,
 )
 from swarmpy.store.store import Store
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.testing.builders import node, service
 
 STOP_MS = 200
 """How long a task takes to stop."""
-TURNS = 2000
+MAX_TURNS = 2000
 """If the cluster has not settled after this many turns, the controllers are in conflict."""
 TASKS_MAX = 300
 
@@ -65,27 +65,27 @@ class ToyClock:
 
 
 @dataclass(frozen=True, slots=True)
-class Fate:
+class TaskBehavior:
     """How long a started task runs and how it terminates. A REJECTED task never starts."""
 
     runs_ms: int
-    ends: TaskState.ValueType = TASK_STATE_FAILED
+    final_state: TaskState.ValueType = TASK_STATE_FAILED
 
 
-def exits(after_ms: int, code: int = 1) -> Fate:
-    return Fate(after_ms, TASK_STATE_FAILED if code else TASK_STATE_COMPLETE)
+def exits(after_ms: int, code: int = 1) -> TaskBehavior:
+    return TaskBehavior(after_ms, TASK_STATE_FAILED if code else TASK_STATE_COMPLETE)
 
 
 @dataclass
-class ToyWorld:
+class ToyCluster:
     """`behaviors` sets, by image, how tasks terminate. Tasks of other images run forever."""
 
     node_count: int = 3
-    fates: dict[str, Fate] = field(default_factory=dict)
+    behaviors: dict[str, TaskBehavior] = field(default_factory=dict)
     never_placed: set[str] = field(default_factory=set)
     """Images whose tasks are never scheduled."""
-    loops: tuple[type[ControlLoop], ...] = ORCHESTRATION_LOOPS
-    watch: Callable[[ToyWorld], None] = lambda _: None
+    controllers: tuple[type[Controller], ...] = ORCHESTRATION_CONTROLLERS
+    on_commit: Callable[[ToyCluster], None] = lambda _: None
     """Called after every commit, to check invariants."""
     clock: ToyClock = field(default_factory=ToyClock)
 
@@ -93,8 +93,10 @@ class ToyWorld:
         self.ids = IdSource(random.Random(7))
         self.store = Store(self.clock, self.ids, guarded=True)
         self._index = 0
-        self._loops = [loop(self.store, self.clock, self.ids) for loop in self.loops]
-        self._look_again: list[int] = []
+        self._controllers = [
+            controller(self.store, self.clock, self.ids) for controller in self.controllers
+        ]
+        self._requeue_times: list[int] = []
         self._stop_since: dict[str, int] = {}
         with self.change() as tx:
             tx.clusters.create(Cluster(id="cluster"))
@@ -108,8 +110,8 @@ class ToyWorld:
         return self.store.view
 
     @contextmanager
-    def change(self) -> Iterator[Editor]:
-        tx = Editor(self.view)
+    def change(self) -> Iterator[Transaction]:
+        tx = Transaction(self.view)
         yield tx
         if entry := tx.entry(self.ids.new_id(), self.clock.now_ms):
             self.apply(entry)
@@ -118,18 +120,20 @@ class ToyWorld:
         """Commit a transaction, as the Raft log would."""
         self._index += 1
         self.store.apply(self._index, entry)
-        self.watch(self)
+        self.on_commit(self)
         return self._index
 
     def deploy(self, spec: ServiceSpec, service_id: str = "s1") -> None:
         """Create a service or update its spec, as the control API does."""
         with self.change() as tx:
             if self.view.services.find(service_id) is None:
-                record(tx, tx.services.create(service(service_id, spec)), "created", self.ids)
+                record_revision(
+                    tx, tx.services.create(service(service_id, spec)), "created", self.ids
+                )
                 return
             with tx.services.edit(service_id) as row:
                 set_spec(row, spec, self.view.tasks.by("service_id", service_id))
-                record(tx, row, "updated", self.ids)
+                record_revision(tx, row, "updated", self.ids)
                 del row.ports[:]
                 row.ports.extend(spec.endpoint.ports)
                 row.ports_allocated = True
@@ -167,7 +171,7 @@ class ToyWorld:
         return sorted(rows, key=lambda task: task.sequence)
 
     def holders(self, service_id: str = "s1") -> list[Task]:
-        return [task for task in self.tasks(service_id) if keeps_slot(task)]
+        return [task for task in self.tasks(service_id) if occupies_slot(task)]
 
     def running(self, service_id: str = "s1") -> list[Task]:
         """Return the tasks that are RUNNING, should keep running, and are on a ready node."""
@@ -175,8 +179,8 @@ class ToyWorld:
             task
             for task in self.tasks(service_id)
             if task.status.state == TASK_STATE_RUNNING
-            and wants_to_run(task)
-            and self._answers(task.node_id)
+            and should_run(task)
+            and self._is_node_ready(task.node_id)
         ]
 
     def images(self, service_id: str = "s1") -> list[str]:
@@ -184,7 +188,7 @@ class ToyWorld:
         rows = sorted(self.running(service_id), key=lambda task: (task.slot, task.node_id))
         return [task.spec.containers[0].image for task in rows]
 
-    def told(self) -> list[str]:
+    def event_reasons(self) -> list[str]:
         """Return the reasons of all events so far."""
         return [event.reason for event in self.events()]
 
@@ -196,12 +200,12 @@ class ToyWorld:
     def settle(self, for_ms: int = 3_600_000) -> None:
         """Run until nothing changes any more, and for at most `for_ms` of virtual time."""
         end_ms = self.clock.now_ms + for_ms
-        for _ in range(TURNS):
+        for _ in range(MAX_TURNS):
             assert len(self.view.tasks) < TASKS_MAX, "the number of tasks is unbounded"
-            self._look_again = []
+            self._requeue_times = []
             if self.decide() | self.work():
                 continue
-            next_ms = min(self._moments(), default=end_ms)
+            next_ms = min(self._deadlines(), default=end_ms)
             if next_ms > end_ms or self.clock.now_ms == end_ms:
                 self.clock.now_ms = end_ms
                 return
@@ -211,28 +215,28 @@ class ToyWorld:
     def decide(self) -> bool:
         """Run every controller once, and return whether any of them acted."""
         acted = False
-        for loop in self._loops:
-            for key in list(loop.keys(self.view)):
-                decision = loop.decide(self.view, key, self.clock.now_ms)
+        for controller in self._controllers:
+            for key in list(controller.keys(self.view)):
+                decision = controller.decide(self.view, key, self.clock.now_ms)
                 acted |= bool(decision.actions)
                 with self.change() as tx:
-                    perform(tx, decision.actions, self.ids, self.clock.now_ms)
-                if decision.look_again_ms is not None:
-                    self._look_again.append(decision.look_again_ms)
+                    apply_actions(tx, decision.actions, self.ids, self.clock.now_ms)
+                if decision.requeue_at_ms is not None:
+                    self._requeue_times.append(decision.requeue_at_ms)
         return acted
 
-    def _moments(self) -> Iterator[int]:
+    def _deadlines(self) -> Iterator[int]:
         """Yield the future times at which something is due."""
         now_ms = self.clock.now_ms
-        moments = [*self._look_again]
-        moments.extend(since_ms + STOP_MS for since_ms in self._stop_since.values())
+        deadlines = [*self._requeue_times]
+        deadlines.extend(since_ms + STOP_MS for since_ms in self._stop_since.values())
         for task in self.view.tasks:
-            fate = self.fates.get(task.spec.containers[0].image)
-            if task.status.state == TASK_STATE_RUNNING and fate:
-                moments.append(task.status.started_at_ms + fate.runs_ms)
+            behavior = self.behaviors.get(task.spec.containers[0].image)
+            if task.status.state == TASK_STATE_RUNNING and behavior:
+                deadlines.append(task.status.started_at_ms + behavior.runs_ms)
             if task.status.state == TASK_STATE_READY:
-                moments.append(task.start_after_ms)
-        return (moment for moment in moments if moment > now_ms)
+                deadlines.append(task.start_after_ms)
+        return (deadline for deadline in deadlines if deadline > now_ms)
 
     def work(self) -> bool:
         """Advance each task by one step, as the allocator, the scheduler or its agent would."""
@@ -242,25 +246,25 @@ class ToyWorld:
     def _work_on(self, task: Task) -> bool:
         state = task.status.state
         if state == TASK_STATE_NEW:
-            return keeps_slot(task) and self._allocate(task)
+            return occupies_slot(task) and self._allocate(task)
         if state == TASK_STATE_PENDING:
-            return keeps_slot(task) and self._place(task)
-        if not self._answers(task.node_id):
+            return occupies_slot(task) and self._place(task)
+        if not self._is_node_ready(task.node_id):
             return False
-        if not keeps_slot(task):
+        if not occupies_slot(task):
             return self._stop(task)
         return self._run(task)
 
     def _run(self, task: Task) -> bool:
         now_ms = self.clock.now_ms
-        fate = self.fates.get(task.spec.containers[0].image)
+        behavior = self.behaviors.get(task.spec.containers[0].image)
         if task.status.state < TASK_STATE_READY:
-            rejected = fate is not None and fate.ends == TASK_STATE_REJECTED
+            rejected = behavior is not None and behavior.final_state == TASK_STATE_REJECTED
             return self._report(task, TASK_STATE_REJECTED if rejected else TASK_STATE_READY)
         if task.status.state == TASK_STATE_READY:
             return task.start_after_ms <= now_ms and self._report(task, TASK_STATE_RUNNING)
-        over = fate is not None and task.status.started_at_ms + fate.runs_ms <= now_ms
-        return over and fate is not None and self._report(task, fate.ends)
+        over = behavior is not None and task.status.started_at_ms + behavior.runs_ms <= now_ms
+        return over and behavior is not None and self._report(task, behavior.final_state)
 
     def _stop(self, task: Task) -> bool:
         since_ms = self._stop_since.setdefault(task.id, self.clock.now_ms)
@@ -272,30 +276,30 @@ class ToyWorld:
     def _place(self, task: Task) -> bool:
         if task.spec.containers[0].image in self.never_placed:
             return False
-        taking = [
+        eligible = [
             row.id
             for row in self.view.nodes
-            if takes_tasks(task.spec, row) and task.node_id in {"", row.id}
+            if is_eligible_node(task.spec, row) and task.node_id in {"", row.id}
         ]
-        if not taking:
+        if not eligible:
             return False
-        node_id = min(taking, key=self._load)
+        node_id = min(eligible, key=self._load)
         with self.change() as tx:
-            perform(tx, [AssignTask(task.id, node_id)], self.ids, self.clock.now_ms)
+            apply_actions(tx, [AssignTask(task.id, node_id)], self.ids, self.clock.now_ms)
         return True
 
     def _allocate(self, task: Task) -> bool:
-        home = Homes(self.view.tasks, finder(self.view)).of(task)
-        if home.conflict:
+        affinity = VolumeAffinityResolver(self.view.tasks, volume_finder(self.view)).resolve(task)
+        if affinity.conflict:
             return False
         with self.change() as tx:
-            allocated = AllocateTask(task.id, (), home)
-            perform(tx, [allocated], self.ids, self.clock.now_ms)
+            allocated = AllocateTask(task.id, (), affinity)
+            apply_actions(tx, [allocated], self.ids, self.clock.now_ms)
         return True
 
     def _load(self, node_id: str) -> tuple[int, str]:
         rows = self.view.tasks.by("node_id", node_id)
-        return (sum(not is_ended(task) for task in rows), node_id)
+        return (sum(not is_terminated(task) for task in rows), node_id)
 
     def _report(self, task: Task, state: TaskState.ValueType) -> bool:
         with self.change() as tx, tx.tasks.edit(task.id) as row:
@@ -310,6 +314,6 @@ class ToyWorld:
                 row.status.exit_code = 1
         return True
 
-    def _answers(self, node_id: str) -> bool:
+    def _is_node_ready(self, node_id: str) -> bool:
         row = self.view.nodes.find(node_id)
         return row is not None and row.status.state == NODE_STATE_READY

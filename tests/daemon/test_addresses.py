@@ -9,7 +9,7 @@ import pytest
 
 from swarmpy.daemon import recovery
 from swarmpy.daemon.addresses import AddressChange, missing_addresses, with_local_addresses
-from swarmpy.daemon.claim import claimed
+from swarmpy.daemon.claim import lock_state_dir
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, load, save
 from swarmpy.errors import InvalidInput, WrongState
@@ -69,8 +69,8 @@ def test_a_change_is_stored_only_while_the_daemon_is_stopped(tmp_path):
     after = AddressChange("127.0.0.2").applied_to(before)
     save(before, LocalDisk())
     known = KnownManagers(LocalDisk(), tmp_path)
-    known.heard([before.api_address, "127.0.0.5:1"])
-    with claimed(tmp_path), pytest.raises(WrongState):
+    known.update_addresses([before.api_address, "127.0.0.5:1"])
+    with lock_state_dir(tmp_path), pytest.raises(WrongState):
         recovery.reconfigure(before, after, [])
     assert load(tmp_path, LocalDisk()) == before
     recovery.reconfigure(before, after, ["127.0.0.6:1"])
@@ -80,8 +80,8 @@ def test_a_change_is_stored_only_while_the_daemon_is_stopped(tmp_path):
 
 def test_renewal_uses_the_cluster_port_that_the_node_joined_through(tmp_path):
     known = KnownManagers(LocalDisk(), tmp_path)
-    known.heard(["10.0.0.1:4243"])  # all that an older version keeps on a worker
+    known.update_addresses(["10.0.0.1:4243"])  # all that an older version keeps on a worker
     assert known.cluster_addresses(9000) == ["10.0.0.1:9000", "10.0.0.1:2377"]
-    known.joined("manager.example:7000", JoinResponse(api_addresses=["10.0.0.1:4243"]))
-    known.heard(["10.0.0.2:4243"])
+    known.record_join("manager.example:7000", JoinResponse(api_addresses=["10.0.0.1:4243"]))
+    known.update_addresses(["10.0.0.2:4243"])
     assert known.cluster_addresses(9000) == ["10.0.0.2:7000"]

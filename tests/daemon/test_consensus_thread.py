@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.roles.threads import ConsensusThread, SideLoop, StoreAtHome
+from swarmpy.daemon.roles.threads import ConsensusThread, LoopThread, StoreProxy
 from swarmpy.errors import NotLeader
 from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.store.store import Store
@@ -37,41 +37,41 @@ class Manager:
     def __init__(self, name: str, directory: Path) -> None:
         clock, rng = SystemClock(), random.Random(name)
         self.name = name
-        self.side = SideLoop(name)
+        self.thread = LoopThread(name)
         self.store = Store(clock, IdSource(rng))
         self.port = LoopbackPort(name)
         self.network = TlsPeerNetwork(name, self.port, clock)
         self.node = RaftNode(
             name,
-            StoreAtHome(self.store, self.side),
+            StoreProxy(self.store, self.thread),
             self.network,
             LocalDisk(),
             directory / name,
             clock,
             rng,
-            Sealing("cluster", DataKeys.create(rng), rng),
+            Encryption("cluster", DataKeys.create(rng), rng),
             SETTINGS,
         )
-        self.consensus = ConsensusThread(self.node, self.side)
+        self.consensus = ConsensusThread(self.node, self.thread)
         self.store.connect(self.consensus.propose)
 
     @asynccontextmanager
-    async def taking_part(self, members: dict[str, str]) -> AsyncIterator[None]:
+    async def running(self, members: dict[str, str]) -> AsyncIterator[None]:
         port = int(members[self.name].rpartition(":")[2])
-        async with self.side.running():
-            await self.side.run(self.node.start(members))
+        async with self.thread.running():
+            await self.thread.run(self.node.start(members))
             try:
                 async with asyncio.TaskGroup() as tasks:
                     parts = [
-                        tasks.create_task(self.side.run(self._listen(port))),
-                        tasks.create_task(self.side.run(self.network.run())),
+                        tasks.create_task(self.thread.run(self._listen(port))),
+                        tasks.create_task(self.thread.run(self.network.run())),
                         tasks.create_task(self.consensus.run()),
                     ]
                     yield
                     for part in parts:
                         part.cancel()
             finally:
-                await self.side.run(self.node.close())
+                await self.thread.run(self.node.close())
 
     async def _listen(self, port: int) -> None:
         async with self.port.listening(port):
@@ -87,11 +87,11 @@ class Manager:
 @pytest.fixture
 async def managers(tmp_path: Path) -> AsyncIterator[list[Manager]]:
     members = dict(zip("abc", free_addresses(3), strict=True))
-    made = [Manager(name, tmp_path) for name in members]
+    created = [Manager(name, tmp_path) for name in members]
     async with AsyncExitStack() as stack:
-        for manager in made:
-            await stack.enter_async_context(manager.taking_part(members))
-        yield made
+        for manager in created:
+            await stack.enter_async_context(manager.running(members))
+        yield created
 
 
 async def leader_of(managers: list[Manager]) -> Manager:
@@ -136,14 +136,14 @@ async def test_a_stalled_main_loop_causes_no_election(managers: list[Manager]) -
     await leader.write("before")
     term = leader.consensus.leadership.term
     for _ in range(2):
-        think_for(STALL_S)
+        spin_for(STALL_S)
         await asyncio.sleep(0.01)
     await leader.write("after")
     assert leader.consensus.leadership.is_self
     assert leader.consensus.leadership.term == term
 
 
-def think_for(duration_s: float) -> None:
+def spin_for(duration_s: float) -> None:
     """Block the event loop with CPU-bound work that competes for the GIL."""
     end = time.monotonic() + duration_s
     while time.monotonic() < end:

@@ -12,22 +12,22 @@ from pathlib import Path
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.new_node import check_place
+from swarmpy.daemon.new_node import check_preconditions
 from swarmpy.daemon.roles import data_plane
 from swarmpy.daemon.roles.data_plane import (
-    Choice,
-    choose,
+    DataPlaneChoice,
     claim_kernel,
+    installed_data_plane,
     open_data_plane,
     remove_rules,
-    written_by,
+    select_data_plane,
 )
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.errors import InvalidInput, Unavailable, WrongState
 from swarmpy.raft.storage.disk import LocalDisk
-from tests.dataplane.namespaces import Machine, require_namespaces
+from tests.dataplane.namespaces import NetnsHost, require_namespaces
 
 
 def settings(tmp_path: Path, **more: str) -> Settings:
@@ -47,8 +47,8 @@ def settings(tmp_path: Path, **more: str) -> Settings:
 def test_settings_that_select_the_mesh_router(
     tmp_path: Path, more: dict[str, str], why: str
 ) -> None:
-    choice = choose(settings(tmp_path, **more))
-    assert (choice.name, choice.why) == ("mesh", why)
+    choice = select_data_plane(settings(tmp_path, **more))
+    assert (choice.name, choice.reason) == ("mesh", why)
 
 
 def test_an_unknown_data_plane_is_refused(tmp_path: Path) -> None:
@@ -73,10 +73,12 @@ def test_a_kernel_without_nftables_balances_by_ipvs(
 ) -> None:
     monkeypatch.setattr(data_plane, "SUPPORT_CHECKS", {"nftables": unable, "ipvs": lambda: None})
     if name:
-        assert choose(settings(tmp_path, data_plane=requested)) == Choice(name, why)
+        assert select_data_plane(settings(tmp_path, data_plane=requested)) == DataPlaneChoice(
+            name, why
+        )
         return
     with pytest.raises(WrongState, match=why):
-        choose(settings(tmp_path, data_plane=requested))
+        select_data_plane(settings(tmp_path, data_plane=requested))
 
 
 def test_a_daemon_without_cap_net_admin_selects_the_mesh_router(tmp_path: Path) -> None:
@@ -100,12 +102,12 @@ def test_a_node_is_not_created_if_its_data_plane_is_unavailable(
     monkeypatch.setattr(data_plane, "SUPPORT_CHECKS", {"nftables": unable})
     here = {"listen_address": "127.0.0.37", "runtime": "process", "data_plane": "nftables"}
     with pytest.raises(WrongState, match="cannot use nftables: no module"):
-        check_place(settings(tmp_path / "new", **here), LocalDisk())
+        check_preconditions(settings(tmp_path / "new", **here), LocalDisk())
 
 
 async def test_only_one_node_per_host_uses_the_kernel_tables(tmp_path: Path) -> None:
     require_namespaces()
-    machine = Machine("claim")
+    machine = NetnsHost("claim")
     disk, clock, rng = LocalDisk(), SystemClock(), random.Random(1)
     first, second = settings(tmp_path / "1"), settings(tmp_path / "2")
     for one in (first, second):
@@ -114,10 +116,10 @@ async def test_only_one_node_per_host_uses_the_kernel_tables(tmp_path: Path) -> 
         with machine.entered():
             plane, choice = await asyncio.to_thread(open_data_plane, first, disk, clock, rng)
             assert isinstance(plane, NftablesRouter)
-            assert choice.name == written_by(first.state_dir) == "nftables"
+            assert choice.name == installed_data_plane(first.state_dir) == "nftables"
             other, choice = await asyncio.to_thread(open_data_plane, second, disk, clock, rng)
             assert isinstance(other, MeshRouter)
-            assert "another node on this host" in choice.why
+            assert "another node on this host" in choice.reason
             with pytest.raises(WrongState, match="another node"):
                 claim_kernel()
             await plane.start()
@@ -125,7 +127,7 @@ async def test_only_one_node_per_host_uses_the_kernel_tables(tmp_path: Path) -> 
             await other.close()
             machine.run("nft", "add table ip swarmpy")
             await asyncio.to_thread(remove_rules, first.state_dir, disk)
-            assert not written_by(first.state_dir)
+            assert not installed_data_plane(first.state_dir)
             assert machine.run("nft", "list", "tables") == ""
     finally:
         machine.remove()

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.leave_marker import Farewell
-from swarmpy.daemon.roles.gossip import NAME, KnownGossip
-from swarmpy.interfaces import GossipPicture, Neighbour
+from swarmpy.daemon.leave_marker import LeaveMarker
+from swarmpy.daemon.roles.gossip import FILE_NAME, StoredGossipConfig
+from swarmpy.interfaces import GossipSnapshot, MemberStatus
 from swarmpy.pb.dispatcher_pb2 import GossipAccess
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
@@ -30,39 +30,39 @@ ACCESS = GossipAccess(
 )
 
 
-def known(directory: Path, node_id: str = "n1") -> KnownGossip:
-    return KnownGossip(LocalDisk(), directory, seal(node_id, random.Random(1)))
+def known(directory: Path, node_id: str = "n1") -> StoredGossipConfig:
+    return StoredGossipConfig(LocalDisk(), directory, seal(node_id, random.Random(1)))
 
 
 def test_keys_and_addresses_survive_a_restart_and_are_encrypted_on_disk(
     tmp_path: Path,
 ) -> None:
-    known(tmp_path).heard(ACCESS)
+    known(tmp_path).save(ACCESS)
     assert known(tmp_path).access == ACCESS
-    assert KEY not in (tmp_path / NAME).read_bytes()
+    assert KEY not in (tmp_path / FILE_NAME).read_bytes()
 
 
 @pytest.mark.parametrize("damage", [b"", b"\xff" * 50], ids=["empty", "noise"])
 def test_a_damaged_file_is_treated_as_empty(tmp_path: Path, damage: bytes) -> None:
-    known(tmp_path).heard(ACCESS)
-    (tmp_path / NAME).write_bytes(damage)
+    known(tmp_path).save(ACCESS)
+    (tmp_path / FILE_NAME).write_bytes(damage)
     assert known(tmp_path).access == GossipAccess()
 
 
 def test_a_failed_write_keeps_the_value_in_memory(tmp_path: Path) -> None:
-    one = known(tmp_path / "missing")
-    one.heard(ACCESS)
-    assert one.access == ACCESS
+    stored = known(tmp_path / "missing")
+    stored.save(ACCESS)
+    assert stored.access == ACCESS
 
 
 def test_addresses_are_replaced_only_when_none_of_them_is_alive(tmp_path: Path) -> None:
-    one = known(tmp_path)
-    one.heard(ACCESS)
-    one.met(["10.0.0.1:7947", "10.0.0.2:7947"])
-    assert list(one.access.addresses) == ["10.0.0.1:7947"]
-    one.met([])
-    assert list(one.access.addresses) == ["10.0.0.1:7947"]
-    one.met(["10.0.0.2:7947"])
+    stored = known(tmp_path)
+    stored.save(ACCESS)
+    stored.update_peers(["10.0.0.1:7947", "10.0.0.2:7947"])
+    assert list(stored.access.addresses) == ["10.0.0.1:7947"]
+    stored.update_peers([])
+    assert list(stored.access.addresses) == ["10.0.0.1:7947"]
+    stored.update_peers(["10.0.0.2:7947"])
     assert list(known(tmp_path).access.addresses) == ["10.0.0.2:7947"]
     assert known(tmp_path).access.keys == ACCESS.keys
     assert known(tmp_path).access.removed_node_ids == ACCESS.removed_node_ids
@@ -75,19 +75,19 @@ def member(
     term: int = 0,
     leader: str = "",
     state: GossipState.ValueType = GOSSIP_STATE_ALIVE,
-) -> Neighbour:
+) -> MemberStatus:
     api = f"{node_id}:2378" if manager else ""
-    said = GossipMember(node_id=node_id, api_address=api, term=term, leader_id=leader)
-    return Neighbour(said, state, 1.0, certain=True)
+    info = GossipMember(node_id=node_id, api_address=api, term=term, leader_id=leader)
+    return MemberStatus(info, state, 1.0, certain=True)
 
 
-def picture(*members: Neighbour) -> GossipPicture:
-    return GossipPicture({one.member.node_id: one for one in members}, {}, 0, 0, 0, {})
+def picture(*members: MemberStatus) -> GossipSnapshot:
+    return GossipSnapshot({entry.member.node_id: entry for entry in members}, {}, 0, 0, 0, {})
 
 
 def test_a_node_without_stored_managers_finds_them_through_gossip(tmp_path: Path) -> None:
     managers = KnownManagers(LocalDisk(), tmp_path)
-    managers.met(
+    managers.update_from_gossip(
         picture(
             member("m1", manager=True, term=4, leader="m1"),
             member("m2", manager=True, term=5, leader="m2"),
@@ -100,21 +100,21 @@ def test_a_node_without_stored_managers_finds_them_through_gossip(tmp_path: Path
 
 def test_addresses_are_ordered_leader_then_stored_then_gossiped(tmp_path: Path) -> None:
     managers = KnownManagers(LocalDisk(), tmp_path)
-    managers.heard(["m1:2378", "m2:2378"])
-    managers.met(
+    managers.update_addresses(["m1:2378", "m2:2378"])
+    managers.update_from_gossip(
         picture(
             member("m2", manager=True, term=5, leader="m2"),
             member("m4", manager=True, term=5, leader="m2"),
         )
     )
     assert managers.api_addresses() == ["m2:2378", "m1:2378", "m4:2378"]
-    managers.met(picture(member("w1", manager=False)))
+    managers.update_from_gossip(picture(member("w1", manager=False)))
     assert managers.api_addresses() == ["m1:2378", "m2:2378"]
 
 
 def test_a_dead_leader_is_ignored(tmp_path: Path) -> None:
     managers = KnownManagers(LocalDisk(), tmp_path)
-    managers.met(
+    managers.update_from_gossip(
         picture(
             member("m1", manager=True, term=5, leader="m2"),
             member("m2", manager=True, term=5, leader="m2", state=GOSSIP_STATE_DEAD),
@@ -124,12 +124,12 @@ def test_a_dead_leader_is_ignored(tmp_path: Path) -> None:
 
 
 def test_the_leave_marker_is_set_until_it_is_cleared(tmp_path: Path) -> None:
-    def marker() -> Farewell:
-        return Farewell(LocalDisk(), tmp_path)
+    def marker() -> LeaveMarker:
+        return LeaveMarker(LocalDisk(), tmp_path)
 
-    assert not marker().is_wanted
-    marker().want()
-    assert marker().is_wanted
+    assert not marker().is_set
+    marker().create()
+    assert marker().is_set
     for _ in range(2):
-        marker().forget()
-        assert not marker().is_wanted
+        marker().clear()
+        assert not marker().is_set

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.daemon.keys.key_choice import KeyWish, chosen, named
+from swarmpy.daemon.keys.key_choice import KeyOptions, key_source_from_name, select_key_source
 from swarmpy.daemon.keys.key_source import FileSource, KeyringSource, PassphraseSource
 from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError, WrongState
 from swarmpy.ids import IdSource
@@ -41,40 +41,40 @@ def put_credential(directory: Path, data: bytes, monkeypatch: pytest.MonkeyPatch
     ids=lambda text: text.replace("{tmp}", ""),
 )
 def test_a_selected_source_can_be_restored_by_name(tmp_path: Path, option: str, name: str) -> None:
-    source = chosen(KeyWish(option.format(tmp=tmp_path)), "n1", tmp_path / "state")
+    source = select_key_source(KeyOptions(option.format(tmp=tmp_path)), "n1", tmp_path / "state")
     assert source.name == name.format(tmp=tmp_path)
-    assert named(source.name, "n1", b"").name == source.name
+    assert key_source_from_name(source.name, "n1", b"").name == source.name
 
 
 def test_auto_takes_the_credential_that_systemd_passed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put_credential(tmp_path / "credentials", bytes(32), monkeypatch)
-    source = chosen(KeyWish(), "n1", tmp_path / "state")
+    source = select_key_source(KeyOptions(), "n1", tmp_path / "state")
     assert source.name == "systemd"
-    assert source.make(RNG).key == source.find()
+    assert source.create(RNG).key == source.find()
 
 
 def test_a_short_credential_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     put_credential(tmp_path / "credentials", b"hunter2", monkeypatch)
     with pytest.raises(InvalidInput, match="7 bytes: expected 32"):
-        chosen(KeyWish(), "n1", tmp_path / "state")
+        select_key_source(KeyOptions(), "n1", tmp_path / "state")
 
 
 def test_a_missing_credential_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(WrongState, match="did not pass the credential"):
-        named("systemd", "n1", b"").find()
+        key_source_from_name("systemd", "n1", b"").find()
 
 
 @pytest.mark.parametrize("option", ["magic", "", "keyring:x", "FILE", "passphrase:hunter2"])
 def test_an_invalid_key_source_is_rejected(tmp_path: Path, option: str) -> None:
     with pytest.raises(InvalidInput, match="expected one of auto, systemd"):
-        chosen(KeyWish(option), "n1", tmp_path / "state")
+        select_key_source(KeyOptions(option), "n1", tmp_path / "state")
 
 
 def test_an_unknown_stored_source_is_reported_as_unsupported() -> None:
     with pytest.raises(WrongState, match="is not supported"):
-        named("tpm", "n1", b"")
+        key_source_from_name("tpm", "n1", b"")
 
 
 @pytest.mark.parametrize("place", ["state/key", "state/deep/er/key", "link/key"])
@@ -85,21 +85,24 @@ def test_a_key_inside_the_state_directory_needs_explicit_permission(
     (tmp_path / "link").symlink_to(tmp_path / "state")
     option = f"file:{tmp_path / place}"
     with pytest.raises(InvalidInput, match="same directory as the data"):
-        chosen(KeyWish(option), "n1", tmp_path / "state")
-    assert chosen(KeyWish(option, beside_data=True), "n1", tmp_path / "state").name == option
+        select_key_source(KeyOptions(option), "n1", tmp_path / "state")
+    assert (
+        select_key_source(KeyOptions(option, beside_data=True), "n1", tmp_path / "state").name
+        == option
+    )
 
 
 def test_a_key_file_is_accessible_only_to_its_owner(tmp_path: Path) -> None:
     source = FileSource(tmp_path / "deep" / "key")
-    made = source.make(RNG)
-    assert source.find() == made.key
-    assert made.key not in source.path.read_bytes()
+    new_key = source.create(RNG)
+    assert source.find() == new_key.key
+    assert new_key.key not in source.path.read_bytes()
     assert source.path.stat().st_mode & 0o777 == 0o600
     assert source.path.parent.stat().st_mode & 0o777 == 0o700
     with pytest.raises(WrongState, match="exists"):
-        source.make(RNG)
-    source.forget()
-    source.forget()
+        source.create(RNG)
+    source.delete()
+    source.delete()
     with pytest.raises(WrongState, match="cannot read the node key file"):
         source.find()
 
@@ -118,7 +121,7 @@ def test_an_unusable_key_file_is_reported(
     tmp_path: Path, change: object, error: type[SwarmPyError], why: str
 ) -> None:
     source = FileSource(tmp_path / "key")
-    source.make(RNG)
+    source.create(RNG)
     assert callable(change)
     change(source.path)
     with pytest.raises(error, match=why):
@@ -128,15 +131,15 @@ def test_an_unusable_key_file_is_reported(
 def test_a_passphrase_gives_the_same_key_each_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    made = PassphraseSource(b"", "open sesame").make(RNG)
-    again = PassphraseSource(made.salt)
+    new_key = PassphraseSource(b"", "open sesame").create(RNG)
+    again = PassphraseSource(new_key.salt)
     assert again.find() is None, "the operator has to enter it"
-    assert again.typed("open sesame\n") == made.key
-    assert again.typed("close sesame") != made.key
+    assert again.from_input("open sesame\n") == new_key.key
+    assert again.from_input("close sesame") != new_key.key
     file = tmp_path / "passphrase"
     file.write_text("open sesame\n")
     monkeypatch.setenv("SWARMPY_PASSPHRASE", str(file))
-    assert again.find() == made.key
+    assert again.find() == new_key.key
     file.unlink()
     with pytest.raises(InvalidInput, match="cannot read"):
         again.find()
@@ -144,7 +147,7 @@ def test_a_passphrase_gives_the_same_key_each_time(
 
 def test_creating_a_key_requires_a_passphrase() -> None:
     with pytest.raises(InvalidInput, match="no passphrase"):
-        PassphraseSource(b"").make(RNG)
+        PassphraseSource(b"").create(RNG)
 
 
 def has_keyring() -> bool:
@@ -157,12 +160,12 @@ def has_keyring() -> bool:
 @pytest.mark.skipif(not has_keyring(), reason="the kernel keyring is not available")
 def test_the_keyring_keeps_a_key_until_it_is_deleted() -> None:
     source = KeyringSource(IdSource(random.Random(os.getpid())).new_id())
-    made = source.make(RNG)
+    new_key = source.create(RNG)
     try:
-        assert source.find() == made.key
-        source.forget()
+        assert source.find() == new_key.key
+        source.delete()
         assert source.find() is None
-        source.keep(source.typed(made.to_keep))
-        assert source.find() == made.key, "the saved text restores the key"
+        source.store(source.from_input(new_key.to_keep))
+        assert source.find() == new_key.key, "the saved text restores the key"
     finally:
-        source.forget()
+        source.delete()

@@ -18,14 +18,14 @@ from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
-from swarmpy.rpc.dial import hang_up
+from swarmpy.rpc.dial import close_connection
 from swarmpy.rpc.join_client import rejoin
 from swarmpy.rpc.stream_pair import streams_of
 from swarmpy.rpc.streams import on_streams
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.security.node_identity import NodeIdentity
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 from swarmpy.security.tokens import mint
 from tests.manager.stopped_clock import EPOCH_S
 from tests.manager.test_join import NoTransport
@@ -33,7 +33,7 @@ from tests.manager.test_rejoin import DAY_S, expired, swarm_with_workers, token_
 
 RAFT_PROTOCOL = "swarmpy-raft/1"
 LONG_LIVED = Authority.create("c1", EPOCH_S)
-SEAL = Seal(DataKeys.create(random.Random(1)), "w1", random.Random(2))
+SEAL = FileCipher(DataKeys.create(random.Random(1)), "w1", random.Random(2))
 
 
 @contextlib.asynccontextmanager
@@ -56,22 +56,22 @@ def join_port(server, valid_for_days=10):
 
 
 async def test_a_certificate_that_expires_while_the_daemon_runs_is_renewed(tmp_path):
-    seat, disk, changed = await swarm_with_workers(), LocalDisk(), asyncio.Event()
+    ctx, disk, changed = await swarm_with_workers(), LocalDisk(), asyncio.Event()
     known, identity = KnownManagers(disk, tmp_path), expired(days=-40)
     settings = Settings(tmp_path, "127.0.0.1")
     renewal = Renewal(
-        identity, settings, disk, SEAL, seat.clock, known, list, lambda _: changed.set()
+        identity, settings, disk, SEAL, ctx.clock, known, list, lambda _: changed.set()
     )
-    async with listening(join_port(JoinServer(seat, NoTransport()), 80)) as address:
-        known.joined(address, JoinResponse(api_addresses=["127.0.0.1:1"]))
+    async with listening(join_port(JoinServer(ctx, NoTransport()), 80)) as address:
+        known.record_join(address, JoinResponse(api_addresses=["127.0.0.1:1"]))
         running = asyncio.create_task(renewal.run())
-        await seat.clock.advance(10)
+        await ctx.clock.advance(10)
         assert not list(renewal.conditions())
-        await seat.clock.oversleep(50 * DAY_S)
+        await ctx.clock.jump(50 * DAY_S)
         await asyncio.wait_for(changed.wait(), 30)
         running.cancel()
     assert renewal.identity.node_id == "w1"
-    assert renewal.identity.is_valid_at(seat.clock.now())
+    assert renewal.identity.is_valid_at(ctx.clock.now())
     assert NodeIdentity.load(disk, tmp_path, SEAL) == renewal.identity
     assert b"PRIVATE KEY" not in (tmp_path / "node.pem").read_bytes()
 
@@ -86,14 +86,14 @@ class OlderJoinServer(JoinServer):
 
 @pytest.mark.parametrize("with_token", [False, True])
 async def test_an_older_leader_is_recognized(with_token):
-    seat = await swarm_with_workers()
+    ctx = await swarm_with_workers()
     token = ""
     if with_token:
-        made = await token_for(seat)
+        made = await token_for(ctx)
         token = mint(made.role, made.ca_digest, made.token_id, made.secret)
-    async with listening(join_port(OlderJoinServer(seat, NoTransport()))) as address:
+    async with listening(join_port(OlderJoinServer(ctx, NoTransport()))) as address:
         with pytest.raises(WrongState, match="older version"):
-            await rejoin(address, expired(), seat.now_ms, token)
+            await rejoin(address, expired(), ctx.now_ms, token)
 
 
 def manager(node_id):
@@ -122,4 +122,4 @@ async def test_raft_finds_a_moved_peer_and_refuses_a_removed_one(caller, answer)
         dialler = RaftPort(manager(caller), set, lambda: ["127.0.0.1"])
         reader, writer = streams_of(await dialler.dial(recorded, "swarmpy-raft/1", "m1"))
         assert await reader.read() == answer
-        await hang_up(writer)
+        await close_connection(writer)

@@ -71,8 +71,8 @@ def test_managers_are_remembered_and_members_kept(tmp_path: Path) -> None:
     known = KnownManagers(LocalDisk(), tmp_path)
     assert known.api_addresses() == []
     known.replace(["a:1"], {"n1": "a:2"})
-    known.heard(["b:1", "a:1"])
-    known.heard([])
+    known.update_addresses(["b:1", "a:1"])
+    known.update_addresses([])
     again = KnownManagers(LocalDisk(), tmp_path)
     assert again.api_addresses() == ["b:1", "a:1"]
     assert again.members() == {"n1": "a:2"}

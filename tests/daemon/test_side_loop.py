@@ -10,17 +10,17 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from swarmpy.daemon.roles.threads import POSTS_A_TURN, SideLoop
+from swarmpy.daemon.roles.threads import POSTS_PER_ITERATION, LoopThread
 
 
 @pytest.fixture
-async def side() -> AsyncIterator[SideLoop]:
-    loop = SideLoop("beside")
+async def side() -> AsyncIterator[LoopThread]:
+    loop = LoopThread("beside")
     async with loop.running():
         yield loop
 
 
-async def test_work_runs_on_the_thread_and_returns_its_result(side: SideLoop) -> None:
+async def test_work_runs_on_the_thread_and_returns_its_result(side: LoopThread) -> None:
     async def work() -> str:
         await asyncio.sleep(0)
         return threading.current_thread().name
@@ -28,7 +28,7 @@ async def test_work_runs_on_the_thread_and_returns_its_result(side: SideLoop) ->
     assert await side.run(work()) == "beside"
 
 
-async def test_exceptions_propagate_to_the_caller(side: SideLoop) -> None:
+async def test_exceptions_propagate_to_the_caller(side: LoopThread) -> None:
     async def work() -> None:
         raise ValueError("no")
 
@@ -37,10 +37,10 @@ async def test_exceptions_propagate_to_the_caller(side: SideLoop) -> None:
 
 
 async def test_posted_callbacks_run_before_the_result_is_returned(
-    side: SideLoop,
+    side: LoopThread,
 ) -> None:
     ran: list[int] = []
-    count = 3 * POSTS_A_TURN
+    count = 3 * POSTS_PER_ITERATION
 
     async def work() -> None:
         for number in range(count):
@@ -50,26 +50,26 @@ async def test_posted_callbacks_run_before_the_result_is_returned(
     assert ran == list(range(count))
 
 
-async def test_many_posts_do_not_starve_the_main_loop(side: SideLoop) -> None:
+async def test_many_posts_do_not_starve_the_main_loop(side: LoopThread) -> None:
     turns: list[int] = []
     ran: list[int] = []
 
     async def work() -> None:
-        for number in range(10 * POSTS_A_TURN):
+        for number in range(10 * POSTS_PER_ITERATION):
             side.post(lambda number=number: ran.append(number))  # type: ignore[misc]
 
-    async def breathe() -> None:
-        while len(ran) < 10 * POSTS_A_TURN:
+    async def observe() -> None:
+        while len(ran) < 10 * POSTS_PER_ITERATION:
             turns.append(len(ran))
             await asyncio.sleep(0)
 
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(side.run(work()))
-        tasks.create_task(breathe())
-    assert max(b - a for a, b in itertools.pairwise(turns)) <= 2 * POSTS_A_TURN
+        tasks.create_task(observe())
+    assert max(b - a for a, b in itertools.pairwise(turns)) <= 2 * POSTS_PER_ITERATION
 
 
-async def test_a_cancelled_caller_waits_until_the_work_has_ended(side: SideLoop) -> None:
+async def test_a_cancelled_caller_waits_until_the_work_has_ended(side: LoopThread) -> None:
     begun, steps = threading.Event(), list[str]()
 
     async def work() -> None:
@@ -88,17 +88,17 @@ async def test_a_cancelled_caller_waits_until_the_work_has_ended(side: SideLoop)
     assert steps == ["tidied up"]
 
 
-async def test_the_thread_can_run_work_on_the_main_loop(side: SideLoop) -> None:
-    async def at_home() -> str:
+async def test_the_thread_can_run_work_on_the_main_loop(side: LoopThread) -> None:
+    async def on_main() -> str:
         return threading.current_thread().name
 
     async def work() -> str:
-        return await side.run_at_home(at_home())
+        return await side.run_on_main(on_main())
 
     assert await side.run(work()) == threading.current_thread().name
 
 
-async def test_a_stalled_main_loop_does_not_delay_the_thread(side: SideLoop) -> None:
+async def test_a_stalled_main_loop_does_not_delay_the_thread(side: LoopThread) -> None:
     gaps: list[float] = []
 
     async def work() -> None:
@@ -117,7 +117,7 @@ async def test_a_stalled_main_loop_does_not_delay_the_thread(side: SideLoop) -> 
 
 
 async def test_a_failed_callback_is_reported_and_later_ones_still_run(
-    side: SideLoop, caplog: pytest.LogCaptureFixture
+    side: LoopThread, caplog: pytest.LogCaptureFixture
 ) -> None:
     ran: list[str] = []
 
@@ -130,14 +130,14 @@ async def test_a_failed_callback_is_reported_and_later_ones_still_run(
 
     await side.run(work())
     with pytest.raises(AssertionError, match="posted to the main loop failed"):
-        await side.until_a_post_fails()
+        await side.wait_for_failure()
     assert ran == ["after"]
     assert "ZeroDivisionError" in caplog.text
 
 
 async def test_cancellation_during_startup_leaves_no_thread() -> None:
     async def live() -> None:
-        async with SideLoop("short-lived").running():
+        async with LoopThread("short-lived").running():
             await asyncio.Event().wait()
 
     for turns in range(5):

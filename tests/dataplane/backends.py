@@ -64,7 +64,7 @@ async def udp_task(name: str) -> AsyncIterator[Endpoint]:
         transport.close()
 
 
-class Caller:
+class TcpClient:
     """One TCP client connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -95,10 +95,10 @@ class Caller:
             await self.writer.wait_closed()
 
 
-async def who(port: int, host: str = HOST) -> str:
+async def served_by(port: int, host: str = HOST) -> str:
     """Return the name of the task that serves a new connection."""
-    caller = await Caller.connect(port, host)
+    client = await TcpClient.connect(port, host)
     try:
-        return await caller.name()
+        return await client.name()
     finally:
-        await caller.close()
+        await client.close()

@@ -11,21 +11,21 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from tests.dataplane.backends import HOST, free_port
 from tests.dataplane.namespaces import require_namespaces
-from tests.dataplane.stages import Machines, machines
-from tests.machine import one_machine
+from tests.dataplane.stages import KernelStage, kernel_stage
+from tests.machine import host_namespace
 
 
 @pytest.fixture
 def machine() -> Iterator[str]:
     """The name of an empty network namespace."""
-    with one_machine() as name:
+    with host_namespace() as name:
         yield name
 
 
 @pytest.fixture
-async def stage() -> AsyncIterator[Machines]:
+async def stage() -> AsyncIterator[KernelStage]:
     require_namespaces()
-    async with machines() as found:
+    async with kernel_stage() as found:
         yield found
 
 

@@ -17,7 +17,7 @@ import dns.message
 import dns.rcode
 import dns.rrset
 
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.zone import Zone
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
@@ -26,7 +26,7 @@ from swarmpy.task_group import TaskGroup
 
 GATEWAY = "127.9.255.254"
 CLIENT = "127.9.0.11"
-STRANGER = "127.8.0.1"
+OUTSIDER = "127.8.0.1"
 NETWORK = "net"
 
 
@@ -46,63 +46,67 @@ def service(name: str = "web", *, own: str = "127.9.1.1", tasks: int = 3) -> Ser
     return ServiceEndpoints(id=name, name=name, networks=networks, members=members)
 
 
-def book(*services: ServiceEndpoints) -> Book:
+def zone_of(*services: ServiceEndpoints) -> Zone:
     task = Task(id="t", addresses=[NetworkAddress(network_id=NETWORK, address=f"{CLIENT}/16")])
-    return Book(services, [task])
+    return Zone(services, [task])
 
 
-class World(asyncio.DatagramProtocol):
+class FakeUpstream(asyncio.DatagramProtocol):
     """A fake upstream resolver over UDP. `queries` records what it received."""
 
-    def __init__(self, say: Callable[[dns.message.Message], dns.message.Message | None]) -> None:
-        self.asked: list[dns.message.Message] = []
+    def __init__(
+        self, handler: Callable[[dns.message.Message], dns.message.Message | None]
+    ) -> None:
+        self.queries: list[dns.message.Message] = []
         self.address = ""
-        self._say = say
+        self._handler = handler
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.DatagramTransport", transport)
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         query = dns.message.from_wire(data)
-        self.asked.append(query)
-        if (said := self._say(query)) is not None:
-            self.transport.sendto(said.to_wire(), addr)
+        self.queries.append(query)
+        if (response := self._handler(query)) is not None:
+            self.transport.sendto(response.to_wire(), addr)
 
 
-def says(*addresses: str, ttl: int = 60) -> Callable[[dns.message.Message], dns.message.Message]:
+def responds_with(
+    *addresses: str, ttl: int = 60
+) -> Callable[[dns.message.Message], dns.message.Message]:
     """Return a handler that answers every name with these addresses."""
 
-    def say(query: dns.message.Message) -> dns.message.Message:
-        said = dns.message.make_response(query)
+    def handler(query: dns.message.Message) -> dns.message.Message:
+        response = dns.message.make_response(query)
         if addresses:
             name = query.question[0].name
-            said.answer.append(dns.rrset.from_text_list(name, ttl, "IN", "A", addresses))
-        return said
+            response.answer.append(dns.rrset.from_text_list(name, ttl, "IN", "A", addresses))
+        return response
 
-    return say
+    return handler
 
 
 def fails(rcode: dns.rcode.Rcode) -> Callable[[dns.message.Message], dns.message.Message]:
-    def say(query: dns.message.Message) -> dns.message.Message:
-        said = dns.message.make_response(query)
-        said.set_rcode(rcode)
-        return said
+    def handler(query: dns.message.Message) -> dns.message.Message:
+        response = dns.message.make_response(query)
+        response.set_rcode(rcode)
+        return response
 
-    return say
+    return handler
 
 
 def silent(_query: dns.message.Message) -> None:
     """Never respond."""
 
 
-class Bed:
+class DnsHarness:
     """A server that listens on GATEWAY, and a client for it."""
 
     def __init__(self, server: DnsServer, port: int) -> None:
         self.server = server
         self.port = port
 
-    async def ask(
+    async def query(
         self,
         name: str,
         kind: str = "A",
@@ -110,14 +114,14 @@ class Bed:
         source: str = CLIENT,
         tcp: bool = False,
         edns: bool = False,
-        patience_s: float = 5.0,
+        timeout_s: float = 5.0,
     ) -> dns.message.Message:
         query = dns.message.make_query(name, kind, use_edns=0 if edns else None)
-        how = dns.asyncquery.tcp if tcp else dns.asyncquery.udp
-        return await how(query, GATEWAY, patience_s, self.port, source)
+        send_query = dns.asyncquery.tcp if tcp else dns.asyncquery.udp
+        return await send_query(query, GATEWAY, timeout_s, self.port, source)
 
     async def addresses(self, name: str, *, source: str = CLIENT, tcp: bool = False) -> list[str]:
-        return texts(await self.ask(name, source=source, tcp=tcp))
+        return texts(await self.query(name, source=source, tcp=tcp))
 
     async def send(self, *datagrams: bytes) -> socket.socket:
         """Send raw datagrams, and return the open socket."""
@@ -135,17 +139,21 @@ def texts(message: dns.message.Message) -> list[str]:
 
 
 @asynccontextmanager
-async def bed(
-    tmp_path: Path, worlds: Iterable[World] = (), *, swarm: str = "swarm", serves: bool = True
-) -> AsyncIterator[Bed]:
+async def dns_harness(
+    tmp_path: Path,
+    upstreams: Iterable[FakeUpstream] = (),
+    *,
+    swarm: str = "swarm",
+    serves: bool = True,
+) -> AsyncIterator[DnsHarness]:
     """Run a server whose resolv.conf lists `upstreams` in this order."""
     port, upstream_port = free_port(), free_port()
     loop, transports, addresses = asyncio.get_running_loop(), [], []
-    for number, world in enumerate(worlds, start=1):
-        world.address = f"127.10.0.{number}"
-        addresses.append(world.address)
+    for number, upstream in enumerate(upstreams, start=1):
+        upstream.address = f"127.10.0.{number}"
+        addresses.append(upstream.address)
         transport, _ = await loop.create_datagram_endpoint(
-            partial(_itself, world), local_addr=(world.address, upstream_port)
+            partial(_identity, upstream), local_addr=(upstream.address, upstream_port)
         )
         transports.append(transport)
     conf = tmp_path / "resolv.conf"
@@ -164,22 +172,22 @@ async def bed(
         if serves:
             assert await server.serve(NETWORK, GATEWAY) == ""
         try:
-            yield Bed(server, port)
+            yield DnsHarness(server, port)
         finally:
             running.cancel()
             for transport in transports:
                 transport.close()
 
 
-def _itself(world: World) -> World:
-    return world
+def _identity(upstream: FakeUpstream) -> FakeUpstream:
+    return upstream
 
 
 def free_port() -> int:
     """Return a port that is free for UDP and TCP, and is below the ephemeral range."""
-    chance = random.SystemRandom()
+    rng = random.SystemRandom()
     while True:
-        port = chance.randrange(10_000, 30_000)
+        port = rng.randrange(10_000, 30_000)
         with (
             socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as datagrams,
             socket.socket(socket.AF_INET, socket.SOCK_STREAM) as stream,

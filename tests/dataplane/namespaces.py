@@ -36,7 +36,7 @@ def run(*argv: str) -> str:
     return done.stdout
 
 
-class Machine:
+class NetnsHost:
     """One network namespace."""
 
     def __init__(self, name: str) -> None:
@@ -45,11 +45,11 @@ class Machine:
         self.ip("link", "set", "lo", "up")
 
     @classmethod
-    def known_as(cls, name: str) -> Machine:
+    def existing(cls, name: str) -> NetnsHost:
         """Wrap an existing namespace, which the caller creates and removes."""
-        machine = cls.__new__(cls)
-        machine.name = name
-        return machine
+        host = cls.__new__(cls)
+        host.name = name
+        return host
 
     def ip(self, *argv: str) -> str:
         return run("ip", "-n", self.name, *argv)
@@ -57,7 +57,7 @@ class Machine:
     def run(self, *argv: str) -> str:
         return run("nsenter", f"--net=/run/netns/{self.name}", *argv)
 
-    def plug(self, other: Machine, bridge: str, port: str, address: str) -> None:
+    def plug(self, other: NetnsHost, bridge: str, port: str, address: str) -> None:
         """Connect this host's eth0 to a bridge on another host."""
         other.ip("link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", self.name)
         other.ip("link", "set", port, "master", bridge, "up")
@@ -102,7 +102,7 @@ class Machine:
             self._enter()
             yield
         finally:
-            _set(before)
+            _setns(before)
             os.close(before)
 
     def remove(self) -> None:
@@ -111,11 +111,11 @@ class Machine:
     def _enter(self) -> None:
         file = os.open(Path("/run/netns") / self.name, os.O_RDONLY)
         try:
-            _set(file)
+            _setns(file)
         finally:
             os.close(file)
 
 
-def _set(file: int) -> None:
+def _setns(file: int) -> None:
     if _LIBC.setns(file, CLONE_NEWNET):
         raise OSError(ctypes.get_errno(), "setns")

@@ -12,18 +12,18 @@ from functools import partial
 from typing import Any
 
 from swarmpy.core.model.protocol import SCTP, TCP, UDP
-from swarmpy.core.network.routing import Endpoint, Listener, Virtual, VirtualPort
-from swarmpy.core.network.session_affinity import drawn
+from swarmpy.core.network.routing import Endpoint, Listener, Vip, VirtualPort
+from swarmpy.core.network.session_affinity import rendezvous_pick
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.mesh.ports import SOCKETS
-from swarmpy.dataplane.mesh.virtual import VirtualMeshRouter
+from swarmpy.dataplane.mesh.virtual import VipMeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.interfaces import Clock, DataPlane
 from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, Held
 from swarmpy.testing.fake_data_plane import FakeDataPlane
 from tests.dataplane.backends import HOST, UdpTask, free_port
-from tests.dataplane.namespaces import Machine
+from tests.dataplane.namespaces import NetnsHost
 
 TIMEOUT_S = 0.3
 """Timeout for a local response."""
@@ -32,7 +32,7 @@ NODE, OTHER, CLIENT = "192.0.2.1", "192.0.2.2", "192.0.2.9"
 NETWORK = "10.5.0.0/24"
 GATEWAY = "10.5.0.254"
 NFTABLES = partial(NftablesRouter, node=NODE)
-VIRTUAL = Virtual("10.5.0.99", NETWORK)
+VIRTUAL = Vip("10.5.0.99", NETWORK)
 
 
 class Client:
@@ -52,19 +52,19 @@ class Client:
                     await loop.sock_connect(self._sock, self._target)
                     self._connected = True
                 await loop.sock_sendall(self._sock, b"who?")
-                said = (await loop.sock_recv(self._sock, 1024)).decode().split()
+                fields = (await loop.sock_recv(self._sock, 1024)).decode().split()
         except (OSError, TimeoutError):
             return NOBODY
-        if not said:
+        if not fields:
             return NOBODY
-        self.seen = said[1]
-        return said[0]
+        self.seen = fields[1]
+        return fields[0]
 
     async def close(self) -> None:
         self._sock.close()
 
 
-class Teller(UdpTask):
+class UdpSourceEcho(UdpTask):
     """Replies with its name and the client's address."""
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
@@ -75,7 +75,7 @@ async def serve(stack: contextlib.AsyncExitStack, name: str, sock: socket.socket
     """Serve requests on a bound socket."""
     loop = asyncio.get_running_loop()
     if sock.type == socket.SOCK_DGRAM:
-        transport, _ = await loop.create_datagram_endpoint(lambda: Teller(name), sock=sock)
+        transport, _ = await loop.create_datagram_endpoint(lambda: UdpSourceEcho(name), sock=sock)
         stack.callback(transport.close)
         return
 
@@ -91,7 +91,7 @@ async def serve(stack: contextlib.AsyncExitStack, name: str, sock: socket.socket
     stack.callback(server.close)
 
 
-def spoken() -> tuple[str, ...]:
+def supported_protocols() -> tuple[str, ...]:
     """Return the protocols that this kernel supports."""
     try:
         socket.socket(socket.AF_INET, *SOCKETS[SCTP]).close()
@@ -100,7 +100,7 @@ def spoken() -> tuple[str, ...]:
     return TCP, UDP, SCTP
 
 
-class Loopback:
+class LoopbackStage:
     """All clients and tasks use the loopback device."""
 
     virtual = VIRTUAL
@@ -155,7 +155,7 @@ class Loopback:
             yield
 
 
-class Pretended(Loopback):
+class FakeStage(LoopbackStage):
     """Sends no packets: results are derived from the fake data plane's table."""
 
     plane: FakeDataPlane
@@ -174,11 +174,11 @@ class Pretended(Loopback):
     async def ask(self, protocol: str) -> str:
         found = self.plane.reachable(self.port, protocol)
         if found and Listener(protocol, self.port) in self.plane.tables[-1].by_client:
-            return drawn("client", found, lambda endpoint: endpoint.task_id).task_id
+            return rendezvous_pick("client", found, lambda endpoint: endpoint.task_id).task_id
         return self._rng.choice(found).task_id if found else NOBODY
 
     async def hold(self, protocol: str) -> Held:
-        return PretendedClient(self, protocol, await self.ask(protocol))
+        return FakeClient(self, protocol, await self.ask(protocol))
 
     async def ask_virtual(self, protocol: str, task: str) -> str:
         del protocol, task
@@ -201,10 +201,10 @@ class Pretended(Loopback):
         del self.plane.taken[protocol, self.port]
 
 
-class PretendedClient:
+class FakeClient:
     """Keeps its task. A UDP client moves to another when its task is removed."""
 
-    def __init__(self, stage: Pretended, protocol: str, task: str) -> None:
+    def __init__(self, stage: FakeStage, protocol: str, task: str) -> None:
         self._stage = stage
         self._protocol = protocol
         self._task = task
@@ -218,7 +218,7 @@ class PretendedClient:
     async def close(self) -> None: ...
 
 
-class Machines:
+class KernelStage:
     """A node with tasks on a bridge, a second node, and a client, all on one LAN."""
 
     virtual = VIRTUAL
@@ -226,30 +226,30 @@ class Machines:
     target = TARGET
     port = 8080
 
-    def __init__(self, plane: NftablesRouter, of: Mapping[str, Machine]) -> None:
+    def __init__(self, plane: NftablesRouter, hosts: Mapping[str, NetnsHost]) -> None:
         self.plane = plane
-        self.machines = of
+        self.hosts = hosts
         self.seen = ""
         """The source address seen by the task that responded last."""
         self._client_ports = itertools.count(10_000)
 
     async def open(self, stack: contextlib.AsyncExitStack) -> None:
         for task in TASKS:
-            for protocol in spoken():
+            for protocol in supported_protocols():
                 await self.serve(stack, task, "0.0.0.0", TARGET, protocol)
 
     async def serve(
         self, stack: contextlib.AsyncExitStack, name: str, host: str, port: int, protocol: str
     ) -> None:
         """Start a server on the named host."""
-        sock = self.machines[name].socket(*SOCKETS[protocol])
+        sock = self.hosts[name].socket(*SOCKETS[protocol])
         sock.bind((host, port))
         await serve(stack, name, sock)
 
     def endpoint(self, task: str, protocol: str) -> Endpoint:
         del protocol
         address = self.address(task)
-        return Endpoint(NODE, 1, task, is_here=True, address=address, target=TARGET)
+        return Endpoint(NODE, 1, task, is_local=True, address=address, target=TARGET)
 
     def address(self, task: str) -> str:
         return f"10.5.0.{TASKS.index(task) + 1}"
@@ -263,8 +263,8 @@ class Machines:
     async def ask_port(self, protocol: str, task: str) -> str:
         return await self.ask_from(task, self.virtual.address, self.virtual_port, protocol)
 
-    async def ask_from(self, machine: str, host: str, port: int, protocol: str) -> str:
-        sock = self.machines[machine].socket(*SOCKETS[protocol])
+    async def ask_from(self, host_name: str, host: str, port: int, protocol: str) -> str:
+        sock = self.hosts[host_name].socket(*SOCKETS[protocol])
         if protocol == SCTP:  # the kernel may reuse a port that another client just had
             sock.bind(("0.0.0.0", next(self._client_ports)))
         client = Client(sock, (host, port))
@@ -275,7 +275,7 @@ class Machines:
             await client.close()
 
     async def hold(self, protocol: str) -> Client:
-        sock = self.machines["client"].socket(*SOCKETS[protocol])
+        sock = self.hosts["client"].socket(*SOCKETS[protocol])
         client = Client(sock, (NODE, self.port))
         await client.answers()
         return client
@@ -285,12 +285,12 @@ class Machines:
 
     @contextlib.contextmanager
     def taken(self, protocol: str) -> Iterator[None]:
-        with self.machines["node"].socket(*SOCKETS[protocol]) as sock:
+        with self.hosts["node"].socket(*SOCKETS[protocol]) as sock:
             sock.bind(("0.0.0.0", self.port))
             yield
 
 
-class SettledMesh(VirtualMeshRouter):
+class SettledMesh(VipMeshRouter):
     async def settle(self) -> None:
         """Nothing is left to do after `install`."""
 
@@ -300,17 +300,17 @@ def virtual_mesh(*_: object) -> Any:
     return SettledMesh("127.0.0.1", SystemClock(), random.Random(1), drain_s=0.2)
 
 
-def wired() -> dict[str, Machine]:
+def create_hosts() -> dict[str, NetnsHost]:
     """Create and connect the hosts of a `KernelStage`, with Docker's rules on the node."""
-    of = {name: Machine(name) for name in ("fabric", "node", "other", "client", *TASKS)}
-    of["fabric"].add_bridge("cable")
+    hosts = {name: NetnsHost(name) for name in ("fabric", "node", "other", "client", *TASKS)}
+    hosts["fabric"].add_bridge("cable")
     for name, address in (("node", NODE), ("other", OTHER), ("client", CLIENT)):
-        of[name].plug(of["fabric"], "cable", f"to-{name}", f"{address}/24")
-    node = of["node"]
+        hosts[name].plug(hosts["fabric"], "cable", f"to-{name}", f"{address}/24")
+    node = hosts["node"]
     node.add_bridge("br0", f"{GATEWAY}/24")
     for number, name in enumerate(TASKS, 1):
-        of[name].plug(node, "br0", f"to-{name}", f"10.5.0.{number}/24")
-        of[name].ip("route", "add", "default", "via", GATEWAY)
+        hosts[name].plug(node, "br0", f"to-{name}", f"10.5.0.{number}/24")
+        hosts[name].ip("route", "add", "default", "via", GATEWAY)
     for rule in (
         "-P FORWARD DROP",
         "-N DOCKER-USER",
@@ -320,23 +320,23 @@ def wired() -> dict[str, Machine]:
         "-A DOCKER-USER -j RETURN",
     ):
         node.run("iptables", *rule.split())
-    return of
+    return hosts
 
 
 @contextlib.asynccontextmanager
-async def machines(
+async def kernel_stage(
     kind: Callable[[MeshRouter, Clock], NftablesRouter] = NFTABLES,
-) -> AsyncIterator[Machines]:
+) -> AsyncIterator[KernelStage]:
     """Provide a node with a running kernel data plane, and remove it afterwards."""
-    of = wired()
+    hosts = create_hosts()
     try:
         async with contextlib.AsyncExitStack() as stack:
-            stack.enter_context(of["node"].entered())
+            stack.enter_context(hosts["node"].entered())
             clock = SystemClock()
             mesh = MeshRouter("0.0.0.0", clock, random.Random(1), drain_s=0.2)
             plane = kind(mesh, clock)
             await plane.start()
-            stage = Machines(plane, of)
+            stage = KernelStage(plane, hosts)
 
             async def close() -> None:
                 await stage.plane.close()  # a test may have replaced it
@@ -345,29 +345,29 @@ async def machines(
             await stage.open(stack)
             yield stage
     finally:
-        for machine in of.values():
-            machine.remove()
+        for host in hosts.values():
+            host.remove()
 
 
 @contextlib.asynccontextmanager
-async def loopback() -> AsyncIterator[Loopback]:
+async def loopback() -> AsyncIterator[LoopbackStage]:
     """Provide a node with a running mesh router."""
     mesh = MeshRouter(HOST, SystemClock(), random.Random(1), drain_s=0.2)
     async with contextlib.AsyncExitStack() as stack:
         await mesh.start()
         stack.push_async_callback(mesh.close)
-        stage = Loopback(mesh)
+        stage = LoopbackStage(mesh)
         await stage.open(stack)
         yield stage
 
 
 @contextlib.asynccontextmanager
-async def pretended() -> AsyncIterator[Pretended]:
+async def fake_stage() -> AsyncIterator[FakeStage]:
     """Provide a node with the fake data plane."""
     plane = FakeDataPlane()
     async with contextlib.AsyncExitStack() as stack:
         await plane.start()
         stack.push_async_callback(plane.close)
-        stage = Pretended(plane, random.Random(1))
+        stage = FakeStage(plane, random.Random(1))
         await stage.open(stack)
         yield stage

@@ -10,11 +10,11 @@ from swarmpy.dataplane.mesh.balance import AVOIDED_S, Balancer
 
 def balancer_of(names: str, seed: int = 1) -> Balancer:
     balancer = Balancer(random.Random(seed))
-    offer(balancer, names)
+    set_endpoints(balancer, names)
     return balancer
 
 
-def offer(balancer: Balancer, names: str) -> None:
+def set_endpoints(balancer: Balancer, names: str) -> None:
     balancer.set_endpoints([Endpoint(name, 80, name) for name in names])
 
 
@@ -31,20 +31,20 @@ def test_open_connections_are_spread_evenly(seed: int, names: str) -> None:
 
 @given(st.integers(0, 1000), st.booleans())
 def test_connections_are_spread_by_weight(seed: int, ends_at_once: bool) -> None:
-    balancer, asked = balancer_of("aaab", seed), Counter[str]()
+    balancer, picked = balancer_of("aaab", seed), Counter[str]()
     for _ in range(400):
         target = balancer.pick(0)
         assert target is not None
         target.open += not ends_at_once
-        asked[target.endpoint.task_id] += 1
-    assert 60 <= asked["b"] <= 145
+        picked[target.endpoint.task_id] += 1
+    assert 60 <= picked["b"] <= 145
 
 
 def test_a_target_that_refused_is_avoided_for_a_while_only() -> None:
     balancer = balancer_of("ab")
     bad = balancer.pick(0)
     assert bad is not None
-    balancer.refused(bad, now_s=0)
+    balancer.record_failure(bad, now_s=0)
     assert all(balancer.pick(AVOIDED_S - 0.1) is not bad for _ in range(50))
     bad.open = -1  # now it would win every time
     assert any(balancer.pick(AVOIDED_S) is bad for _ in range(50))
@@ -54,7 +54,7 @@ def test_an_avoided_target_is_used_if_there_is_no_other() -> None:
     balancer = balancer_of("a")
     only = balancer.pick(0)
     assert only is not None
-    balancer.refused(only, now_s=0)
+    balancer.record_failure(only, now_s=0)
     assert balancer.pick(0) is only
     assert balancer.pick(0, tried=[only]) is None
 
@@ -68,8 +68,8 @@ def test_targets_that_stay_keep_their_counts() -> None:
     counted = balancer.pick(0)
     assert counted is not None
     counted.open = 7
-    offer(balancer, "abc")
+    set_endpoints(balancer, "abc")
     assert counted in balancer
-    offer(balancer, "c")
+    set_endpoints(balancer, "c")
     assert counted not in balancer
     assert {balancer.pick(0)} != {counted}

@@ -4,7 +4,7 @@ from contextlib import closing
 
 from swarmpy.dataplane.nftables.fingerprint import fingerprint
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
-from tests.dataplane.namespaces import Machine, require_namespaces
+from tests.dataplane.namespaces import NetnsHost, require_namespaces
 
 MANY = ", ".join(f"{port} : 1" for port in range(1, 5000))
 CHANGES = (
@@ -23,16 +23,16 @@ CHANGES = (
 
 def test_the_fingerprint_changes_only_with_its_own_table() -> None:
     require_namespaces()
-    machine = Machine("tables")
+    host = NetnsHost("tables")
     try:
-        with closing(machine.inside(lambda: Netlink(NETFILTER))) as netfilter:
+        with closing(host.inside(lambda: Netlink(NETFILTER))) as netfilter:
             seen = [0]
             for change in CHANGES:
                 for other in ("ip theirs", "inet ours"):
-                    machine.run("nft", change.replace("TABLE", other))
+                    host.run("nft", change.replace("TABLE", other))
                 assert fingerprint(netfilter, "ip ours") == seen[-1]
-                machine.run("nft", change.replace("TABLE", "ip ours"))
+                host.run("nft", change.replace("TABLE", "ip ours"))
                 seen.append(fingerprint(netfilter, "ip ours"))
             assert len(set(seen)) == len(seen)
     finally:
-        machine.remove()
+        host.remove()

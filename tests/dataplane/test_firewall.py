@@ -31,13 +31,13 @@ def test_the_rule_belongs_directly_after_the_jump(rules, commands):
 
 
 def test_ipvs_sends_published_ports_through_the_chain_if_it_exists():
-    rules = Rules(published={Listener("tcp", 8080): (Hop("10.0.0.2", 80, is_own=True),)})
+    rules = Rules(published={Listener("tcp", 8080): (Hop("10.0.0.2", 80, is_local=True),)})
     assert "-p tcp --dport 8080 -j DOCKER-USER" in chains(rules, "DOCKER-USER")
     assert "DOCKER-USER" not in chains(rules)
 
 
 def iptables(stage, command):
-    return stage.machines["node"].run("iptables", *command.split())
+    return stage.hosts["node"].run("iptables", *command.split())
 
 
 async def check_user_rules(stage, verb, when):

@@ -14,17 +14,17 @@ from structlog.testing import capture_logs
 from swarmpy.core.network.overlay import OverlayNetwork
 from swarmpy.dataplane.nftables import libnftables
 from swarmpy.dataplane.nftables.skeleton import PUBLISHED_MARK
-from swarmpy.dataplane.overlay.isolation import isolation_fault
-from swarmpy.dataplane.overlay.vxlan import LOOK_AGAIN_S
+from swarmpy.dataplane.overlay.isolation import isolation_error
+from swarmpy.dataplane.overlay.vxlan import RESYNC_S
 from swarmpy.testing.conformance.overlay import network
-from tests.dataplane.namespaces import Machine
-from tests.machine import one_machine, vxlan_overlay
-from tests.manager.hand_clock import HandClock
+from tests.dataplane.namespaces import NetnsHost
+from tests.machine import host_namespace, vxlan_overlay
+from tests.manager.hand_clock import ManualClock
 
 pytestmark = pytest.mark.hosts
 
 FAMILIES = ("10.128.{}.{}", "fd00:{}::{}")
-PLACES = {"web": (0, 1), "web2": (0, 2), "db": (1, 1), "vault": (2, 1), "vault2": (2, 2)}
+CONTAINERS = {"web": (0, 1), "web2": (0, 2), "db": (1, 1), "vault": (2, 1), "vault2": (2, 2)}
 """Network and number of each container; the third network is internal."""
 LAN = ("192.0.2.9", "2001:db8::9")
 SETTINGS = (
@@ -46,18 +46,18 @@ class Stage:
     """A node with three networks and containers on them, and its neighbour on the LAN."""
 
     def __init__(self, node: str) -> None:
-        self.node = Machine.known_as(node)
-        self.clock = HandClock()
+        self.node = NetnsHost.existing(node)
+        self.clock = ManualClock()
         self.overlay = vxlan_overlay(node, self.clock)
         self.install(*networks())
         for setting in SETTINGS:
             self.node.run("sh", "-c", f"echo 1 >/proc/sys/net/{setting}")
         self.node.ip("addr", "add", "2001:db8::1/64", "dev", "eth0", "nodad")
-        self.others = {name: Machine(name) for name in (*PLACES, "lan")}
-        for name, (of, number) in PLACES.items():
-            ends = [template.format(of, number) for template in FAMILIES]
-            gateways = (f"10.128.{of}.254", f"fd00:{of}::fe")
-            self._plug(name, f"swb{5000 + of}", ends, gateways)
+        self.others = {name: NetnsHost(name) for name in (*CONTAINERS, "lan")}
+        for name, (network_number, number) in CONTAINERS.items():
+            ends = [template.format(network_number, number) for template in FAMILIES]
+            gateways = (f"10.128.{network_number}.254", f"fd00:{network_number}::fe")
+            self._plug(name, f"swb{5000 + network_number}", ends, gateways)
         self._plug("lan", "eth0", LAN, ("192.0.2.1", "2001:db8::1"))
 
     def _plug(
@@ -69,15 +69,15 @@ class Stage:
         for gateway in gateways:
             host.ip("route", "add", "default", "via", gateway)
 
-    def install(self, *wanted: OverlayNetwork) -> None:
-        asyncio.run(self.clock.oversleep(LOOK_AGAIN_S))
-        asyncio.run(self.overlay.install(wanted))
+    def install(self, *desired: OverlayNetwork) -> None:
+        asyncio.run(self.clock.jump(RESYNC_S))
+        asyncio.run(self.overlay.install(desired))
 
     def reached_by(self, name: str, family: int) -> set[str]:
         """Return the hosts that reply to a ping from `name` within a second."""
         known = {
             container: FAMILIES[family].format(*at)
-            for container, at in PLACES.items()
+            for container, at in CONTAINERS.items()
             if container != name
         }
         if name != "lan":
@@ -100,10 +100,10 @@ class Stage:
 
 @pytest.fixture(scope="module")
 def stage() -> Iterator[Stage]:
-    with one_machine() as node:
-        made = Stage(node)
-        yield made
-        for host in made.others.values():
+    with host_namespace() as node:
+        result = Stage(node)
+        yield result
+        for host in result.others.values():
             host.remove()
 
 
@@ -112,7 +112,7 @@ def test_networks_are_isolated_and_internal_ones_reach_nothing_else(
     stage: Stage, family: int
 ) -> None:
     stage.node.run("nft", "flush", "ruleset")
-    while any(len(found) < len(PLACES) for found in stage.reached(family).values()):
+    while any(len(found) < len(CONTAINERS) for found in stage.reached(family).values()):
         """Wait until all hosts reach each other, which takes about a second."""
     stage.install(*networks())
     assert stage.reached(family) == {
@@ -135,15 +135,15 @@ def test_published_port_traffic_may_cross_networks(stage: Stage) -> None:
 
 def test_a_restarted_daemon_keeps_isolating_existing_networks(stage: Stage) -> None:
     before = stage.tables()
-    next_life = vxlan_overlay(stage.node.name, stage.clock)
-    asyncio.run(next_life.install(networks()[:1], keep_others=True))
+    restarted = vxlan_overlay(stage.node.name, stage.clock)
+    asyncio.run(restarted.install(networks()[:1], keep_others=True))
     assert stage.tables() == before
 
 
 def test_externally_removed_rules_are_restored_and_cleanup_leaves_nothing(stage: Stage) -> None:
     before = stage.tables()
-    for words in ("flush ruleset", "flush chain ip6 swarmpy-networks forward"):
-        stage.node.run("nft", *words.split())
+    for command in ("flush ruleset", "flush chain ip6 swarmpy-networks forward"):
+        stage.node.run("nft", *command.split())
         stage.node.ip("link", "set", "swb5002", "group", "0")
         assert stage.reached_by("vault", 1) == {"web", "web2", "db", "vault2", "lan"}
         stage.install(*networks())
@@ -158,12 +158,12 @@ def test_externally_removed_rules_are_restored_and_cleanup_leaves_nothing(stage:
 def test_without_nftables_networks_work_and_one_warning_is_logged(
     machine: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert isolation_fault(machine) == ""
+    assert isolation_error(machine) == ""
     monkeypatch.setattr(libnftables, "LIBRARY", "libnone.so")
-    overlay = vxlan_overlay(machine, HandClock())
+    overlay = vxlan_overlay(machine, ManualClock())
     with capture_logs() as logs:
         for _ in range(2):
             assert asyncio.run(overlay.install([network()]))["net0"] != ""
-    said = [entry for entry in logs if entry["event"] == "networks_not_isolated"]
-    assert [entry["why"] for entry in said] == [isolation_fault(machine)]
-    assert "libnone.so is missing" in isolation_fault(machine)
+    warnings = [entry for entry in logs if entry["event"] == "networks_not_isolated"]
+    assert [entry["why"] for entry in warnings] == [isolation_error(machine)]
+    assert "libnone.so is missing" in isolation_error(machine)

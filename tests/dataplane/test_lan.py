@@ -6,7 +6,7 @@ import pytest
 
 from swarmpy.dataplane.overlay.lan import subnets_of
 
-Ways = Sequence[tuple[str, str]]
+InterfaceCidrs = Sequence[tuple[str, str]]
 
 
 @pytest.mark.parametrize(
@@ -35,6 +35,6 @@ Ways = Sequence[tuple[str, str]]
     ],
 )  # fmt: skip
 def test_host_subnets_exclude_swarm_networks(
-    addresses: Ways, routes: Ways, expected: dict[str, str]
+    addresses: InterfaceCidrs, routes: InterfaceCidrs, expected: dict[str, str]
 ) -> None:
     assert {subnet.subnet: subnet.interface for subnet in subnets_of(addresses, routes)} == expected

@@ -10,16 +10,16 @@ from contextlib import asynccontextmanager
 from swarmpy.core.network.routing import Endpoint
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
-from tests.dataplane.backends import HOST, Caller, free_port, table, tcp_task
+from tests.dataplane.backends import HOST, TcpClient, free_port, table, tcp_task
 
 
 @asynccontextmanager
-async def slow_task(may_answer: asyncio.Event, asked: asyncio.Event) -> AsyncIterator[Endpoint]:
+async def slow_task(may_answer: asyncio.Event, requested: asyncio.Event) -> AsyncIterator[Endpoint]:
     """Run a server that echoes each line once `may_answer` is set."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while line := await reader.readline():
-            asked.set()
+            requested.set()
             await may_answer.wait()
             writer.write(line)
         writer.close()
@@ -33,20 +33,20 @@ async def slow_task(may_answer: asyncio.Event, asked: asyncio.Event) -> AsyncIte
 
 async def test_a_removed_task_is_awaited_until_it_has_responded() -> None:
     mesh, port = MeshRouter(HOST, SystemClock(), random.Random(1), drain_s=0.2), free_port()
-    may_answer, asked = asyncio.Event(), asyncio.Event()
+    may_answer, requested = asyncio.Event(), asyncio.Event()
     await mesh.start()
-    async with asyncio.timeout(10), slow_task(may_answer, asked) as old, tcp_task("new") as new:
+    async with asyncio.timeout(10), slow_task(may_answer, requested) as old, tcp_task("new") as new:
         await mesh.install(table("tcp", port, old))
-        caller = await Caller.connect(port)
-        caller.writer.write(b"a question\n")
-        await asked.wait()
+        client = await TcpClient.connect(port)
+        client.writer.write(b"a question\n")
+        await requested.wait()
         await mesh.answered()  # no endpoint has been removed yet
         await mesh.install(table("tcp", port, new))
         waiting = asyncio.create_task(mesh.answered())
         await mesh.install(table("tcp", port, new))  # by now it has checked once
         assert not waiting.done()
         may_answer.set()
-        assert await caller.reader.readline() == b"a question\n"
+        assert await client.reader.readline() == b"a question\n"
         await waiting  # though the connection stays open
-        await caller.close()
+        await client.close()
         await mesh.close()

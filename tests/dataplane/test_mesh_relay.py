@@ -11,7 +11,7 @@ import pytest
 
 from swarmpy.dataplane.mesh import MeshRouter, relay, traffic
 from swarmpy.observe.metrics import REGISTRY
-from tests.dataplane.backends import HOST, Caller, table, tcp_task, who
+from tests.dataplane.backends import HOST, TcpClient, served_by, table, tcp_task
 
 
 @pytest.fixture(autouse=True)
@@ -22,7 +22,7 @@ def frequent_sweeps(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_data_after_urgent_data_is_forwarded_immediately(mesh: MeshRouter, port: int) -> None:
     """A read stops at the urgent byte even if more has arrived. The byte itself is dropped."""
 
-    def ask() -> None:
+    def exchange() -> None:
         with socket.create_connection((HOST, port), timeout=5) as sock:
             answers = sock.makefile("rb")
             assert answers.readline() == b"a\n"
@@ -34,7 +34,7 @@ async def test_data_after_urgent_data_is_forwarded_immediately(mesh: MeshRouter,
 
     async with tcp_task("a") as task:
         await mesh.install(table("tcp", port, task))
-        await asyncio.to_thread(ask)
+        await asyncio.to_thread(exchange)
 
 
 async def test_a_stream_arrives_intact_with_one_read_per_turn(
@@ -44,13 +44,13 @@ async def test_a_stream_arrives_intact_with_one_read_per_turn(
     data = random.Random(3).randbytes(64 * relay.READ_BYTES)
     async with tcp_task("a") as task:
         await mesh.install(table("tcp", port, task))
-        caller = await Caller.connect(port)
-        await caller.name()
-        caller.writer.write(data)
-        caller.writer.write_eof()
+        client = await TcpClient.connect(port)
+        await client.name()
+        client.writer.write(data)
+        client.writer.write_eof()
         async with asyncio.timeout(10):
-            assert await caller.reader.read(-1) == data
-        await caller.close()
+            assert await client.reader.read(-1) == data
+        await client.close()
 
 
 def has_keepalive(port: int) -> bool:
@@ -66,25 +66,28 @@ def has_keepalive(port: int) -> bool:
 async def test_long_lived_connections_enable_keepalive(mesh: MeshRouter, port: int) -> None:
     async with tcp_task("a") as task, asyncio.timeout(5):
         await mesh.install(table("tcp", port, task))
-        caller = await Caller.connect(port)
-        await caller.name()
+        client = await TcpClient.connect(port)
+        await client.name()
         while not has_keepalive(task.port):
             await asyncio.sleep(0.01)
-        await caller.close()
+        await client.close()
 
 
-def shown(name: str, **labels: str) -> float:
+def metric(name: str, **labels: str) -> float:
     return REGISTRY.get_sample_value(f"swarmpy_mesh_connections{name}", labels) or 0
 
 
 async def test_metrics_count_total_and_open_connections(mesh: MeshRouter, port: int) -> None:
     async with tcp_task("a") as task, asyncio.timeout(5):
         await mesh.install(table("tcp", port, task))
-        carried, were_open = shown("_total", outcome="carried"), shown("_open")
-        caller = await Caller.connect(port)
-        assert [await caller.name(), await who(port)] == ["a", "a"]
-        while (shown("_total", outcome="carried"), shown("_open")) != (carried + 2, were_open + 1):
+        carried, were_open = metric("_total", outcome="carried"), metric("_open")
+        client = await TcpClient.connect(port)
+        assert [await client.name(), await served_by(port)] == ["a", "a"]
+        while (metric("_total", outcome="carried"), metric("_open")) != (
+            carried + 2,
+            were_open + 1,
+        ):
             await asyncio.sleep(0.01)
-        await caller.close()
-        while shown("_open") != were_open:
+        await client.close()
+        while metric("_open") != were_open:
             await asyncio.sleep(0.01)

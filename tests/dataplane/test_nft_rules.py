@@ -9,11 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.model.protocol import PROTOCOLS
-from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
-from swarmpy.dataplane.nftables.rules import changes, whole
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Vip, VirtualPort
+from swarmpy.dataplane.nftables.rules import changes, full_ruleset
 from swarmpy.dataplane.nftables.skeleton import Options, skeleton
 from swarmpy.dataplane.nftables.spread import DRAWS
-from swarmpy.dataplane.nftables.wanted import Hop, Rules, RulesOf, moved
+from swarmpy.dataplane.nftables.wanted import Hop, Rules, RulesBuilder, changed_entries
 
 Table = dict[str, dict[str, str]]
 """Set or map -> key -> value; and "chain NAME" -> position -> rule."""
@@ -29,7 +29,7 @@ RULES = st.builds(
     ),
     st.dictionaries(
         st.sampled_from(
-            [Virtual(f"10.{net}.0.{n}", f"10.{net}.0.0/24") for net in (5, 6) for n in (98, 99)]
+            [Vip(f"10.{net}.0.{n}", f"10.{net}.0.0/24") for net in (5, 6) for n in (98, 99)]
         ),
         st.sets(ADDRESSES).map(sorted).map(tuple),
     ),
@@ -45,7 +45,7 @@ RULES = st.builds(
 )
 
 
-def read(commands: str, table: Table) -> Table:
+def interpret(commands: str, table: Table) -> Table:
     """Apply commands to a table. Anything that nft would reject fails an assertion."""
     for line in commands.splitlines():
         verb, kind, _, _, *rest = line.split(" ", 5)
@@ -90,17 +90,19 @@ def _change_chain(verb: str, name: str, table: Table) -> None:
 def elements(table: Table) -> Table:
     """Return a table without its load-balancing chains, which may be left unreferenced."""
     counted = re.compile(r"chain (virtual|virtual_ports|published)/\d+")
-    return {name: what for name, what in table.items() if not counted.fullmatch(name)}
+    return {name: contents for name, contents in table.items() if not counted.fullmatch(name)}
 
 
 def between(old: Rules, new: Rules) -> str:
-    return changes(old, new, moved(old, new))
+    return changes(old, new, changed_entries(old, new))
 
 
 @given(RULES, RULES)
 def test_incremental_changes_match_a_full_rewrite(old: Rules, new: Rules) -> None:
-    before = read(whole(old, Options()), {})
-    assert elements(read(between(old, new), before)) == elements(read(whole(new, Options()), {}))
+    before = interpret(full_ruleset(old, Options()), {})
+    assert elements(interpret(between(old, new), before)) == elements(
+        interpret(full_ruleset(new, Options()), {})
+    )
 
 
 @given(RULES)
@@ -110,7 +112,7 @@ def test_equal_rules_need_no_commands(rules: Rules) -> None:
 
 @given(RULES)
 def test_every_task_has_its_slot(rules: Rules) -> None:
-    table = read(whole(rules, Options()), {})
+    table = interpret(full_ruleset(rules, Options()), {})
     for listener, hops in rules.published.items():
         key = f"{listener.protocol} . {listener.port}"
         assert (
@@ -129,12 +131,12 @@ def test_every_task_has_its_slot(rules: Rules) -> None:
 
 @given(st.integers(0, 3 * DRAWS), st.integers(1, 3 * DRAWS))
 def test_all_tasks_are_equally_likely_and_one_is_always_picked(before: int, count: int) -> None:
-    one = Virtual("10.5.0.99", "10.5.0.0/24")
+    vip = Vip("10.5.0.99", "10.5.0.0/24")
     old, new = (
-        Rules(virtual={one: tuple(f"10.5.0.{n}" for n in range(size))}) for size in (before, count)
+        Rules(virtual={vip: tuple(f"10.5.0.{n}" for n in range(size))}) for size in (before, count)
     )
-    table = read(between(old, new), read(whole(old, Options()), {}))
-    chain = table[table["virtual"][one.address].replace("goto", "chain")]
+    table = interpret(between(old, new), interpret(full_ruleset(old, Options()), {}))
+    chain = table[table["virtual"][vip.address].replace("goto", "chain")]
     chances = [Fraction()] * count
     for slots in map(int, re.findall(r"random mod (\d+)", " ".join(chain.values()))):
         each = (Fraction(1) - sum(chances)) / slots
@@ -144,13 +146,13 @@ def test_all_tasks_are_equally_likely_and_one_is_always_picked(before: int, coun
 
 def test_a_change_touches_only_the_changed_elements() -> None:
     many = {
-        Virtual(f"10.5.{n // 200}.{n % 200}", "10.5.0.0/16"): ("10.5.250.1", "10.5.250.2")
+        Vip(f"10.5.{n // 200}.{n % 200}", "10.5.0.0/16"): ("10.5.250.1", "10.5.250.2")
         for n in range(1000)
     }
-    one = Virtual("10.5.0.7", "10.5.0.0/16")
-    commands = between(Rules(virtual=many), Rules(virtual={**many, one: ("10.5.250.1",)}))
+    vip = Vip("10.5.0.7", "10.5.0.0/16")
+    commands = between(Rules(virtual=many), Rules(virtual={**many, vip: ("10.5.250.1",)}))
     assert commands == "delete element ip swarmpy tasks { 10.5.0.7 . 1 }\n"
-    replaced = Rules(virtual={**many, one: ("10.5.250.1", "10.5.250.3")})
+    replaced = Rules(virtual={**many, vip: ("10.5.250.1", "10.5.250.3")})
     assert between(Rules(virtual=many), replaced).splitlines() == [
         "delete element ip swarmpy tasks { 10.5.0.7 . 1 }",
         "add element ip swarmpy tasks { 10.5.0.7 . 1 : 10.5.250.3 }",
@@ -158,21 +160,21 @@ def test_a_change_touches_only_the_changed_elements() -> None:
 
 
 def test_local_tasks_are_reached_directly_and_remote_ones_through_their_node() -> None:
-    here = Endpoint("192.0.2.1", 32768, "a", is_here=True, address="172.17.0.2", target=80)
-    process = Endpoint("192.0.2.1", 40000, "b", is_here=True)
-    there = Endpoint("192.0.2.2", 32768, "c")
+    local = Endpoint("192.0.2.1", 32768, "a", is_local=True, address="172.17.0.2", target=80)
+    process = Endpoint("192.0.2.1", 40000, "b", is_local=True)
+    remote = Endpoint("192.0.2.2", 32768, "c")
     lost = Endpoint("2001:db8::2", 1, "d")
     web, dead = Listener("tcp", 80), Listener("tcp", 81)
-    rules = RulesOf()(
+    rules = RulesBuilder()(
         RoutingTable(
-            {web: (here, process, there, lost), dead: (lost,)}, own=frozenset({"10.5.0.1"})
+            {web: (local, process, remote, lost), dead: (lost,)}, own=frozenset({"10.5.0.1"})
         ),
     )
     assert rules.published == {
         web: (
-            Hop("172.17.0.2", 80, is_own=True),
-            Hop("192.0.2.1", 40000, is_own=False),
-            Hop("192.0.2.2", 32768, is_own=False),
+            Hop("172.17.0.2", 80, is_local=True),
+            Hop("192.0.2.1", 40000, is_local=False),
+            Hop("192.0.2.2", 32768, is_local=False),
         )
     }
     assert rules.own == {"10.5.0.1", "172.17.0.2"}

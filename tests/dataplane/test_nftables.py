@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 
-from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Virtual
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Vip
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
@@ -20,16 +20,16 @@ from tests.dataplane.stages import (
     OTHER,
     TARGET,
     Client,
-    Machines,
+    KernelStage,
 )
 
 
-def node(stage: Machines, *argv: str) -> str:
-    return stage.machines["node"].run(*argv)
+def node(stage: KernelStage, *argv: str) -> str:
+    return stage.hosts["node"].run(*argv)
 
 
 @asynccontextmanager
-async def successor(stage: Machines) -> AsyncIterator[NftablesRouter]:
+async def successor(stage: KernelStage) -> AsyncIterator[NftablesRouter]:
     """Provide the data plane of a restarted daemon."""
     await stage.plane.close()
     clock = SystemClock()
@@ -41,7 +41,7 @@ async def successor(stage: Machines) -> AsyncIterator[NftablesRouter]:
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
 async def test_a_task_on_this_node_sees_the_clients_own_address(
-    stage: Machines, protocol: str
+    stage: KernelStage, protocol: str
 ) -> None:
     await stage.plane.install(published(stage, protocol, "a"))
     assert await stage.ask(protocol) == "a"
@@ -50,7 +50,7 @@ async def test_a_task_on_this_node_sees_the_clients_own_address(
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
 async def test_a_task_on_another_node_sees_this_nodes_address(
-    stage: Machines, protocol: str
+    stage: KernelStage, protocol: str
 ) -> None:
     async with AsyncExitStack() as stack:
         await stage.serve(stack, "other", OTHER, 4000, protocol)
@@ -60,24 +60,26 @@ async def test_a_task_on_another_node_sees_this_nodes_address(
         assert stage.seen == NODE
 
 
-async def test_a_process_on_the_node_itself_sees_the_clients_own_address(stage: Machines) -> None:
+async def test_a_process_on_the_node_itself_sees_the_clients_own_address(
+    stage: KernelStage,
+) -> None:
     async with AsyncExitStack() as stack:
         await stage.serve(stack, "node", NODE, 4000, "tcp")
-        endpoints = (Endpoint(NODE, 4000, "t", is_here=True),)
+        endpoints = (Endpoint(NODE, 4000, "t", is_local=True),)
         await stage.plane.install(RoutingTable({Listener("tcp", stage.port): endpoints}))
         assert (await stage.ask("tcp"), stage.seen) == ("node", CLIENT)
 
 
 @pytest.mark.parametrize("host", [NODE, "127.0.0.1"])
-async def test_the_node_itself_reaches_published_ports(stage: Machines, host: str) -> None:
+async def test_the_node_itself_reaches_published_ports(stage: KernelStage, host: str) -> None:
     async with AsyncExitStack() as stack:
         await stage.serve(stack, "node", NODE, 4000, "tcp")
-        task = Endpoint(NODE, 4000, "t", is_here=True)
+        task = Endpoint(NODE, 4000, "t", is_local=True)
         await stage.plane.install(RoutingTable({Listener("tcp", stage.port): (task,)}))
         assert await stage.ask_from("node", host, stage.port, "tcp") == "node"
 
 
-async def test_tasks_reach_published_ports_including_their_own(stage: Machines) -> None:
+async def test_tasks_reach_published_ports_including_their_own(stage: KernelStage) -> None:
     await stage.plane.install(published(stage, "tcp", "a"))
     # Hairpin mode is only enabled on bridges that have a VIP.
     await stage.plane.install(
@@ -92,20 +94,20 @@ async def test_tasks_reach_published_ports_including_their_own(stage: Machines) 
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
 async def test_a_port_on_an_external_address_is_served_only_there(
-    stage: Machines, protocol: str
+    stage: KernelStage, protocol: str
 ) -> None:
     """This holds even if no interface has the address, as long as its packets are routed here."""
     outside = "198.51.100.7"
-    stage.machines["client"].ip("route", "add", outside, "via", NODE)
+    stage.hosts["client"].ip("route", "add", outside, "via", NODE)
     tasks = (stage.endpoint("a", protocol),)
-    there = {Listener(protocol, stage.port, address): tasks for address in (outside, GATEWAY)}
-    await stage.plane.install(RoutingTable(there))
+    listeners = {Listener(protocol, stage.port, address): tasks for address in (outside, GATEWAY)}
+    await stage.plane.install(RoutingTable(listeners))
     assert await stage.ask_from("client", outside, stage.port, protocol) == "a"
     assert stage.seen == CLIENT
     assert await stage.ask_from("b", GATEWAY, stage.port, protocol) == "a"
     assert await stage.ask(protocol) == NOBODY
-    there[Listener(protocol, stage.port)] = tasks
-    assert not await stage.plane.install(RoutingTable(there))
+    listeners[Listener(protocol, stage.port)] = tasks
+    assert not await stage.plane.install(RoutingTable(listeners))
     for address in (outside, NODE):
         assert await stage.ask_from("client", address, stage.port, protocol) == "a"
         assert stage.seen == CLIENT, "the mesh router is not involved"
@@ -113,17 +115,17 @@ async def test_a_port_on_an_external_address_is_served_only_there(
     assert await stage.ask_from("client", outside, stage.port, protocol) == NOBODY
 
 
-async def test_tasks_see_each_others_address_through_a_vip(stage: Machines) -> None:
+async def test_tasks_see_each_others_address_through_a_vip(stage: KernelStage) -> None:
     await stage.plane.install(virtual(stage, "a"))
     assert await stage.ask_virtual("tcp", "c") == "a"
     assert stage.seen == stage.address("c")
 
 
-async def test_a_retry_does_not_go_to_a_dead_endpoint_again(stage: Machines) -> None:
+async def test_a_retry_does_not_go_to_a_dead_endpoint_again(stage: KernelStage) -> None:
     """Conntrack remembers the endpoint for a source port, even if it never replied."""
 
     async def ask() -> str:
-        sock = stage.machines["c"].socket()
+        sock = stage.hosts["c"].socket()
         sock.bind(("0.0.0.0", 10_000))
         client = Client(sock, (stage.virtual.address, TARGET))
         try:
@@ -131,7 +133,7 @@ async def test_a_retry_does_not_go_to_a_dead_endpoint_again(stage: Machines) -> 
         finally:
             await client.close()
 
-    stage.machines["b"].run("iptables", "-A", "INPUT", "-j", "DROP")
+    stage.hosts["b"].run("iptables", "-A", "INPUT", "-j", "DROP")
     await stage.plane.install(virtual(stage, "b"))
     assert await ask() == NOBODY
     await stage.plane.install(virtual(stage, "a"))
@@ -139,22 +141,22 @@ async def test_a_retry_does_not_go_to_a_dead_endpoint_again(stage: Machines) -> 
     assert await ask() == "a"
 
 
-async def test_the_node_itself_reaches_vips(stage: Machines) -> None:
+async def test_the_node_itself_reaches_vips(stage: KernelStage) -> None:
     await stage.plane.install(virtual(stage, "a"))
     address = stage.virtual.address
     assert await stage.ask_from("node", address, TARGET, "tcp") == "a"
 
 
 async def test_a_vip_is_unreachable_from_outside_its_network(
-    stage: Machines,
+    stage: KernelStage,
 ) -> None:
     await stage.plane.install(virtual(stage, "a"))
-    stage.machines["client"].ip("route", "add", "10.5.0.0/24", "via", NODE)
+    stage.hosts["client"].ip("route", "add", "10.5.0.0/24", "via", NODE)
     assert await stage.ask_from("client", stage.virtual.address, TARGET, "tcp") == NOBODY
 
 
 async def test_the_nodes_own_ports_are_unreachable_through_a_vip(
-    stage: Machines,
+    stage: KernelStage,
 ) -> None:
     async with AsyncExitStack() as stack:
         await stage.serve(stack, "node", "0.0.0.0", 22, "tcp")
@@ -163,14 +165,14 @@ async def test_the_nodes_own_ports_are_unreachable_through_a_vip(
         assert await stage.ask_from("c", stage.virtual.address, 22, "tcp") == NOBODY
 
 
-async def test_a_vip_answers_echo_requests(stage: Machines) -> None:
+async def test_a_vip_answers_echo_requests(stage: KernelStage) -> None:
     await stage.plane.install(virtual(stage))
-    said = stage.machines["c"].run("busybox", "ping", "-c1", "-W1", stage.virtual.address)
-    assert "1 packets received" in said
+    output = stage.hosts["c"].run("busybox", "ping", "-c1", "-W1", stage.virtual.address)
+    assert "1 packets received" in output
 
 
 async def test_traffic_continues_until_a_restarted_daemon_installs_a_table(
-    stage: Machines,
+    stage: KernelStage,
 ) -> None:
     both = RoutingTable(published(stage, "tcp", "a").endpoints, virtual(stage, "b").virtual)
     await stage.plane.install(both)
@@ -193,7 +195,7 @@ async def test_traffic_continues_until_a_restarted_daemon_installs_a_table(
         "iptables -D FORWARD 2",
     ],
 )
-async def test_externally_removed_state_is_restored(stage: Machines, removal: str) -> None:
+async def test_externally_removed_state_is_restored(stage: KernelStage, removal: str) -> None:
     table = RoutingTable(published(stage, "tcp", "a").endpoints, virtual(stage, "b").virtual)
     await stage.plane.install(table)
     await stage.settled()
@@ -203,7 +205,7 @@ async def test_externally_removed_state_is_restored(stage: Machines, removal: st
     assert await stage.ask_virtual("tcp", "c") == "b"
 
 
-async def test_removal_leaves_only_foreign_rules(stage: Machines) -> None:
+async def test_removal_leaves_only_foreign_rules(stage: KernelStage) -> None:
     await stage.plane.remove()  # start() has already created the node tunnel
     node(stage, "nft", "add table ip theirs")
     before = (
@@ -221,17 +223,16 @@ async def test_removal_leaves_only_foreign_rules(stage: Machines) -> None:
     assert after == before
 
 
-async def test_bridges_are_added_to_the_anti_spoofing_set(stage: Machines) -> None:
+async def test_bridges_are_added_to_the_anti_spoofing_set(stage: KernelStage) -> None:
     await stage.plane.install(virtual(stage, "a"))
     await stage.settled()
     listed = node(stage, "nft", "list", "set", "ip", "swarmpy", "bridges")
     assert '"br0"' in listed
 
 
-async def test_many_vips_are_added_and_removed_at_once(stage: Machines) -> None:
+async def test_many_vips_are_added_and_removed_at_once(stage: KernelStage) -> None:
     many = {
-        Virtual(f"10.5.0.{number}", "10.5.0.0/24"): (stage.address("a"),)
-        for number in range(100, 200)
+        Vip(f"10.5.0.{number}", "10.5.0.0/24"): (stage.address("a"),) for number in range(100, 200)
     }
     await stage.plane.install(RoutingTable(virtual=many))
     assert await stage.ask_from("c", "10.5.0.177", TARGET, "tcp") == "a"

@@ -12,27 +12,27 @@ import pytest
 
 from swarmpy.core.network.overlay import OverlayNetwork
 from swarmpy.dataplane.overlay.namespace import DIRECTORY
-from swarmpy.dataplane.overlay.probe import vxlan_fault
-from swarmpy.dataplane.overlay.vxlan import LOOK_AGAIN_S
+from swarmpy.dataplane.overlay.probe import vxlan_error
+from swarmpy.dataplane.overlay.vxlan import RESYNC_S
 from swarmpy.interfaces import Bridge
 from swarmpy.testing.conformance.overlay import PEERS, network
 from tests.machine import ip, vxlan_overlay
-from tests.manager.hand_clock import HandClock
+from tests.manager.hand_clock import ManualClock
 
 pytestmark = pytest.mark.hosts
 
 
-class Machine:
+class OverlayHost:
     """One node's overlay, with a way to change its kernel state externally."""
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self.clock = HandClock()
+        self.clock = ManualClock()
         self.overlay = vxlan_overlay(name, self.clock)
 
     def install(self, *networks: OverlayNetwork, later: bool = True) -> Mapping[str, Bridge | str]:
         if later:
-            asyncio.run(self.clock.oversleep(LOOK_AGAIN_S))
+            asyncio.run(self.clock.jump(RESYNC_S))
         return asyncio.run(self.overlay.install(networks))
 
     def ip(self, *argv: str) -> str:
@@ -40,13 +40,13 @@ class Machine:
 
 
 @pytest.fixture
-def host(machine: str) -> Machine:
-    return Machine(machine)
+def host(machine: str) -> OverlayHost:
+    return OverlayHost(machine)
 
 
-def test_the_vxlan_probe_succeeds_and_leaves_nothing(host: Machine) -> None:
+def test_the_vxlan_probe_succeeds_and_leaves_nothing(host: OverlayHost) -> None:
     before = host.ip("link")
-    assert vxlan_fault(host.name) == ""
+    assert vxlan_error(host.name) == ""
     assert host.ip("link") == before
 
 
@@ -64,7 +64,7 @@ def test_the_vxlan_probe_succeeds_and_leaves_nothing(host: Machine) -> None:
     ],
     ids=" ".join,
 )
-def test_external_changes_are_repaired(host: Machine, change: tuple[str, ...]) -> None:
+def test_external_changes_are_repaired(host: OverlayHost, change: tuple[str, ...]) -> None:
     host.install(network())
     host.ip(*change)
     assert host.install(network()) == {"net0": Bridge("swb5000", 1300)}
@@ -73,7 +73,7 @@ def test_external_changes_are_repaired(host: Machine, change: tuple[str, ...]) -
     assert "10.128.0.254/24" in host.ip("addr", "show", "dev", "swb5000")
 
 
-def test_ipv6_addresses_are_installed_and_restored(host: Machine) -> None:
+def test_ipv6_addresses_are_installed_and_restored(host: OverlayHost) -> None:
     both = replace(network(), ipv6_subnet="fd00:5::/64")
     host.install(both)
     assert list(asyncio.run(host.overlay.found())) == [both]
@@ -87,20 +87,20 @@ def test_ipv6_addresses_are_installed_and_restored(host: Machine) -> None:
     assert "fd00:5::7" not in host.ip("-6", "neigh", "show", "dev", "swb5000")
 
 
-def test_a_new_peer_is_installed_without_a_resync(host: Machine) -> None:
+def test_a_new_peer_is_installed_without_a_resync(host: OverlayHost) -> None:
     host.install(network(peers={}))
     host.install(network(), later=False)
     assert list(asyncio.run(host.overlay.found())) == [network()]
 
 
-def test_adding_a_peer_detects_and_repairs_a_removed_device(host: Machine) -> None:
+def test_adding_a_peer_detects_and_repairs_a_removed_device(host: OverlayHost) -> None:
     host.install(network(peers={}))
     host.ip("link", "del", "swx5000")
     assert host.install(network(), later=False) == {"net0": Bridge("swb5000", 1300)}
     assert list(asyncio.run(host.overlay.found())) == [network()]
 
 
-def test_networks_that_come_and_go_leave_nothing(host: Machine) -> None:
+def test_networks_that_come_and_go_leave_nothing(host: OverlayHost) -> None:
     def left() -> tuple[str, str, int, set[str]]:
         mine = {path.name for path in DIRECTORY.glob(f"*{host.name}*")}
         return host.ip("link"), host.ip("route"), len(list(Path("/proc/self/fd").iterdir())), mine
@@ -115,19 +115,19 @@ def test_networks_that_come_and_go_leave_nothing(host: Machine) -> None:
     assert left() == before
 
 
-def test_foreign_interfaces_are_left_alone(host: Machine) -> None:
+def test_foreign_interfaces_are_left_alone(host: OverlayHost) -> None:
     host.ip("link", "add", "swb5000", "type", "bridge")
     host.ip("link", "add", "swx77", "type", "vxlan", "id", "77", "dstport", "7948")
-    made = host.install(network(), network(1))
-    assert "interface swb5000 is not owned by this node" in str(made["net0"])
-    assert made["net1"] == Bridge("swb5001", 1300)
+    result = host.install(network(), network(1))
+    assert "interface swb5000 is not owned by this node" in str(result["net0"])
+    assert result["net1"] == Bridge("swb5001", 1300)
     host.install()
     assert "swb5000" in host.ip("link")
     assert "swx77" in host.ip("link")
     assert "swb5001" not in host.ip("link")
 
 
-def test_a_vxlan_id_in_use_is_reported(host: Machine) -> None:
+def test_a_vxlan_id_in_use_is_reported(host: OverlayHost) -> None:
     host.ip("link", "add", "mine", "type", "vxlan", "id", "5000", "dstport", "7948")
     assert "VXLAN id 5000 is in use" in str(host.install(network())["net0"])
     host.ip("link", "del", "mine")
@@ -146,30 +146,30 @@ def test_a_vxlan_id_in_use_is_reported(host: Machine) -> None:
     ids=["usual", "jumbo", "as-requested", "too-large", "too-small"],
 )
 def test_the_mtu_follows_the_underlay(
-    host: Machine, underlay: str, requested: int, expected: Bridge | str
+    host: OverlayHost, underlay: str, requested: int, expected: Bridge | str
 ) -> None:
     host.ip("link", "set", "eth0", "mtu", underlay)
-    made = host.install(network(mtu_bytes=requested))["net0"]
-    assert made == expected if isinstance(expected, Bridge) else expected in str(made)
+    result = host.install(network(mtu_bytes=requested))["net0"]
+    assert result == expected if isinstance(expected, Bridge) else expected in str(result)
 
 
-def test_a_missing_data_address_is_reported(host: Machine) -> None:
+def test_a_missing_data_address_is_reported(host: OverlayHost) -> None:
     host.ip("addr", "del", "192.0.2.1/24", "dev", "eth0")
     assert "no interface on this host has the node's data address" in str(
         host.install(network())["net0"]
     )
 
 
-def test_a_network_that_contains_a_host_address_is_not_created(host: Machine) -> None:
+def test_a_network_that_contains_a_host_address_is_not_created(host: OverlayHost) -> None:
     host.install(network())
     host.ip("addr", "add", "10.128.0.9/32", "dev", "eth0")
     host.ip("addr", "add", "10.128.1.9/32", "dev", "eth0")
-    made = host.install(network(), network(1))
-    assert made["net0"] == Bridge("swb5000", 1300), "an existing network is kept"
-    assert "its subnet contains this host's address 10.128.1.9" in str(made["net1"])
+    result = host.install(network(), network(1))
+    assert result["net0"] == Bridge("swb5000", 1300), "an existing network is kept"
+    assert "its subnet contains this host's address 10.128.1.9" in str(result["net1"])
 
 
-def test_host_subnets_exclude_overlays(host: Machine) -> None:
+def test_host_subnets_exclude_overlays(host: OverlayHost) -> None:
     host.install(network())
     host.ip("route", "add", "10.7.0.0/16", "via", "192.0.2.9")
     host.ip("route", "add", "default", "via", "192.0.2.9")
@@ -177,27 +177,27 @@ def test_host_subnets_exclude_overlays(host: Machine) -> None:
     assert found == {"10.7.0.0/16": "eth0", "192.0.2.0/24": "eth0"}
 
 
-def test_nodes_share_the_gateway_address_but_not_its_mac(host: Machine, machine: str) -> None:
+def test_nodes_share_the_gateway_address_but_not_its_mac(host: OverlayHost, machine: str) -> None:
     host.install(network())
     mac = host.ip("-o", "link", "show", "dev", "swb5000").split("link/ether ")[1][:17]
     host.install()
-    other = vxlan_overlay(machine, HandClock(), "n2")
+    other = vxlan_overlay(machine, ManualClock(), "n2")
     asyncio.run(other.install([network()]))
-    theirs = host.ip("-o", "link", "show", "dev", "swb5000").split("link/ether ")[1][:17]
-    assert mac != theirs
-    assert not {mac[:5], theirs[:5]} & {"02:42"}, "no container has it"
+    other_mac = host.ip("-o", "link", "show", "dev", "swb5000").split("link/ether ")[1][:17]
+    assert mac != other_mac
+    assert not {mac[:5], other_mac[:5]} & {"02:42"}, "no container has it"
 
 
-def test_the_underlay_can_be_ipv6(host: Machine, machine: str) -> None:
+def test_the_underlay_can_be_ipv6(host: OverlayHost, machine: str) -> None:
     host.ip("addr", "add", "2001:db8::1/64", "dev", "eth0", "nodad")
     overlay = vxlan_overlay(machine, host.clock, address="2001:db8::1")
-    wanted = network(peers={"10.128.0.7": "2001:db8::7"}, mtu_bytes=0)
-    assert asyncio.run(overlay.install([wanted])) == {"net0": Bridge("swb5000", 1430)}
+    desired = network(peers={"10.128.0.7": "2001:db8::7"}, mtu_bytes=0)
+    assert asyncio.run(overlay.install([desired])) == {"net0": Bridge("swb5000", 1430)}
     [found] = asyncio.run(overlay.found())
     assert found.peers == {"10.128.0.7": "2001:db8::7"}
 
 
-def test_peers_on_the_same_node_need_no_entries(host: Machine) -> None:
+def test_peers_on_the_same_node_need_no_entries(host: OverlayHost) -> None:
     host.install(network(peers={**PEERS, "10.128.0.9": "192.0.2.1"}))
     [found] = asyncio.run(host.overlay.found())
     assert found.peers == PEERS

@@ -2,7 +2,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.network.routing import Endpoint, Listener
-from swarmpy.dataplane.sync import Ports, difference
+from swarmpy.dataplane.sync import Ports, diff_listeners
 
 endpoints = st.builds(
     Endpoint, st.sampled_from(["a", "b"]), st.integers(1, 3), st.sampled_from(["t1", "t2"])
@@ -15,24 +15,24 @@ tables = st.dictionaries(
 
 @given(tables, tables)
 def test_the_diff_turns_the_old_table_into_the_new(old: Ports, new: Ports) -> None:
-    steps = difference(old, new)
-    result = {**old, **steps.due}
+    steps = diff_listeners(old, new)
+    result = {**old, **steps.updated}
     for listener in steps.closed:
         del result[listener]
     assert result.keys() == new.keys()
-    for listener, offered in new.items():
-        assert set(result[listener]) == set(offered)
+    for listener, expected in new.items():
+        assert set(result[listener]) == set(expected)
 
 
 @given(tables, tables)
 def test_the_diff_is_minimal(old: Ports, new: Ports) -> None:
-    steps = difference(old, new)
+    steps = diff_listeners(old, new)
     assert steps.closed == old.keys() - new.keys()
-    for listener in steps.due.keys() & old.keys():
+    for listener in steps.updated.keys() & old.keys():
         assert set(old[listener]) != set(new[listener])
 
 
 @given(tables)
 def test_the_order_of_endpoints_is_ignored(table: Ports) -> None:
-    turned = {listener: behind[::-1] for listener, behind in table.items()}
-    assert difference(table, turned) == difference(table, table)
+    reordered = {listener: listed[::-1] for listener, listed in table.items()}
+    assert diff_listeners(table, reordered) == diff_listeners(table, table)

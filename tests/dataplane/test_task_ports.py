@@ -9,12 +9,12 @@ import pytest
 
 from swarmpy.core.network.routing import Listener
 from swarmpy.core.network.task_ports import LocalPort, NodePort, Peer, TaskPorts
-from swarmpy.dataplane.nftables.kernel import Kernel
+from swarmpy.dataplane.nftables.kernel import NftablesKernel
 from swarmpy.dataplane.nftables.wanted import Hop, Rules
 from swarmpy.dataplane.overlay.namespace import inside
-from swarmpy.dataplane.overlay.wireguard import CARRIERS
-from tests.dataplane.wireguard.machines import two_machines
-from tests.machine import ip, one_machine
+from swarmpy.dataplane.overlay.wireguard import WIREGUARD_BACKENDS
+from tests.dataplane.wireguard.machines import two_hosts
+from tests.machine import host_namespace, ip
 
 pytestmark = pytest.mark.hosts
 PORT = 40000
@@ -35,26 +35,26 @@ def install(end, ports):
     assert asyncio.run(end.overlay.install_task_ports(ports, repair=True)) == ""
 
 
-def is_answered(client_machine, server, address=None):
+def gets_reply(client_machine, server, address=None):
     with inside(server.machine):
         listening = socket.socket(type=socket.SOCK_DGRAM)
     with inside(client_machine):
-        asking = socket.socket(type=socket.SOCK_DGRAM)
-    with listening, asking:
+        client_socket = socket.socket(type=socket.SOCK_DGRAM)
+    with listening, client_socket:
         listening.bind((server.address, PORT))
-        for sock in (listening, asking):
+        for sock in (listening, client_socket):
             sock.settimeout(2)
         try:
-            asking.sendto(CANARY, address or (server.address, PORT))
+            client_socket.sendto(CANARY, address or (server.address, PORT))
             listening.sendto(*listening.recvfrom(4096))
-            return asking.recv(4096) == CANARY
+            return client_socket.recv(4096) == CANARY
         except (TimeoutError, PermissionError):
             return False
 
 
 @contextmanager
 def two_nodes():
-    with two_machines(CARRIERS, CARRIERS) as (one, other):
+    with two_hosts(WIREGUARD_BACKENDS, WIREGUARD_BACKENDS) as (one, other):
         for end in (one, other):
             assert asyncio.run(end.overlay.claim_task_ports(end.address))
         try:
@@ -73,15 +73,15 @@ def ends():
 @pytest.mark.parametrize("encrypted", [True, False])
 def test_a_port_is_reached_through_its_tunnel_and_not_directly(ends, encrypted):
     one, other = ends
-    theirs = state(one, encrypted=encrypted)
-    install(other, theirs)
-    assert not is_answered(one.machine, other)
-    install(other, replace(theirs, direct=frozenset({one.address})))
-    assert is_answered(one.machine, other)
-    install(other, theirs)
+    remote_state = state(one, encrypted=encrypted)
+    install(other, remote_state)
+    assert not gets_reply(one.machine, other)
+    install(other, replace(remote_state, direct=frozenset({one.address})))
+    assert gets_reply(one.machine, other)
+    install(other, remote_state)
     install(one, state(other, encrypted=encrypted))
     with one.listening() as frames:
-        assert is_answered(one.machine, other)
+        assert gets_reply(one.machine, other)
     assert any(CANARY[:50] in frame for frame in frames) != encrypted
 
 
@@ -89,20 +89,20 @@ def test_an_encrypted_port_refuses_the_plain_tunnel(ends):
     one, other = ends
     install(other, state(one, encrypted=True))
     install(one, state(other, encrypted=False))
-    assert not is_answered(one.machine, other)
+    assert not gets_reply(one.machine, other)
 
 
 def test_encrypted_traffic_fails_closed_and_is_repaired(ends):
     one, other = ends
-    ours = state(other, encrypted=True)
+    local_state = state(other, encrypted=True)
     install(other, replace(state(one, encrypted=True), direct=frozenset({one.address})))
-    install(one, ours)
+    install(one, local_state)
     ip("-n", one.machine, "link", "del", "swarmpy-secure")
-    assert not is_answered(one.machine, other)
+    assert not gets_reply(one.machine, other)
     ip("netns", "exec", one.machine, "nft", "flush", "ruleset")
-    install(one, ours)
+    install(one, local_state)
     with one.listening() as frames:
-        assert is_answered(one.machine, other)
+        assert gets_reply(one.machine, other)
     assert not any(CANARY[:50] in frame for frame in frames)
 
 
@@ -111,8 +111,8 @@ def check_published_port(ends, make_tables):
     one, other = ends
     install(other, state(one, encrypted=True))
     install(one, state(other, encrypted=True))
-    rules = Rules(published={Listener("udp", 8080): (Hop(other.address, PORT, is_own=False),)})
-    with one_machine() as client:
+    rules = Rules(published={Listener("udp", 8080): (Hop(other.address, PORT, is_local=False),)})
+    with host_namespace() as client:
         ip("-n", client, "link", "del", "eth0")
         ip("-n", client, "link", "add", "eth0", "type", "veth", "peer", "lan", "netns", one.machine)
         for machine, name, number in ((client, "eth0", 2), (one.machine, "lan", 1)):
@@ -121,9 +121,9 @@ def check_published_port(ends, make_tables):
         with inside(one.machine), closing(make_tables()) as tables:
             tables.write(rules)
         with one.listening() as frames:
-            assert is_answered(client, other, ("198.51.100.1", 8080))
+            assert gets_reply(client, other, ("198.51.100.1", 8080))
     assert not any(CANARY[:50] in frame for frame in frames)
 
 
 def test_a_published_port_is_forwarded_through_the_tunnel(ends):
-    check_published_port(ends, Kernel)
+    check_published_port(ends, NftablesKernel)

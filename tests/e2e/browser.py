@@ -20,7 +20,7 @@ from websockets.sync.client import ClientConnection, connect
 
 from tests.e2e.cluster import until
 
-PROGRAM = shutil.which("chromium") or ""
+CHROMIUM = shutil.which("chromium") or ""
 START_S = 30
 
 
@@ -32,14 +32,14 @@ class Page:
     def evaluate(self, expression: str) -> Any:
         """Evaluate a JavaScript expression on the page and return its value."""
         number = next(self._ids)
-        asked = {"expression": expression, "userGesture": True}
-        request = {"id": number, "method": "Runtime.evaluate", "params": asked}
+        params = {"expression": expression, "userGesture": True}
+        request = {"id": number, "method": "Runtime.evaluate", "params": params}
         self._connection.send(json.dumps(request))
-        while (answer := json.loads(self._connection.recv(timeout=10))).get("id") != number:
+        while (response := json.loads(self._connection.recv(timeout=10))).get("id") != number:
             pass
-        return answer["result"]["result"].get("value")
+        return response["result"]["result"].get("value")
 
-    def says(self, text: str) -> bool:
+    def contains_text(self, text: str) -> bool:
         """Return whether the page's visible text contains `text`."""
         return text in str(self.evaluate("document.body.innerText"))
 
@@ -50,20 +50,20 @@ class Page:
 
 
 @contextlib.contextmanager
-def opened(address: str, directory: Path) -> Iterator[Page]:
+def open_page(address: str, directory: Path) -> Iterator[Page]:
     """Open a URL and yield the page. The browser stores its profile in `directory`."""
-    if not PROGRAM:
+    if not CHROMIUM:
         pytest.skip("chromium is not installed: apt-get install chromium")
-    quiet = ["--headless=new", "--no-sandbox", "--disable-gpu", f"--user-data-dir={directory}"]
+    flags = ["--headless=new", "--no-sandbox", "--disable-gpu", f"--user-data-dir={directory}"]
     browser = subprocess.Popen(
-        [PROGRAM, *quiet, "--remote-debugging-port=0", address], stderr=subprocess.DEVNULL
+        [CHROMIUM, *flags, "--remote-debugging-port=0", address], stderr=subprocess.DEVNULL
     )
     try:
         port_file = directory / "DevToolsActivePort"
         until(port_file.exists, START_S, "the browser has started")
         port = port_file.read_text().splitlines()[0]
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/json", timeout=10) as answer:
-            [page] = [one for one in json.load(answer) if one["type"] == "page"]
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/json", timeout=10) as response:
+            [page] = [one for one in json.load(response) if one["type"] == "page"]
         with connect(page["webSocketDebuggerUrl"]) as connection:
             yield Page(connection)
     finally:

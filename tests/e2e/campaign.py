@@ -19,14 +19,14 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.e2e.child import Answer, Child, Gone
-from tests.e2e.raft_member import found
+from tests.e2e.child import Child, ChildExited, Response
+from tests.e2e.raft_member import create_identities
 from tests.raft.ports import free_addresses
 
 MODULE = "tests.e2e.campaign_manager"
 CLIENTS = 8
 PAUSE_S = 0.015
-ANSWER_S = 1.0
+RESPONSE_TIMEOUT_S = 1.0
 RECOVERY_S = 30.0
 """Time allowed for writes to resume once all managers are running."""
 STEADY_ACKS = 20
@@ -44,7 +44,7 @@ class Managers:
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Run all managers for the duration of the block."""
-        found(self._directory, self.names)
+        create_identities(self._directory, self.names)
         try:
             await self.start(self.names)
             yield
@@ -71,20 +71,22 @@ class Managers:
         finally:
             self._running[name].signal(signal.SIGCONT)
 
-    async def ask(self, name: str, order: str, timeout_s: float = 10.0, **values: str) -> Answer:
+    async def request(
+        self, name: str, command: str, timeout_s: float = 10.0, **values: str
+    ) -> Response:
         """Send a request. Raises if the manager is not running or does not respond in time."""
         child = self._running.get(name)
         if child is None:
-            raise Gone
-        return await child.ask(order, timeout_s, **values)
+            raise ChildExited
+        return await child.ask(command, timeout_s, **values)
 
-    async def agree(self) -> None:
+    async def wait_for_agreement(self) -> None:
         """Wait until there is one leader and all managers have applied the same index."""
         async with asyncio.timeout(RECOVERY_S):
             while True:
-                places = [await self.ask(name, "where", RECOVERY_S) for name in self.names]
-                leads = sum(place["leads"] for place in places)
-                if leads == 1 and len({place["index"] for place in places}) == 1:
+                statuses = [await self.request(name, "where", RECOVERY_S) for name in self.names]
+                leads = sum(status["leads"] for status in statuses)
+                if leads == 1 and len({status["index"] for status in statuses}) == 1:
                     return
                 await asyncio.sleep(0.1)
 
@@ -98,7 +100,7 @@ class Clients:
         """The presumed leader."""
         self._managers = managers
         self._acknowledged = acknowledged
-        self._ending = False
+        self._stopping = False
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -106,13 +108,13 @@ class Clients:
         with self._acknowledged.open("a", buffering=1) as log:
             async with asyncio.TaskGroup() as tasks:
                 for client in range(CLIENTS):
-                    tasks.create_task(self._write_on(client, lambda key: log.write(key + "\n")))
+                    tasks.create_task(self._write_loop(client, lambda key: log.write(key + "\n")))
                 yield
-                self._ending = True
+                self._stopping = True
 
-    async def _write_on(self, client: int, acknowledge: Callable[[str], object]) -> None:
+    async def _write_loop(self, client: int, acknowledge: Callable[[str], object]) -> None:
         sequence = 0
-        while not self._ending:
+        while not self._stopping:
             sequence += 1
             key = f"key-{client}-{sequence}"
             await self._write(key)
@@ -124,26 +126,26 @@ class Clients:
         tries = 0
         while True:
             tries += 1
-            asked = self.leader
+            target = self.leader
             try:
-                answer = await self._managers.ask(
-                    asked, "write", ANSWER_S, key=key, row=f"{key}.{tries}"
+                response = await self._managers.request(
+                    target, "write", RESPONSE_TIMEOUT_S, key=key, row=f"{key}.{tries}"
                 )
-            except (Gone, TimeoutError):
-                answer = {"applied": False, "leader": None}
-            if answer["applied"]:
+            except (ChildExited, TimeoutError):
+                response = {"applied": False, "leader": None}
+            if response["applied"]:
                 return
-            if self.leader == asked:
-                self.leader = answer["leader"] or self._after(asked)
+            if self.leader == target:
+                self.leader = response["leader"] or self._next_manager(target)
             await asyncio.sleep(PAUSE_S)
 
-    def _after(self, name: str) -> str:
+    def _next_manager(self, name: str) -> str:
         names = self._managers.names
         return names[(names.index(name) + 1) % len(names)]
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class CampaignResult:
     """The result of a campaign."""
 
     managers: int
@@ -157,7 +159,7 @@ class Verdict:
     """Whether all managers have byte-identical state."""
 
     @property
-    def holds(self) -> bool:
+    def passed(self) -> bool:
         return self.states_equal and not self.lost and not self.duplicated
 
 
@@ -168,7 +170,7 @@ class Campaign:
         self._managers = Managers(directory, count)
         self._clients = Clients(self._managers, self._acknowledged)
 
-    async def run(self, faults: int) -> Verdict:
+    async def run(self, faults: int) -> CampaignResult:
         """Inject `faults` faults and check the final state.
 
         Raises:
@@ -178,25 +180,25 @@ class Campaign:
             async with AsyncExitStack() as writing:
                 await writing.enter_async_context(self._clients.running())
                 for _ in range(faults):
-                    await self._meanwhile()
-                    await self._fault()
-                await self._writes_go_on()
-            await self._managers.agree()
-            return await self._judge(faults)
+                    await self._pause_between_faults()
+                    await self._inject_fault()
+                await self._wait_for_writes()
+            await self._managers.wait_for_agreement()
+            return await self._check_state(faults)
 
-    async def _meanwhile(self) -> None:
+    async def _pause_between_faults(self) -> None:
         """Pause between faults. Usually, but not always, wait for writes to resume first."""
         if self._rng.random() < 0.7:
-            await self._writes_go_on()
+            await self._wait_for_writes()
         await asyncio.sleep(self._rng.uniform(0, 0.5))
 
-    async def _writes_go_on(self) -> None:
+    async def _wait_for_writes(self) -> None:
         wanted = self._clients.acks + STEADY_ACKS
         async with asyncio.timeout(RECOVERY_S):
             while self._clients.acks < wanted:
                 await asyncio.sleep(0.02)
 
-    async def _fault(self) -> None:
+    async def _inject_fault(self) -> None:
         names, leader = self._managers.names, self._clients.leader
         followers = [name for name in names if name != leader]
         minority = (len(names) - 1) // 2
@@ -222,18 +224,18 @@ class Campaign:
     async def _freeze(self, name: str) -> None:
         await self._managers.freeze(name, self._rng.uniform(0.5, 3.0))
 
-    async def _judge(self, faults: int) -> Verdict:
+    async def _check_state(self, faults: int) -> CampaignResult:
         acknowledged = self._acknowledged.read_text().split()
         lost: set[str] = set()
         duplicated: set[str] = set()
         states: set[str] = set()
         for name in self._managers.names:
-            held = await self._managers.ask(name, "state", RECOVERY_S)
-            times: Counter[str] = Counter(held["keys"])
+            stored = await self._managers.request(name, "state", RECOVERY_S)
+            times: Counter[str] = Counter(stored["keys"])
             lost.update(key for key in acknowledged if not times[key])
             duplicated.update(key for key, found in times.items() if found > 1)
-            states.add(held["state"])
-        return Verdict(
+            states.add(stored["state"])
+        return CampaignResult(
             managers=len(self._managers.names),
             faults=faults,
             acknowledged=len(acknowledged),

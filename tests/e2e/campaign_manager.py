@@ -20,7 +20,7 @@ from swarmpy.pb.specs_pb2 import ConfigSpec
 from swarmpy.pb.transaction_pb2 import Changes, Transaction
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.store.store import Store
-from tests.e2e.child import Answer, answer_parent
+from tests.e2e.child import Response, serve_parent
 from tests.e2e.raft_member import RaftMember
 
 SETTINGS = RaftSettings(
@@ -38,10 +38,10 @@ class CampaignManager:
 
     async def main(self) -> None:
         async with self._member.running():
-            await answer_parent(self._answer)
+            await serve_parent(self._handle)
 
-    async def _answer(self, order: str, values: Answer) -> Answer:
-        match order:
+    async def _handle(self, command: str, values: Response) -> Response:
+        match command:
             case "write":
                 return await self._write(values["key"], values["row"])
             case "where":
@@ -52,9 +52,9 @@ class CampaignManager:
                 keys = [config.spec.name for config in self._store.view.configs]
                 return {"state": state, "keys": keys}
             case _:
-                raise AssertionError(f"unknown command: {order}")
+                raise AssertionError(f"unknown command: {command}")
 
-    async def _write(self, key: str, row: str) -> Answer:
+    async def _write(self, key: str, row: str) -> Response:
         """Create an object for a key. The key is the transaction id, so retries apply once."""
         added = Config(id=row, spec=ConfigSpec(name=key))
         transaction = Transaction(id=key, changes=Changes(config=[added]))

@@ -21,10 +21,10 @@ from tests.e2e.paths import REPO_ROOT
 
 LINE_MAX_BYTES = 64 << 20
 
-Answer = dict[str, Any]
+Response = dict[str, Any]
 
 
-class Gone(Exception):
+class ChildExited(Exception):
     """The process exited before it responded."""
 
 
@@ -35,7 +35,7 @@ class Child:
         self.pid = process.pid
         self._process = process
         self._ids = itertools.count()
-        self._asked: dict[int, asyncio.Future[Answer]] = {}
+        self._pending: dict[int, asyncio.Future[Response]] = {}
         self._reading = asyncio.get_running_loop().create_task(self._read())
 
     @classmethod
@@ -52,7 +52,7 @@ class Child:
             )
         return cls(process)
 
-    async def ask(self, order: str, timeout_s: float = 10.0, **values: object) -> Answer:
+    async def ask(self, order: str, timeout_s: float = 10.0, **values: object) -> Response:
         """Send a request and return the response.
 
         Raises:
@@ -61,17 +61,17 @@ class Child:
         """
         assert self._process.stdin is not None
         if self._reading.done() or self._process.stdin.is_closing():
-            raise Gone
+            raise ChildExited
         number = next(self._ids)
-        answer: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
-        self._asked[number] = answer
+        response: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
+        self._pending[number] = response
         try:
             line = json.dumps({"order": order, "id": number, **values})
             self._process.stdin.write(line.encode() + b"\n")
             async with asyncio.timeout(timeout_s):
-                return await answer
+                return await response
         finally:
-            self._asked.pop(number, None)
+            self._pending.pop(number, None)
 
     def signal(self, number: int) -> None:
         """Send a signal unless the process has exited."""
@@ -88,27 +88,27 @@ class Child:
     async def _read(self) -> None:
         assert self._process.stdout is not None
         while (line := await self._process.stdout.readline()).endswith(b"\n"):
-            answer = json.loads(line)
-            asked = self._asked.pop(answer.pop("id"), None)
-            if asked is not None and not asked.done():
-                asked.set_result(answer)
-        for asked in self._asked.values():
-            if not asked.done():
-                asked.set_exception(Gone())
-        self._asked.clear()
+            response = json.loads(line)
+            future = self._pending.pop(response.pop("id"), None)
+            if future is not None and not future.done():
+                future.set_result(response)
+        for future in self._pending.values():
+            if not future.done():
+                future.set_exception(ChildExited())
+        self._pending.clear()
 
 
-async def answer_parent(answer: Callable[[str, Answer], Awaitable[Answer]]) -> None:
+async def serve_parent(handler: Callable[[str, Response], Awaitable[Response]]) -> None:
     """Serve the parent's requests concurrently until stdin is closed."""
     lines = asyncio.StreamReader(limit=LINE_MAX_BYTES)
     await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(lines), sys.stdin
     )
 
-    async def handle(question: Answer) -> None:
-        number = question.pop("id")
-        found = await answer(question.pop("order"), question)
-        sys.stdout.write(json.dumps({"id": number, **found}) + "\n")
+    async def handle(request: Response) -> None:
+        number = request.pop("id")
+        result = await handler(request.pop("order"), request)
+        sys.stdout.write(json.dumps({"id": number, **result}) + "\n")
         sys.stdout.flush()
 
     async with asyncio.TaskGroup() as tasks:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from tests.e2e.command_line import Done, swarmpy
+from tests.e2e.command_line import CommandResult, swarmpy
 from tests.e2e.hosts import Host, run, run_detached
 from tests.e2e.paths import REPO_ROOT
 
@@ -36,9 +36,9 @@ class Cluster:
         timeout_s: float = 120,
         environment: Mapping[str, str] | None = None,
         stdin: str = "",
-    ) -> Done:
+    ) -> CommandResult:
         """Run the CLI on a host."""
-        done = swarmpy(
+        result = swarmpy(
             argv,
             {
                 **os.environ,
@@ -51,12 +51,12 @@ class Cluster:
             timeout_s=timeout_s,
             inside=host.inside(),
         )
-        if check and done.returncode:
+        if check and result.returncode:
             raise AssertionError(
-                f"swarmpy {' '.join(argv)} on {host.name}: exit {done.returncode}\n"
-                f"{done.stdout}{done.stderr}\n{self.log_tail(host)}"
+                f"swarmpy {' '.join(argv)} on {host.name}: exit {result.returncode}\n"
+                f"{result.stdout}{result.stderr}\n{self.log_tail(host)}"
             )
-        return done
+        return result
 
     def json(self, host: Host, *argv: str) -> Any:
         return json.loads(self.swarmpy(host, *argv, "--format", "json").stdout)
@@ -68,16 +68,16 @@ class Cluster:
 
     # Setup
 
-    def init(self, host: Host, *further: str) -> None:
-        self.swarmpy(host, "init", *self._flags(host), *further)
+    def init(self, host: Host, *extra_flags: str) -> None:
+        self.swarmpy(host, "init", *self._flags(host), *extra_flags)
         self.members.append(host)
 
-    def join(self, host: Host, role: str, *further: str) -> None:
+    def join(self, host: Host, role: str, *extra_flags: str) -> None:
         token = self.swarmpy(
             self.members[0], "token", "create", "--role", role, "--quiet"
         ).stdout.strip()
         address = f"{self.members[0].address}:2377"
-        self.swarmpy(host, "join", address, "--token", token, *self._flags(host), *further)
+        self.swarmpy(host, "join", address, "--token", token, *self._flags(host), *extra_flags)
         self.members.append(host)
 
     def _flags(self, host: Host) -> list[str]:
@@ -110,11 +110,11 @@ class Cluster:
 
     def node_states(self, host: Host) -> dict[str, str]:
         """Return address -> state for every node as seen from `host`, or {} on failure."""
-        done = self.swarmpy(host, "node", "ls", "--format", "json", check=False)
-        if done.returncode:
+        result = self.swarmpy(host, "node", "ls", "--format", "json", check=False)
+        if result.returncode:
             return {}
         return {
-            node["status"]["address"]: node["status"]["state"] for node in json.loads(done.stdout)
+            node["status"]["address"]: node["status"]["state"] for node in json.loads(result.stdout)
         }
 
     def all_ready(self, host: Host) -> bool:
@@ -147,11 +147,13 @@ class Cluster:
 
 def until(condition: Callable[[], Any], timeout_s: float, what: str) -> float:
     """Poll until `condition` is true and return the elapsed seconds. Fails on timeout."""
-    began = time.monotonic()
+    started_at = time.monotonic()
     for _ in _ticks():
         if condition():
-            return time.monotonic() - began
-        assert time.monotonic() - began < timeout_s, f"timed out after {timeout_s:.0f} s: {what}"
+            return time.monotonic() - started_at
+        assert time.monotonic() - started_at < timeout_s, (
+            f"timed out after {timeout_s:.0f} s: {what}"
+        )
     raise AssertionError
 
 

@@ -29,71 +29,71 @@ from pathlib import Path
 SWARMPY = str(Path(sys.executable).parent / "swarmpy")
 """Path of the installed executable."""
 
-Done = subprocess.CompletedProcess[str]
+CommandResult = subprocess.CompletedProcess[str]
 
 MESSAGE_BYTES = 128 * 1024
-END_S = 10
+EXIT_TIMEOUT_S = 10
 
-_loaded: dict[tuple[str, ...], tuple[subprocess.Popen[bytes], socket.socket]] = {}
+_fork_servers: dict[tuple[str, ...], tuple[subprocess.Popen[bytes], socket.socket]] = {}
 """Fork servers, keyed by the command prefix that enters their host."""
 
 
 def swarmpy(
-    words: Sequence[str],
+    args: Sequence[str],
     environment: Mapping[str, str],
     *,
     stdin: str = "",
     timeout_s: float = 60,
     inside: Sequence[str] = (),
-) -> Done:
+) -> CommandResult:
     """Run a command without checking its exit code. `inside` is a prefix that enters a host.
 
     Raises:
         TimeoutExpired: the command timed out and was killed.
     """
-    message = json.dumps([list(words), dict(environment), str(Path.cwd())]).encode()
+    message = json.dumps([list(args), dict(environment), str(Path.cwd())]).encode()
     with contextlib.ExitStack() as stack:
         streams = [stack.enter_context(tempfile.TemporaryFile("w+")) for _ in range(3)]
         streams[0].write(stdin)
         streams[0].seek(0)
-        answers, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        stack.enter_context(answers)
-        with theirs:
-            fds = [*(stream.fileno() for stream in streams), theirs.fileno()]
-            socket.send_fds(_loaded_process(tuple(inside)), [message], fds)
-        pid = int(answers.recv(MESSAGE_BYTES))
-        answers.settimeout(timeout_s)
+        replies, remote_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        stack.enter_context(replies)
+        with remote_end:
+            fds = [*(stream.fileno() for stream in streams), remote_end.fileno()]
+            socket.send_fds(_fork_server(tuple(inside)), [message], fds)
+        pid = int(replies.recv(MESSAGE_BYTES))
+        replies.settimeout(timeout_s)
         try:
-            code = int(answers.recv(MESSAGE_BYTES))
+            code = int(replies.recv(MESSAGE_BYTES))
         except TimeoutError:
             os.kill(pid, signal.SIGKILL)
-            raise subprocess.TimeoutExpired(list(words), timeout_s) from None
+            raise subprocess.TimeoutExpired(list(args), timeout_s) from None
         for stream in streams:
             stream.seek(0)
-        return Done(["swarmpy", *words], code, streams[1].read(), streams[2].read())
+        return CommandResult(["swarmpy", *args], code, streams[1].read(), streams[2].read())
 
 
-def _loaded_process(inside: tuple[str, ...]) -> socket.socket:
-    known = _loaded.get(inside)
+def _fork_server(inside: tuple[str, ...]) -> socket.socket:
+    known = _fork_servers.get(inside)
     if known and known[0].poll() is None:
         return known[1]
     if known:
         known[1].close()  # its host was removed, and a new host has the same name
-    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    with theirs:
-        number = theirs.fileno()
+    local_end, remote_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    with remote_end:
+        number = remote_end.fileno()
         argv = [*inside, sys.executable, "-m", "tests.e2e.command_line", str(number)]
         process = subprocess.Popen(argv, pass_fds=[number], stdin=subprocess.DEVNULL)
-    _loaded[inside] = (process, ours)
-    return ours
+    _fork_servers[inside] = (process, local_end)
+    return local_end
 
 
 @atexit.register
-def _end_loaded_processes() -> None:
+def _stop_fork_servers() -> None:
     """Close the request sockets, which makes the fork servers exit."""
-    for process, requests in _loaded.values():
+    for process, requests in _fork_servers.values():
         requests.close()
-        process.wait(END_S)
+        process.wait(EXIT_TIMEOUT_S)
 
 
 def _serve(requests: socket.socket) -> None:
@@ -108,7 +108,7 @@ def _serve(requests: socket.socket) -> None:
             sys.exit()
         if os.fork() == 0:
             requests.close()
-            if _is_command(fds):
+            if _fork_command(fds):
                 _prepare(*json.loads(message))
                 return
         for fd in fds:
@@ -118,9 +118,9 @@ def _serve(requests: socket.socket) -> None:
                 pass
 
 
-def _is_command(fds: list[int]) -> bool:
+def _fork_command(fds: list[int]) -> bool:
     """Fork again. The child returns True; the parent waits and reports the exit code."""
-    *streams, answers = fds
+    *streams, replies = fds
     pid = os.fork()
     if pid == 0:
         for number, fd in enumerate(streams):
@@ -128,15 +128,15 @@ def _is_command(fds: list[int]) -> bool:
         for fd in fds:
             os.close(fd)
         return True
-    os.write(answers, str(pid).encode())
+    os.write(replies, str(pid).encode())
     _, status = os.waitpid(pid, 0)
-    os.write(answers, str(os.waitstatus_to_exitcode(status)).encode())
+    os.write(replies, str(os.waitstatus_to_exitcode(status)).encode())
     os._exit(0)
 
 
-def _prepare(words: list[str], environment: dict[str, str], directory: str) -> None:
+def _prepare(args: list[str], environment: dict[str, str], directory: str) -> None:
     """Give the forked process the state of a freshly started program."""
-    sys.argv = ["swarmpy", *words]
+    sys.argv = ["swarmpy", *args]
     # only read when the interpreter starts
     if environment.get("PYTHONPATH") != os.environ.get("PYTHONPATH"):
         os.execve(SWARMPY, sys.argv, environment)

@@ -30,10 +30,10 @@ IMAGES = ROOT / "images.tar"
 
 def run(*argv: str, check: bool = True, timeout_s: float = 60) -> str:
     """Run a command and return its stdout. On failure, the error includes its stderr."""
-    done = subprocess.run(argv, capture_output=True, text=True, timeout=timeout_s, check=False)
-    if check and done.returncode:
-        raise RuntimeError(f"{' '.join(argv)}: exit {done.returncode}: {done.stderr.strip()}")
-    return done.stdout
+    result = subprocess.run(argv, capture_output=True, text=True, timeout=timeout_s, check=False)
+    if check and result.returncode:
+        raise RuntimeError(f"{' '.join(argv)}: exit {result.returncode}: {result.stderr.strip()}")
+    return result.stdout
 
 
 def run_detached(argv: Sequence[str], log: Path, **environment: str) -> None:
@@ -68,7 +68,7 @@ class Host:
         return f"{NET}.{10 + self.number}"
 
     @property
-    def cable(self) -> str:
+    def veth_name(self) -> str:
         return f"v{PREFIX}{self.number}"
 
     @property
@@ -98,12 +98,12 @@ class Host:
 
     # Setup
 
-    def wire(self) -> None:
+    def create_network(self) -> None:
         """Create the namespace and connect it to the bridge."""
         run("ip", "netns", "add", self.namespace)
-        run("ip", "link", "add", self.cable, "netns", FABRIC, "type", "veth",
+        run("ip", "link", "add", self.veth_name, "netns", FABRIC, "type", "veth",
             "peer", "name", "eth0", "netns", self.namespace)  # fmt: skip
-        run("ip", "-n", FABRIC, "link", "set", self.cable, "master", "br0", "up")
+        run("ip", "-n", FABRIC, "link", "set", self.veth_name, "master", "br0", "up")
         run("ip", "-n", self.namespace, "link", "set", "lo", "up")
         run("ip", "-n", self.namespace, "link", "set", "eth0", "up")
         run("ip", "-n", self.namespace, "addr", "add", f"{self.address}/24", "dev", "eth0")
@@ -194,10 +194,10 @@ class Host:
 
     def unplug(self) -> None:
         """Detach the host at the bridge. Packets are dropped while its own link stays up."""
-        run("ip", "-n", FABRIC, "link", "set", self.cable, "nomaster")
+        run("ip", "-n", FABRIC, "link", "set", self.veth_name, "nomaster")
 
     def plug(self) -> None:
-        run("ip", "-n", FABRIC, "link", "set", self.cable, "master", "br0")
+        run("ip", "-n", FABRIC, "link", "set", self.veth_name, "master", "br0")
 
     def remove(self) -> None:
         ids = self.docker("ps", "-aq", check=False).split()
@@ -233,7 +233,7 @@ def up(count: int, images: Sequence[str] = ()) -> list[Host]:
     run("ip", "-n", FABRIC, "addr", "add", f"{NET}.1/24", "dev", "br0")
     hosts = [Host(number) for number in range(1, count + 1)]
     for host in hosts:
-        host.wire()
+        host.create_network()
     for host in hosts:
         host.start_engine()
         for image in images:

@@ -20,12 +20,12 @@ def main() -> None:
     parser.add_argument("--faults", type=int, default=100)
     parser.add_argument("--members", type=int, choices=(3, 5), default=3)
     parser.add_argument("--seed", type=int, default=1)
-    asked = parser.parse_args()
+    options = parser.parse_args()
     directory = Path(tempfile.mkdtemp(prefix="swarmpy-kill-campaign-"))
     print(f"in {directory}", flush=True)
-    verdict = asyncio.run(Campaign(directory, asked.members, asked.seed).run(asked.faults))
-    print(verdict)
-    if not verdict.holds:
+    result = asyncio.run(Campaign(directory, options.members, options.seed).run(options.faults))
+    print(result)
+    if not result.passed:
         sys.exit(1)
     shutil.rmtree(directory)
 

@@ -16,7 +16,7 @@ from swarmpy import SyncClient
 from swarmpy.client.identity import read_stored_identity
 from tests.e2e import command_line
 from tests.e2e.cluster import until
-from tests.e2e.command_line import Done
+from tests.e2e.command_line import CommandResult
 from tests.e2e.loopback import START_S, LoopbackSwarm, state_directory
 
 ENGINE = os.environ.get("SWARMPY_TEST_DOCKER_HOST", "")
@@ -28,7 +28,7 @@ def require_engine() -> None:
         pytest.skip("no Docker Engine for tests: run scripts/test as root")
 
 
-def swarmpy(*argv: str, environment: Mapping[str, str] | None = None) -> Done:
+def swarmpy(*argv: str, environment: Mapping[str, str] | None = None) -> CommandResult:
     """Run the CLI without a default SWARMPY_HOST and without checking the exit code."""
     inherited = {key: value for key, value in os.environ.items() if key != "SWARMPY_HOST"}
     return command_line.swarmpy(
@@ -38,10 +38,10 @@ def swarmpy(*argv: str, environment: Mapping[str, str] | None = None) -> Done:
 
 def docker(*argv: str) -> list[str]:
     """Return the lines that a docker command prints."""
-    done = subprocess.run(
+    result = subprocess.run(
         ["docker", "-H", ENGINE, *argv], capture_output=True, text=True, timeout=60, check=True
     )
-    return done.stdout.splitlines()
+    return result.stdout.splitlines()
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,13 +58,20 @@ class LocalNode:
 
     def containers(self, *, ended: bool = False) -> list[str]:
         """Return the ids of its running containers, plus exited ones if `ended` is set."""
-        only = ["--filter", f"label=swarmpy.node={self.node_id}"]
-        return docker("ps", "-q", *(["-a"] if ended else []), *only)
+        node_filter = ["--filter", f"label=swarmpy.node={self.node_id}"]
+        return docker("ps", "-q", *(["-a"] if ended else []), *node_filter)
 
     def get(self, port: int, path: str = "/", host: str = "") -> str:
         """Fetch a page from a port of this node. Return "" on failure."""
-        named = ["-H", f"Host: {host}"] if host else []
-        argv = ["curl", "-sf", "--max-time", "5", *named, f"http://{self.address}:{port}{path}"]
+        host_header = ["-H", f"Host: {host}"] if host else []
+        argv = [
+            "curl",
+            "-sf",
+            "--max-time",
+            "5",
+            *host_header,
+            f"http://{self.address}:{port}{path}",
+        ]
         return subprocess.run(argv, capture_output=True, text=True, check=False).stdout
 
 
@@ -76,30 +83,30 @@ class LocalSwarm(LoopbackSwarm):
         self.environment["DOCKER_HOST"] = ENGINE
         self.nodes: list[LocalNode] = []
 
-    def found(self) -> None:
+    def bootstrap(self) -> None:
         self.init(1)
-        self._note(1)
+        self._register_node(1)
 
     def add_worker(self) -> None:
         number = len(self.nodes) + 1
         self.join(number, "worker")
-        self._note(number)
+        self._register_node(number)
 
     def until_all_ready(self) -> None:
         self.until_ready(1, managers=1, nodes=len(self.nodes))
 
     def run(
-        self, *words: str, stdin: str = "", environment: Mapping[str, str] | None = None
-    ) -> Done:
+        self, *args: str, stdin: str = "", environment: Mapping[str, str] | None = None
+    ) -> CommandResult:
         """Run the CLI without checking the exit code."""
-        return self.swarmpy(1, *words, code=None, stdin=stdin, environment=environment)
+        return self.swarmpy(1, *args, code=None, stdin=stdin, environment=environment)
 
-    def must(self, *words: str, stdin: str = "") -> str:
+    def must(self, *args: str, stdin: str = "") -> str:
         """Run the CLI, assert that it succeeds, and return its stdout."""
-        return self.swarmpy(1, *words, stdin=stdin).stdout
+        return self.swarmpy(1, *args, stdin=stdin).stdout
 
-    def rows(self, *words: str) -> Any:
-        return self.json(1, *words)
+    def rows(self, *args: str) -> Any:
+        return self.json(1, *args)
 
     def tasks(self, service: str) -> list[Any]:
         """Return the service's tasks whose actual and desired state is running."""
@@ -122,7 +129,7 @@ class LocalSwarm(LoopbackSwarm):
                 "tokens": {row.id for row in client.tokens()},
             }
 
-    def _note(self, number: int) -> None:
+    def _register_node(self, number: int) -> None:
         self.nodes.append(LocalNode(f"n{number}", self.address(number), self.dir(number)))
         until(lambda: self.run("node", "ls").returncode == 0, START_S, f"n{number} has joined")
 
@@ -134,7 +141,7 @@ def local_swarm(*, workers: int) -> Iterator[LocalSwarm]:
     with state_directory() as root:
         swarm = LocalSwarm(root)
         try:
-            swarm.found()
+            swarm.bootstrap()
             for _ in range(workers):
                 swarm.add_worker()
             swarm.until_all_ready()

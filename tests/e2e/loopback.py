@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.e2e.cluster import until
-from tests.e2e.command_line import SWARMPY, Done, swarmpy
+from tests.e2e.command_line import SWARMPY, CommandResult, swarmpy
 
 START_S = 90.0
 """Timeout for a daemon to start and respond, which can be slow on a loaded machine."""
@@ -72,56 +72,56 @@ class LoopbackSwarm:
     def swarmpy(
         self,
         number: int,
-        *words: str,
+        *args: str,
         stdin: str = "",
         code: int | None = 0,
         timeout_s: float | None = None,
         environment: Mapping[str, str] | None = None,
         host: str = "",
-    ) -> Done:
+    ) -> CommandResult:
         """Run a command against a node and assert its exit code, unless `code` is None."""
-        done = swarmpy(
-            words,
+        result = swarmpy(
+            args,
             self._environment(SWARMPY_HOST=host or self.host(number), **(environment or {})),
             stdin=stdin,
             timeout_s=timeout_s or COMMAND_S,
         )
-        assert code is None or done.returncode == code, (
-            f"swarmpy {' '.join(words)}: exit {done.returncode}\n{done.stdout}{done.stderr}\n"
+        assert code is None or result.returncode == code, (
+            f"swarmpy {' '.join(args)}: exit {result.returncode}\n{result.stdout}{result.stderr}\n"
             + self.log_tail(number)
         )
-        return done
+        return result
 
-    def json(self, number: int, *words: str) -> Any:
-        return json.loads(self.swarmpy(number, *words, "--format", "json").stdout)
+    def json(self, number: int, *args: str) -> Any:
+        return json.loads(self.swarmpy(number, *args, "--format", "json").stdout)
 
     # --- nodes
 
     def init(self, number: int, *flags: str) -> None:
         """Initialize a swarm, with the daemon as a child of this process."""
         self._run(number, [SWARMPY, "init", "--foreground", *self.flags(number), *flags])
-        self.until_answers(number)
+        self.until_responsive(number)
 
     def join(self, number: int, role: str, *flags: str) -> None:
         token = self.swarmpy(1, "token", "create", "--role", role, "-q").stdout.strip()
         address = f"{self.address(1)}:2377"
-        words = [SWARMPY, "join", address, "--token", token, "--foreground"]
-        self._run(number, [*words, *self.flags(number), *flags])
+        args = [SWARMPY, "join", address, "--token", token, "--foreground"]
+        self._run(number, [*args, *self.flags(number), *flags])
 
     def join_in_background(self, number: int, role: str) -> None:
         """Join without --foreground, as users do, so that the daemon detaches."""
         token = self.swarmpy(1, "token", "create", "--role", role, "-q").stdout.strip()
-        words = ("join", f"{self.address(1)}:2377", "--token", token)
-        self.swarmpy(number, *words, *self.flags(number))
+        args = ("join", f"{self.address(1)}:2377", "--token", token)
+        self.swarmpy(number, *args, *self.flags(number))
 
     def start(self, number: int) -> None:
         """Start the daemon of an existing node."""
         self._run(number, [sys.executable, "-m", "swarmpy.daemon", str(self.dir(number))])
         until(lambda: self._listens(number), 20, f"node {number} listens\n{self.log_tail(number)}")
 
-    def run_to_its_end(self, number: int) -> str:
+    def run_expecting_failure(self, number: int) -> str:
         """Start a daemon that is expected to fail, and return its stderr."""
-        done = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-m", "swarmpy.daemon", str(self.dir(number))],
             capture_output=True,
             text=True,
@@ -129,9 +129,9 @@ class LoopbackSwarm:
             timeout=30,
             env=self._environment(),
         )
-        assert done.returncode in {1, 2}, done.stderr
-        assert "Traceback" not in done.stderr, done.stderr
-        return done.stderr
+        assert result.returncode in {1, 2}, result.stderr
+        assert "Traceback" not in result.stderr, result.stderr
+        return result.stderr
 
     def kill(self, *numbers: int) -> None:
         """Send SIGKILL to all given nodes at once."""
@@ -150,7 +150,7 @@ class LoopbackSwarm:
     def pid(self, number: int) -> int:
         return self._nodes[number].pid
 
-    def until_answers(self, number: int) -> None:
+    def until_responsive(self, number: int) -> None:
         until(
             lambda: self.swarmpy(number, "node", "ls", code=None).returncode == 0,
             START_S,
@@ -161,8 +161,8 @@ class LoopbackSwarm:
         """Wait until `nodes` nodes are ready, of which `managers` are managers."""
 
         def ready() -> bool:
-            done = self.swarmpy(number, "node", "ls", "--format", "json", code=None)
-            rows = json.loads(done.stdout) if done.returncode == 0 else []
+            result = self.swarmpy(number, "node", "ls", "--format", "json", code=None)
+            rows = json.loads(result.stdout) if result.returncode == 0 else []
             up = [row for row in rows if row["status"]["state"] == "ready"]
             return len(up) == nodes and sum(bool(row.get("manager")) for row in up) == managers
 
@@ -178,8 +178,8 @@ class LoopbackSwarm:
         """Run a service with the canary in its environment and in a secret."""
         file = self.root / "stack.yaml"
         file.write_text(STACK.format(python=sys.executable, canary=canary, replicas=replicas))
-        words = ("stack", "deploy", "-c", str(file), "shop", "--timeout", "60s")
-        self.swarmpy(number, *words, environment={"CANARY": canary})
+        args = ("stack", "deploy", "-c", str(file), "shop", "--timeout", "60s")
+        self.swarmpy(number, *args, environment={"CANARY": canary})
         file.unlink()
 
     def task_pids(self, number: int) -> set[int]:
@@ -217,7 +217,7 @@ class LoopbackSwarm:
             )
 
     def _listens(self, number: int) -> bool:
-        done = self.swarmpy(number, "node", "ls", code=None)
+        result = self.swarmpy(number, "node", "ls", code=None)
         # The last two are the wording of the released CLI, which upgrade tests run.
         errors = (
             "no node daemon is listening",
@@ -225,7 +225,7 @@ class LoopbackSwarm:
             "no node daemon answers",
             "nobody answers",
         )
-        return not any(error in done.stderr for error in errors)
+        return not any(error in result.stderr for error in errors)
 
     def _environment(self, **more: str) -> dict[str, str]:
         kept = {name: value for name, value in os.environ.items() if name[:8] != "SWARMPY_"}

@@ -14,7 +14,7 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.cluster_port import ClusterPort
 from swarmpy.security.certificates import Authority, new_key_and_csr
@@ -26,7 +26,7 @@ KEYS = DataKeys({1: bytes(KEY_BYTES)})
 """Fixed keys, so that a restarted process can read its log."""
 
 
-def found(directory: Path, names: Iterable[str]) -> None:
+def create_identities(directory: Path, names: Iterable[str]) -> None:
     """Create a new CA, and a directory with a certificate for each name."""
     now = SystemClock().now()
     authority = Authority.create("cluster", now)
@@ -69,7 +69,7 @@ class RaftMember:
             directory / "raft",
             clock,
             random.SystemRandom(),
-            Sealing(identity.cluster_id, KEYS, random.SystemRandom()),
+            Encryption(identity.cluster_id, KEYS, random.SystemRandom()),
             settings,
         )
 

@@ -64,7 +64,7 @@ def binding(name, namespace, role, account):
 
 
 def request_for(*objects):
-    return load_objects([("test", "\n---\n".join(map(json.dumps, objects)))]).asked.request()
+    return load_objects([("test", "\n---\n".join(map(json.dumps, objects)))]).builder.request()
 
 
 class Setup:
@@ -209,13 +209,13 @@ def kubectl(setup, tmp_path):
     if not KUBECTL:
         pytest.skip("no kubectl here: apt-get install kubernetes-client")
 
-    def run(role, *words):
+    def run(role, *args):
         config = tmp_path / role
         token = setup.swarm.swarmpy(1, "create", "token", role, "-n", OWN, "--kubeconfig")
         config.write_text(token.stdout)
-        argv = [KUBECTL, f"--kubeconfig={config}", f"--cache-dir={tmp_path}/cache", *words]
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=90, check=False)
-        return done.returncode, done.stdout + done.stderr
+        argv = [KUBECTL, f"--kubeconfig={config}", f"--cache-dir={tmp_path}/cache", *args]
+        result = subprocess.run(argv, capture_output=True, text=True, timeout=90, check=False)
+        return result.returncode, result.stdout + result.stderr
 
     return run
 

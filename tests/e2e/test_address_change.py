@@ -37,10 +37,10 @@ class Site:
     cluster: Cluster
     address: dict[Host, str]
 
-    def on(self, host, *words, check=True):
+    def on(self, host, *args, check=True):
         state_dir = str(self.cluster.state_dir(host))
         return self.cluster.swarmpy(
-            host, *words, "--state-dir", state_dir, check=check, timeout_s=150
+            host, *args, "--state-dir", state_dir, check=check, timeout_s=150
         )
 
     def renumber(self, host, last_byte):
@@ -50,14 +50,14 @@ class Site:
         host.exec("ip", "route", "replace", "default", "via", f"{NET}.1")
 
     def follow(self, host, *flags, timeout="90s", check=True):
-        words = ("start", "--advertise-addr", self.address[host], "--timeout", timeout, *flags)
-        return self.on(host, *words, check=check)
+        args = ("start", "--advertise-addr", self.address[host], "--timeout", timeout, *flags)
+        return self.on(host, *args, check=check)
 
     def nodes(self):
-        done = self.cluster.swarmpy(
+        result = self.cluster.swarmpy(
             self.cluster.hosts[0], "node", "ls", "--format", "json", check=False
         )
-        return json.loads(done.stdout) if done.returncode == 0 else []
+        return json.loads(result.stdout) if result.returncode == 0 else []
 
     def inside(self, host, service, *argv):
         ids = host.docker("ps", "-q", "--filter", f"label=swarmpy.service={service}").split()
@@ -131,10 +131,10 @@ def test_a_worker_reports_its_lost_address_and_keeps_its_volume(site: Site) -> N
     assert data
     site.renumber(worker, 24)
     for command in ("start", "doctor"):
-        done = site.on(worker, command, check=False)
-        assert done.returncode == 1
-        assert f"{worker.address} is no longer on this host" in done.stdout + done.stderr
-        assert "swarmpy start --advertise-addr" in done.stdout + done.stderr
+        result = site.on(worker, command, check=False)
+        assert result.returncode == 1
+        assert f"{worker.address} is no longer on this host" in result.stdout + result.stderr
+        assert "swarmpy start --advertise-addr" in result.stdout + result.stderr
     site.follow(worker)
     site.assert_works(ids)
     until(lambda: site.inside(worker, "shop_db", "cat", "/data/id") == data, 90, "the data is kept")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 
-WORKS = """
+CPU_LOAD_SCRIPT = """
 import os, sys, time
 while True:
     time.sleep(0.08)
@@ -57,7 +57,7 @@ SCALED_S = 60
 def test_services_scale_up_to_the_maximum_and_down_to_the_minimum(swarm: LoopbackSwarm) -> None:
     swarm.init(1)
     busy, program = swarm.root / "busy", swarm.root / "works.py"
-    program.write_text(WORKS.format(busy=busy))
+    program.write_text(CPU_LOAD_SCRIPT.format(busy=busy))
     busy.touch()
     for name, text in (("shop.yaml", COMPOSE), ("db.yaml", MANIFEST)):
         (swarm.root / name).write_text(text.format(program=program))
@@ -73,12 +73,12 @@ def test_services_scale_up_to_the_maximum_and_down_to_the_minimum(swarm: Loopbac
         return {name: int(mode["replicas"]) for name, mode in modes.items()}
 
     deploy()
-    most = {"shop_web": 2, "default_db": 3}
-    until(lambda: sizes() == most, SCALED_S, "both reach their maximum")
+    maximum = {"shop_web": 2, "default_db": 3}
+    until(lambda: sizes() == maximum, SCALED_S, "both reach their maximum")
     deploy()
-    assert sizes() == most, "a redeploy keeps the replica counts"
+    assert sizes() == maximum, "a redeploy keeps the replica counts"
     busy.unlink()
-    least = {"shop_web": 1, "default_db": 2}
-    until(lambda: sizes() == least, SCALED_S, "both reach their minimum")
+    minimum = {"shop_web": 1, "default_db": 2}
+    until(lambda: sizes() == minimum, SCALED_S, "both reach their minimum")
     messages = [one["message"] for one in swarm.json(1, "events") if one["reason"] == "Scaled"]
     assert any("cpu utilization is" in one and "target is 50%" in one for one in messages)

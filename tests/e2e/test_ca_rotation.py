@@ -109,7 +109,7 @@ def test_the_ca_is_rotated_without_failed_requests_and_the_old_one_is_refused(sw
     )
     other = leader % 3 + 1
     swarm.kill(leader)
-    swarm.until_answers(other)
+    swarm.until_responsive(other)
     swarm.start(4)
     swarm.start(leader)
 

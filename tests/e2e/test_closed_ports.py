@@ -189,7 +189,7 @@ def test_traffic_between_nodes_is_encrypted_if_the_network_is(cluster):
     first, second, third = cluster.hosts
 
     def is_readable(task_host, *requests):
-        with cable.listening(task_host.namespace) as frames:
+        with cable.capture_frames(task_host.namespace) as frames:
             assert all(fetch(host, port, "large", name) for host, port, name in requests)
         return any(b"x" * 100 in frame for frame in frames)
 

@@ -20,11 +20,11 @@ FOREVER = "trap 'exit 0' TERM; while :; do sleep 1 & wait; done"
 
 @pytest.fixture(scope="module")
 def swarm() -> Iterator[LocalSwarm]:
-    with local_swarm(workers=0) as made:
-        yield made
+    with local_swarm(workers=0) as started_swarm:
+        yield started_swarm
 
 
-def serve(swarm: LocalSwarm, name: str, *flags: str) -> None:
+def create_service(swarm: LocalSwarm, name: str, *flags: str) -> None:
     swarm.must(
         "service", "create", "--name", name, "--timeout", "30s", "--stop-grace-period", "1s",
         *flags,
@@ -32,7 +32,7 @@ def serve(swarm: LocalSwarm, name: str, *flags: str) -> None:
     )  # fmt: skip
 
 
-def inside(swarm: LocalSwarm, task: str, line: str) -> str:
+def exec_shell(swarm: LocalSwarm, task: str, line: str) -> str:
     """Run a shell command in a task's container and return its output."""
     return swarm.must("task", "exec", task, "sh", "-c", line)
 
@@ -45,9 +45,9 @@ def container_of(swarm: LocalSwarm, service: str) -> str:
 def test_one_image_runs_with_two_different_configs(swarm: LocalSwarm) -> None:
     for colour in ("blue", "green"):
         swarm.must("config", "create", colour, "-", stdin=f"be {colour}")
-        serve(swarm, colour, "--config", f"{colour}:/etc/colour")
-    assert inside(swarm, "blue.1", "cat /etc/colour") == "be blue"
-    assert inside(swarm, "green.1", "cat /etc/colour") == "be green"
+        create_service(swarm, colour, "--config", f"{colour}:/etc/colour")
+    assert exec_shell(swarm, "blue.1", "cat /etc/colour") == "be blue"
+    assert exec_shell(swarm, "green.1", "cat /etc/colour") == "be green"
     assert "be blue" in swarm.must("config", "inspect", "blue", "--format", "json")
 
 
@@ -58,39 +58,39 @@ def test_config_keys_become_files_and_environment_variables(
     swarm.must(
         "config", "create", "app", "--from-file", str(tmp_path), "--from-literal", "level=debug"
     )
-    serve(
+    create_service(
         swarm, "keys", "--config", "app:/etc/app,mode=0440,uid=7", "--env-from",
         "config:app,key=level,variable=LEVEL", "--env", "WHO={{.Service.Name}}.{{.Task.Slot}}",
     )  # fmt: skip
-    assert inside(swarm, "keys.1", "ls /etc/app; cat /etc/app/*").split("\n") == [
+    assert exec_shell(swarm, "keys.1", "ls /etc/app; cat /etc/app/*").split("\n") == [
         "app.conf", "level", "listen 80debug"
     ]  # fmt: skip
-    assert inside(swarm, "keys.1", "stat -L -c '%a %u' /etc/app/level").strip() == "440 7"
-    assert inside(swarm, "keys.1", "echo $LEVEL $WHO").strip() == "debug keys.1"
+    assert exec_shell(swarm, "keys.1", "stat -L -c '%a %u' /etc/app/level").strip() == "440 7"
+    assert exec_shell(swarm, "keys.1", "echo $LEVEL $WHO").strip() == "debug keys.1"
 
 
 def test_an_unknown_key_is_rejected_and_the_valid_keys_are_listed(swarm: LocalSwarm) -> None:
     swarm.must("config", "create", "few", "--from-literal", "a=1", "--from-literal", "b=2")
-    done = swarm.run(
+    result = swarm.run(
         "service", "create", "--name", "lost", "--config", "few:/x,key=c", "swarmpy/hello:1"
     )
-    assert done.returncode == 2
-    assert "config 'few' has no key 'c'; available keys: a, b" in done.stderr
+    assert result.returncode == 2
+    assert "config 'few' has no key 'c'; available keys: a, b" in result.stderr
 
 
 def test_a_secret_is_in_the_container_and_nowhere_else(swarm: LocalSwarm) -> None:
     swarm.must("secret", "create", "word", "-", stdin=CANARY)
-    serve(swarm, "safe", "--secret", "word")
-    assert inside(swarm, "safe.1", "cat /run/secrets/word") == CANARY
-    assert "tmpfs" in inside(swarm, "safe.1", "grep ' /run/secrets/word ' /proc/mounts")
+    create_service(swarm, "safe", "--secret", "word")
+    assert exec_shell(swarm, "safe.1", "cat /run/secrets/word") == CANARY
+    assert "tmpfs" in exec_shell(swarm, "safe.1", "grep ' /run/secrets/word ' /proc/mounts")
     container = container_of(swarm, "safe")
     assert CANARY not in "\n".join(docker("inspect", container))
     root = docker("info", "-f", "{{.DockerRootDir}}")[0]
-    for place in (f"{root}/containers/{container}", str(swarm.root)):
+    for directory in (f"{root}/containers/{container}", str(swarm.root)):
         found = subprocess.run(
-            ["grep", "-rlF", CANARY, place], capture_output=True, text=True, check=False
+            ["grep", "-rlF", CANARY, directory], capture_output=True, text=True, check=False
         )
-        assert found.stdout == "", f"{place} holds the secret"
+        assert found.stdout == "", f"{directory} holds the secret"
     listed = swarm.must("secret", "inspect", "word", "--format", "json")
     assert CANARY not in listed
     assert str(len(CANARY)) in listed
@@ -98,14 +98,16 @@ def test_a_secret_is_in_the_container_and_nowhere_else(swarm: LocalSwarm) -> Non
 
 def test_a_live_config_is_updated_without_restarting_the_container(swarm: LocalSwarm) -> None:
     swarm.must("config", "create", "flags", "--from-literal", "beta=off")
-    serve(swarm, "live", "--config", "flags:/etc/flags,live")
+    create_service(swarm, "live", "--config", "flags:/etc/flags,live")
     before = container_of(swarm, "live")
-    assert inside(swarm, "live.1", "cat /etc/flags/beta") == "off"
+    assert exec_shell(swarm, "live.1", "cat /etc/flags/beta") == "off"
     swarm.must("config", "update", "flags", "--from-literal", "beta=on", "--from-literal", "x=1")
     until(
-        lambda: inside(swarm, "live.1", "cat /etc/flags/beta") == "on", SOON_S, "the file changes"
+        lambda: exec_shell(swarm, "live.1", "cat /etc/flags/beta") == "on",
+        SOON_S,
+        "the file changes",
     )
-    assert inside(swarm, "live.1", "ls /etc/flags").split() == ["beta", "x"]
+    assert exec_shell(swarm, "live.1", "ls /etc/flags").split() == ["beta", "x"]
     assert container_of(swarm, "live") == before
 
 
@@ -113,14 +115,14 @@ def test_a_config_change_triggers_a_rolling_update_and_rollback_restores_it(
     swarm: LocalSwarm,
 ) -> None:
     swarm.must("config", "create", "page", "-", stdin="one")
-    serve(swarm, "roll", "--config", "page:/etc/page", "--update-monitor", "100ms")
+    create_service(swarm, "roll", "--config", "page:/etc/page", "--update-monitor", "100ms")
     before = container_of(swarm, "roll")
     assert "version 2" in swarm.must("config", "update", "page", "-", stdin="two")
 
-    def said() -> str:
+    def page_content() -> str:
         return swarm.run("task", "exec", "roll.1", "cat", "/etc/page").stdout
 
-    until(lambda: said() == "two", SOON_S, "another task has the new version")
+    until(lambda: page_content() == "two", SOON_S, "another task has the new version")
     assert container_of(swarm, "roll") != before
     swarm.must("service", "rollback", "roll", "--timeout", "30s")
-    until(lambda: said() == "one", SOON_S, "the old version is restored")
+    until(lambda: page_content() == "one", SOON_S, "the old version is restored")

@@ -10,7 +10,7 @@ import typer.main
 from typer.testing import CliRunner
 
 from swarmpy import SyncClient
-from swarmpy.cli.kubectl.objects import picture_of
+from swarmpy.cli.kubectl.objects import fetch_tables
 from swarmpy.cli.main import app
 from tests.e2e.loopback import loopback_swarm
 from tests.e2e.test_kubernetes_api import KUBECTL, Kubectl, serving
@@ -102,7 +102,7 @@ def swarm(files):
 def contents(swarm):
     """Return the registry logins, and table -> id -> the user-controlled part of each object."""
     with SyncClient.connect(swarm.host(1)) as client:
-        picture = picture_of(client, TABLES)
+        picture = fetch_tables(client, TABLES)
         logins = [row.registry for row in client.registries()]
     return logins, {
         table: {
@@ -143,17 +143,19 @@ def test_kubectl_dry_runs_and_orphaning_change_nothing(swarm, files, tmp_path):
     with serving(swarm, "kubectl", "proxy", "--port=0") as address:
         kubectl = Kubectl(f"http://{address}", tmp_path)
         before = contents(swarm)
-        for words in (
+        for args in (
             ("delete", "namespace", "keep"),
             ("delete", "deployments", "--all"),
             ("apply", "-f", str(files / "changed.yaml")),
             ("create", "configmap", "other"),
             ("scale", "deployment", "web", "--replicas=1"),
         ):
-            done = kubectl.run(*words, "--dry-run=server")
+            result = kubectl.run(*args, "--dry-run=server")
             # kubectl 1.20 looks for dry-run support in OpenAPI v2 and sends nothing.
-            assert done.returncode == 0 or "doesn't support dry-run" in done.stderr, done.stderr
-            assert contents(swarm) == before, words
+            assert result.returncode == 0 or "doesn't support dry-run" in result.stderr, (
+                result.stderr
+            )
+            assert contents(swarm) == before, args
         orphaned = kubectl.run("delete", "deployment", "web", "--cascade=orphan")
         assert (orphaned.returncode, "orphaning is not supported" in orphaned.stderr) == (1, True)
         assert contents(swarm) == before

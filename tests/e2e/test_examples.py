@@ -12,7 +12,7 @@ import pytest
 
 from tests.e2e import test_quickstart, test_stateful
 from tests.e2e.cluster import EXAMPLES, until
-from tests.e2e.command_line import Done
+from tests.e2e.command_line import CommandResult
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 
 pytestmark = pytest.mark.engine
@@ -25,8 +25,8 @@ SHOP = "shop.example"
 
 @pytest.fixture(scope="module")
 def swarm() -> Iterator[LocalSwarm]:
-    with local_swarm(workers=2) as made:
-        yield made
+    with local_swarm(workers=2) as started_swarm:
+        yield started_swarm
 
 
 @pytest.fixture
@@ -47,17 +47,17 @@ def containers(swarm: LocalSwarm, *, ended: bool = True) -> list[list[str]]:
     return [node.containers(ended=ended) for node in swarm.nodes]
 
 
-def deploy(swarm: LocalSwarm, stack: str, *files: Path, **environment: str) -> Done:
+def deploy(swarm: LocalSwarm, stack: str, *files: Path, **environment: str) -> CommandResult:
     flags = [flag for path in files for flag in ("-c", str(path))]
     return swarm.run("stack", "deploy", *flags, stack, environment=environment)
 
 
-def deployed(swarm: LocalSwarm, stack: str, file: str, **environment: str) -> None:
-    done = deploy(swarm, stack, EXAMPLES / file, **environment)
-    assert done.returncode == 0, done.stdout + done.stderr
+def deploy_example(swarm: LocalSwarm, stack: str, file: str, **environment: str) -> None:
+    result = deploy(swarm, stack, EXAMPLES / file, **environment)
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
-def say(address: str, port: int, line: str) -> str:
+def send_line(address: str, port: int, line: str) -> str:
     """Send a line to a published port and return the response."""
     with socket.create_connection((address, port), timeout=5) as connection:
         connection.sendall(line.encode() + b"\n")
@@ -69,9 +69,9 @@ def test_every_example_has_a_test_that_is_named_after_it() -> None:
     stems = sorted((path.stem for path in EXAMPLES.glob("*.yaml")), key=len, reverse=True)
     assert stems
     for stem in stems:  # longest first, so that hello-process tests do not count for hello
-        mine = [name for name in names if name.startswith(f"test_{stem.replace('-', '_')}_")]
-        assert mine, f"{stem}.yaml has no test"
-        names = [name for name in names if name not in mine]
+        matching = [name for name in names if name.startswith(f"test_{stem.replace('-', '_')}_")]
+        assert matching, f"{stem}.yaml has no test"
+        names = [name for name in names if name not in matching]
 
 
 PAGE = """
@@ -105,7 +105,7 @@ def test_plans_preview_changes_and_rollback_restores_the_whole_stack(
 
 
 def test_hello_is_served_by_three_replicas_on_every_node(swarm: LocalSwarm, stack: str) -> None:
-    deployed(swarm, stack, "hello.yaml")
+    deploy_example(swarm, stack, "hello.yaml")
     for node in swarm.nodes:
         pages = Counter(node.get(8080) for _ in range(PAGES))
         assert len(pages) == 3, f"{node.name} shows {pages}"
@@ -116,8 +116,8 @@ def test_hello_is_served_by_three_replicas_on_every_node(swarm: LocalSwarm, stac
 def test_counter_keeps_its_data_when_its_task_is_replaced(swarm: LocalSwarm, stack: str) -> None:
     for slow in ("n2", "n3"):
         swarm.must("node", "update", slow, "--label", "disk=slow")
-    deployed(swarm, stack, "counter.yaml")
-    assert say(swarm.nodes[1].address, 6379, "SET color blue") == "OK"
+    deploy_example(swarm, stack, "counter.yaml")
+    assert send_line(swarm.nodes[1].address, 6379, "SET color blue") == "OK"
     assert "counting page" in swarm.nodes[2].get(8081)
     [before] = swarm.tasks("counter_store")
 
@@ -126,7 +126,7 @@ def test_counter_keeps_its_data_when_its_task_is_replaced(swarm: LocalSwarm, sta
     [after] = swarm.tasks("counter_store")
     assert after["id"] != before["id"]
     assert after["node_id"] == before["node_id"] == swarm.nodes[0].node_id
-    assert [say(node.address, 6379, "GET color") for node in swarm.nodes] == ["blue"] * 3
+    assert [send_line(node.address, 6379, "GET color") for node in swarm.nodes] == ["blue"] * 3
     for slow in ("n2", "n3"):
         swarm.must("node", "update", slow, "--label-rm", "disk")
 
@@ -134,12 +134,12 @@ def test_counter_keeps_its_data_when_its_task_is_replaced(swarm: LocalSwarm, sta
 def test_everywhere_runs_with_limits_on_every_node_including_a_new_one(
     swarm: LocalSwarm, stack: str
 ) -> None:
-    deployed(swarm, stack, "everywhere.yaml")
-    assert [len(there) for there in containers(swarm, ended=False)] == [1, 1, 1]
+    deploy_example(swarm, stack, "everywhere.yaml")
+    assert [len(on_node) for on_node in containers(swarm, ended=False)] == [1, 1, 1]
     swarm.add_worker()
     swarm.until_all_ready()
     until(
-        lambda: [len(there) for there in containers(swarm, ended=False)] == [1] * 4,
+        lambda: [len(on_node) for on_node in containers(swarm, ended=False)] == [1] * 4,
         20,
         "the new node runs a task",
     )
@@ -156,28 +156,28 @@ def test_everywhere_runs_with_limits_on_every_node_including_a_new_one(
 
 
 def test_pod_serves_what_its_other_container_writes(swarm: LocalSwarm, stack: str) -> None:
-    deployed(swarm, stack, "pod.yaml")
+    deploy_example(swarm, stack, "pod.yaml")
     until(lambda: "news of" in swarm.nodes[1].get(8085), 10, "the page is served")
     [task] = swarm.tasks("pod_web")
     assert {one["name"] for one in task["status"]["containers"]} == {"first", "web", "writer"}
 
 
 def test_job_runs_five_tasks_to_completion(swarm: LocalSwarm, stack: str) -> None:
-    deployed(swarm, stack, "job.yaml")
+    deploy_example(swarm, stack, "job.yaml")
     tasks = swarm.rows("service", "ps", "job_sums")
     assert [task["status"] for task in tasks if task["status"]["state"] != "complete"] == []
     assert len(tasks) == 5
     assert not any(containers(swarm, ended=False))
-    said = swarm.must("service", "logs", "job_sums")
-    assert [said.count(f"sum is {number * 1000}\n") for number in range(5)] == [1] * 5
+    output = swarm.must("service", "logs", "job_sums")
+    assert [output.count(f"sum is {number * 1000}\n") for number in range(5)] == [1] * 5
 
 
 def test_cron_runs_on_schedule_and_on_demand(swarm: LocalSwarm, stack: str) -> None:
-    deployed(swarm, stack, "cron.yaml")
+    deploy_example(swarm, stack, "cron.yaml")
     swarm.must("cronjob", "run", "cron_date")
     runs = swarm.rows("cronjob", "runs", "cron_date")
-    [by_hand] = [run for run in runs if run["scheduled_at_ms"] == 0]
-    name = by_hand["spec"]["name"]
+    [manual_run] = [run for run in runs if run["scheduled_at_ms"] == 0]
+    name = manual_run["spec"]["name"]
     until(lambda: "Hello from cron" in swarm.must("service", "logs", name), 20, "it has run")
 
     def is_done() -> bool:
@@ -192,7 +192,7 @@ def test_cron_runs_on_schedule_and_on_demand(swarm: LocalSwarm, stack: str) -> N
 
 
 def test_ingress_routes_by_path_and_weight(swarm: LocalSwarm, stack: str) -> None:
-    deployed(swarm, stack, "ingress.yaml")
+    deploy_example(swarm, stack, "ingress.yaml")
     for node in swarm.nodes:
         until(lambda node=node: "api" in node.get(80, "/api", SHOP), 10, f"{node.name} routes")  # type: ignore[misc]
         versions = "".join(node.get(80, "/", SHOP).strip()[-1:] for _ in range(20))
@@ -204,12 +204,12 @@ def test_config_and_secret_are_files_and_a_secret_is_never_shown(
     swarm: LocalSwarm, stack: str
 ) -> None:
     password = "correct-horse-battery"
-    deployed(swarm, stack, "config-and-secret.yaml", PASSWORD=password)
+    deploy_example(swarm, stack, "config-and-secret.yaml", PASSWORD=password)
     assert [node.get(8082) for node in swarm.nodes] == [
         f"a page that every replica shows\nthe password has {len(password)} letters\n"
     ] * len(swarm.nodes)
     [secret] = swarm.rows("secret", "ls")
-    [container] = [found for there in containers(swarm) for found in there]
+    [container] = [found for on_node in containers(swarm) for found in on_node]
     shown = [
         swarm.must("secret", "ls", "--format", "yaml"),
         swarm.must("service", "inspect", "config_web"),
@@ -226,18 +226,18 @@ def test_rolling_update_applies_a_good_version_and_rolls_back_a_bad_one(
     swarm: LocalSwarm, stack: str, tmp_path: Path
 ) -> None:
     file = "rolling-update.yaml"
-    deployed(swarm, stack, file)
+    deploy_example(swarm, stack, file)
     assert "version 1" in swarm.nodes[0].get(8083)
-    deployed(swarm, stack, file, HELLO_IMAGE="swarmpy/hello:2")
+    deploy_example(swarm, stack, file, HELLO_IMAGE="swarmpy/hello:2")
     pages = [node.get(8083) for node in swarm.nodes for _ in range(10)]
     assert all("version 2" in page for page in pages)
 
     bad = tmp_path / "bad.yaml"
     bad.write_text("services:\n  web:\n    environment: {PORT: '81'}\n")
-    done = deploy(swarm, stack, EXAMPLES / file, bad, HELLO_IMAGE="swarmpy/hello:1")
+    result = deploy(swarm, stack, EXAMPLES / file, bad, HELLO_IMAGE="swarmpy/hello:1")
 
-    assert done.returncode == 4, done.stdout + done.stderr
-    assert "failed and was rolled back" in done.stderr
+    assert result.returncode == 4, result.stdout + result.stderr
+    assert "failed and was rolled back" in result.stderr
     assert len(swarm.tasks("rolling_web")) == 4
     pages = [node.get(8083) for node in swarm.nodes for _ in range(10)]
     assert all("version 2" in page for page in pages)

@@ -114,8 +114,8 @@ def test_a_single_manager_with_a_full_disk_refuses_writes_and_serves_reads():
         filler = fill(disk)
         with SyncClient.connect(swarm.host(1)) as client:
             write_until_refused(client)
-            done = swarm.swarmpy(1, "config", "create", "big", "-", stdin="x" * 200_000, code=1)
-            assert "manager n1 (" in done.stderr
+            result = swarm.swarmpy(1, "config", "create", "big", "-", stdin="x" * 200_000, code=1)
+            assert "manager n1 (" in result.stderr
             assert leader_of(client) == 1
             filler.unlink()
             assert written(client)
@@ -128,11 +128,11 @@ async def write_and_watch(clients: dict[str, Client], fault) -> dict[str, float]
         await anext(watch)
     took: dict[str, float] = {}
     fault()
-    began = time.monotonic()
+    started_at = time.monotonic()
 
     async def timed(name: str, work) -> None:
         await work
-        took[name] = round(time.monotonic() - began, 2)
+        took[name] = round(time.monotonic() - started_at, 2)
 
     async def write(client: Client) -> None:
         while True:
@@ -179,8 +179,8 @@ def test_connected_clients_leave_a_frozen_leader():
             took = asyncio.run(
                 fail_over(swarm, leader, lambda: os.kill(swarm.pid(leader), signal.SIGSTOP))
             )
-            began = time.monotonic()
+            started_at = time.monotonic()
             idle.create_config("idle", b"x")  # never sent to the frozen leader, so not in doubt
-            took["idle SyncClient: write"] = round(time.monotonic() - began, 2)
+            took["idle SyncClient: write"] = round(time.monotonic() - started_at, 2)
         print(took)
         assert max(took.values()) < FAILOVER_S

@@ -56,12 +56,12 @@ class Follower:
 
 
 @contextlib.contextmanager
-def following(swarm: LocalSwarm, *words: str):
-    path = swarm.root / f"{'-'.join(words).replace('/', '-')}.out"
+def following(swarm: LocalSwarm, *args: str):
+    path = swarm.root / f"{'-'.join(args).replace('/', '-')}.out"
     environment = {**os.environ, "SWARMPY_HOST": swarm.host(1), "NO_COLOR": "1"}
     with (
         path.open("wb") as out,
-        subprocess.Popen([SWARMPY, *words], stdout=out, env=environment) as process,
+        subprocess.Popen([SWARMPY, *args], stdout=out, env=environment) as process,
     ):
         try:
             yield Follower(process, path)
@@ -77,8 +77,8 @@ def deploy(swarm: LocalSwarm, stack: str, **values: object) -> None:
 
 @pytest.fixture(scope="module")
 def swarm():
-    with local_swarm(workers=1) as made:
-        yield made
+    with local_swarm(workers=1) as started_swarm:
+        yield started_swarm
 
 
 def test_scaling_updating_reconnecting_and_removing(swarm):

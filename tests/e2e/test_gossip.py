@@ -19,7 +19,7 @@ from tests.e2e.loopback import LoopbackSwarm
 SOON_S = 30.0
 
 PORT = 18080
-TOLD_S = 2.0
+PROPAGATION_S = 2.0
 """Time within which every node must learn of a new endpoint, even with nodes down."""
 
 STACK = """
@@ -76,16 +76,18 @@ def test_new_endpoints_propagate_while_all_managers_are_down(
     def states() -> list[str]:
         return sorted(row["status"]["state"] for row in swarm.json(1, "service", "ps", "shop_web"))
 
-    def lead_to(*names: str) -> bool:
-        return all(seen(swarm, number, PORT) == set(names) for number in (2, 3, 4))
+    def routes_to(*names: str) -> bool:
+        return all(responding_tasks(swarm, number, PORT) == set(names) for number in (2, 3, 4))
 
     until(lambda: states() == ["running", "starting"], 20, "one task is not healthy yet")
-    until(lambda: lead_to("shop_web.1"), 20, "every worker routes to the healthy task")
+    until(lambda: routes_to("shop_web.1"), 20, "every worker routes to the healthy task")
     swarm.kill(1)
-    time.sleep(TOLD_S)
-    assert lead_to("shop_web.1")
+    time.sleep(PROPAGATION_S)
+    assert routes_to("shop_web.1")
     Path(f"{go}-shop_web.2").touch()
-    until(lambda: lead_to("shop_web.1", "shop_web.2"), TOLD_S, "every worker routes to both")
+    until(
+        lambda: routes_to("shop_web.1", "shop_web.2"), PROPAGATION_S, "every worker routes to both"
+    )
 
 
 def test_a_node_whose_gossip_process_hangs_is_reported_but_stays_ready(
@@ -102,11 +104,11 @@ def test_a_node_whose_gossip_process_hangs_is_reported_but_stays_ready(
 
     until(lambda: column() == ["alive"] * 3, 20, "all know each other")
     assert "6 of 6 paths" in swarm.swarmpy(1, "net", "doctor").stdout
-    with stopped(gossip_of(swarm, 3)):
+    with stopped(gossip_pid(swarm, 3)):
         until(lambda: column().count("dead") == 1, 20, "the others declare it dead")
-        said = swarm.swarmpy(1, "net", "doctor", code=1).stdout
-        assert "n1 → n3: gossip is unreachable over UDP and TCP" in said
-        assert "n2 → n3: gossip is unreachable over UDP and TCP" in said
+        output = swarm.swarmpy(1, "net", "doctor", code=1).stdout
+        assert "n1 → n3: gossip is unreachable over UDP and TCP" in output
+        assert "n2 → n3: gossip is unreachable over UDP and TCP" in output
         states = [row["status"]["state"] for row in swarm.json(1, "node", "ls")]
         assert states == ["ready"] * 3
     until(lambda: column() == ["alive"] * 3, 20, "it is back")
@@ -157,7 +159,7 @@ def stopped(pid: int) -> Iterator[None]:
         os.kill(pid, signal.SIGCONT)
 
 
-def gossip_of(swarm: LoopbackSwarm, number: int) -> int:
+def gossip_pid(swarm: LoopbackSwarm, number: int) -> int:
     """Return the pid of a node's gossip process."""
     daemon_pid = swarm.pid(number)
     children = Path(f"/proc/{daemon_pid}/task/{daemon_pid}/children").read_text().split()
@@ -169,7 +171,7 @@ def gossip_of(swarm: LoopbackSwarm, number: int) -> int:
     return pid
 
 
-def seen(swarm: LoopbackSwarm, number: int, port: int) -> set[str]:
+def responding_tasks(swarm: LoopbackSwarm, number: int, port: int) -> set[str]:
     """Return the names of the tasks that respond on a node's published port."""
     url = f"http://{swarm.address(number)}:{port}/"
     pages = [urlopen(url, timeout=1).read().decode() for _ in range(4)]

@@ -22,10 +22,10 @@ from tests.e2e.loopback import LoopbackSwarm
 
 PORT = 18080
 WORKERS = (2, 3, 4)
-TOLD_S = 2.0
+PROPAGATION_S = 2.0
 """Time within which every node must learn that an endpoint was added or removed."""
 BETWEEN_S = 3.0
-ASK_EVERY_S = 0.03
+REQUEST_INTERVAL_S = 0.03
 IMPOSTOR = "impostor"
 
 STACK = """
@@ -45,83 +45,93 @@ services:
 def test_nodes_route_to_exactly_the_healthy_tasks_while_all_managers_are_down(
     swarm: LoopbackSwarm,
 ) -> None:
-    go = deployed(swarm)
+    health_prefix = deploy_stack(swarm)
     with ExitStack() as impostors:
-        truth = Truth()
+        timeline = TaskTimeline()
         for number in (1, 2):
-            Path(f"{go}-shop_web.{number}").touch()
-            truth.comes(f"shop_web.{number}")
+            Path(f"{health_prefix}-shop_web.{number}").touch()
+            timeline.record_start(f"shop_web.{number}")
         both = {"shop_web.1", "shop_web.2"}
-        until(lambda: all(names(swarm, one) == both for one in WORKERS), 20, "both tasks respond")
+        until(
+            lambda: all(responding_tasks(swarm, one) == both for one in WORKERS),
+            20,
+            "both tasks respond",
+        )
         swarm.kill(1)
-        with asking(swarm) as answers:
+        with background_requests(swarm) as responses:
             for number in (3, 4, 5, 6):
                 time.sleep(BETWEEN_S)
-                Path(f"{go}-shop_web.{number}").touch()
-                truth.comes(f"shop_web.{number}")
+                Path(f"{health_prefix}-shop_web.{number}").touch()
+                timeline.record_start(f"shop_web.{number}")
                 time.sleep(BETWEEN_S)
-                began_s = time.monotonic()
-                ended = end(swarm, go, f"shop_web.{number - 2}")
-                truth.goes(f"shop_web.{number - 2}", began_s)
+                started_s = time.monotonic()
+                ended = stop_task(swarm, health_prefix, f"shop_web.{number - 2}")
+                timeline.record_stop(f"shop_web.{number - 2}", started_s)
                 impostors.enter_context(impostor(ended))
             time.sleep(BETWEEN_S)
-    wrong = [answer for answer in answers if not truth.allows(answer)]
-    assert len(answers) > 1000
-    assert not wrong, f"{len(wrong)} of {len(answers)}: {wrong[:5]}"
-    for name, came_s in truth.came.items():
+    wrong = [response for response in responses if not timeline.allows(response)]
+    assert len(responses) > 1000
+    assert not wrong, f"{len(wrong)} of {len(responses)}: {wrong[:5]}"
+    for name, healthy_s in timeline.started.items():
         if name not in both:
-            assert {a.node for a in answers if a.said == name and a.end_s < came_s + TOLD_S} == {
-                *WORKERS
-            }, f"not every node routes to {name}"
-    assert any(answer.said == "shop_web.6" for answer in answers)
+            assert {
+                a.node
+                for a in responses
+                if a.responder == name and a.end_s < healthy_s + PROPAGATION_S
+            } == {*WORKERS}, f"not every node routes to {name}"
+    assert any(response.responder == "shop_web.6" for response in responses)
 
 
 # --- expected state
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Response:
     """The result and timing of one request to one node."""
 
     node: int
     begin_s: float
     end_s: float
-    said: str
+    responder: str
     """A task's name, "impostor", or an error."""
 
 
 @dataclass(slots=True)
-class Truth:
+class TaskTimeline:
     """When each task became healthy and when it stopped."""
 
-    came: dict[str, float] = field(default_factory=dict)
-    went: dict[str, tuple[float, float]] = field(default_factory=dict)
+    started: dict[str, float] = field(default_factory=dict)
+    stopped: dict[str, tuple[float, float]] = field(default_factory=dict)
     """When stopping began and when the task had exited."""
 
-    def comes(self, name: str) -> None:
-        self.came[name] = time.monotonic()
+    def record_start(self, name: str) -> None:
+        self.started[name] = time.monotonic()
 
-    def goes(self, name: str, began_s: float) -> None:
-        self.went[name] = (began_s, time.monotonic())
+    def record_stop(self, name: str, started_s: float) -> None:
+        self.stopped[name] = (started_s, time.monotonic())
 
-    def allows(self, answer: Answer) -> bool:
+    def allows(self, response: Response) -> bool:
         """Return whether the responder was recently alive. Errors need a recent task exit."""
-        lately = answer.begin_s - TOLD_S
-        if answer.said in self.came:
-            return answer.said not in self.went or self.went[answer.said][1] >= lately
+        cutoff_s = response.begin_s - PROPAGATION_S
+        if response.responder in self.started:
+            return (
+                response.responder not in self.stopped
+                or self.stopped[response.responder][1] >= cutoff_s
+            )
         return any(
-            lately <= gone_s and began_s <= answer.end_s for began_s, gone_s in self.went.values()
+            cutoff_s <= gone_s and started_s <= response.end_s
+            for started_s, gone_s in self.stopped.values()
         )
 
 
-def deployed(swarm: LoopbackSwarm) -> Path:
+def deploy_stack(swarm: LoopbackSwarm) -> Path:
     """Start six not yet healthy tasks on three workers. Return the health file prefix."""
     swarm.init(1)
     for number in WORKERS:
         swarm.join(number, "worker")
     swarm.until_ready(1, managers=1, nodes=4)
-    go, stack = swarm.root / "go", swarm.root / "stack.yaml"
-    stack.write_text(STACK.format(python=sys.executable, port=PORT, go=go))
+    health_prefix, stack = swarm.root / "go", swarm.root / "stack.yaml"
+    stack.write_text(STACK.format(python=sys.executable, port=PORT, go=health_prefix))
     swarm.swarmpy(1, "stack", "deploy", "-d", "-c", str(stack), "shop")
 
     def starting() -> int:
@@ -129,27 +139,29 @@ def deployed(swarm: LoopbackSwarm) -> Path:
         return sum(row["status"]["state"] == "starting" for row in rows)
 
     until(lambda: starting() == 6, 30, "all tasks start")
-    return go
+    return health_prefix
 
 
-def end(swarm: LoopbackSwarm, go: Path, name: str) -> tuple[str, int]:
+def stop_task(swarm: LoopbackSwarm, health_prefix: Path, name: str) -> tuple[str, int]:
     """Stop a task, alternating between a failed health check and a kill. Return its address."""
-    pid = next(pid for number in WORKERS for pid in swarm.task_pids(number) if of(pid, name))
-    said = environment(pid)
+    pid = next(
+        pid for number in WORKERS for pid in swarm.task_pids(number) if is_task_process(pid, name)
+    )
+    variables = environment(pid)
     if int(name[-1]) % 2:
-        Path(f"{go}-{name}").unlink()
+        Path(f"{health_prefix}-{name}").unlink()
     else:
         os.kill(pid, signal.SIGKILL)
-    until(lambda: not of(pid, name), 10, f"{name} exits")
-    return said["SWARMPY_ADDRESS"], int(said["PORT"])
+    until(lambda: not is_task_process(pid, name), 10, f"{name} exits")
+    return variables["SWARMPY_ADDRESS"], int(variables["PORT"])
 
 
 def environment(pid: int) -> dict[str, str]:
-    words = Path(f"/proc/{pid}/environ").read_bytes().decode().split("\0")
-    return dict(word.split("=", 1) for word in words if "=" in word)
+    entries = Path(f"/proc/{pid}/environ").read_bytes().decode().split("\0")
+    return dict(entry.split("=", 1) for entry in entries if "=" in entry)
 
 
-def of(pid: int, name: str) -> bool:
+def is_task_process(pid: int, name: str) -> bool:
     """Return whether the process belongs to the named task."""
     try:
         return environment(pid).get("HOSTNAME") == name
@@ -161,29 +173,29 @@ def of(pid: int, name: str) -> bool:
 
 
 @contextmanager
-def asking(swarm: LoopbackSwarm) -> Iterator[Sequence[Answer]]:
+def background_requests(swarm: LoopbackSwarm) -> Iterator[Sequence[Response]]:
     """Send requests to every worker's published port for the duration of the block."""
-    answers: list[Answer] = []
+    responses: list[Response] = []
     is_over = threading.Event()
 
-    def ask(node: int) -> None:
-        while not is_over.wait(ASK_EVERY_S):
+    def request_loop(node: int) -> None:
+        while not is_over.wait(REQUEST_INTERVAL_S):
             begin_s = time.monotonic()
-            said = asked(swarm, node)
-            answers.append(Answer(node, begin_s, time.monotonic(), said))
+            responder = request_once(swarm, node)
+            responses.append(Response(node, begin_s, time.monotonic(), responder))
 
-    threads = [threading.Thread(target=ask, args=(node,)) for node in WORKERS]
+    threads = [threading.Thread(target=request_loop, args=(node,)) for node in WORKERS]
     for thread in threads:
         thread.start()
     try:
-        yield answers
+        yield responses
     finally:
         is_over.set()
         for thread in threads:
             thread.join()
 
 
-def asked(swarm: LoopbackSwarm, node: int) -> str:
+def request_once(swarm: LoopbackSwarm, node: int) -> str:
     """Return the name of the task that responds on a node's published port, or the error."""
     try:
         page = urlopen(f"http://{swarm.address(node)}:{PORT}/", timeout=1).read().decode()
@@ -193,8 +205,8 @@ def asked(swarm: LoopbackSwarm, node: int) -> str:
     return found[0] if found else f"unexpected page: {json.dumps(page)}"
 
 
-def names(swarm: LoopbackSwarm, node: int) -> set[str]:
-    return {asked(swarm, node) for _ in range(6)}
+def responding_tasks(swarm: LoopbackSwarm, node: int) -> set[str]:
+    return {request_once(swarm, node) for _ in range(6)}
 
 
 class _Impostor(http.server.BaseHTTPRequestHandler):
@@ -215,7 +227,7 @@ class _Server(socketserver.ThreadingTCPServer):
 @contextmanager
 def impostor(address: tuple[str, int]) -> Iterator[None]:
     """Listen on a stopped task's address, to detect requests that are still routed there."""
-    with _listening(address) as server:
+    with _bind_server(address) as server:
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.1})
         thread.start()
         try:
@@ -225,7 +237,7 @@ def impostor(address: tuple[str, int]) -> Iterator[None]:
             thread.join()
 
 
-def _listening(address: tuple[str, int]) -> _Server:
+def _bind_server(address: tuple[str, int]) -> _Server:
     """Bind a server, with retries: an exiting process loses its environment before its sockets."""
     servers: list[_Server] = []
 

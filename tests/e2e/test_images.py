@@ -21,8 +21,8 @@ SLEEP = ("--", "sh", "-c", "trap 'exit 0' TERM; while :; do sleep 1 & wait; done
 
 @pytest.fixture(scope="module")
 def swarm() -> Iterator[LocalSwarm]:
-    with local_swarm(workers=0) as made:
-        yield made
+    with local_swarm(workers=0) as started_swarm:
+        yield started_swarm
 
 
 @pytest.fixture
@@ -54,11 +54,11 @@ def test_a_service_is_pulled_with_the_swarms_login_and_keeps_its_digest(
     swarm: LocalSwarm, registry: Registry, host: str, saved: bytes
 ) -> None:
     old = registry.put("app", "1", saved)
-    done = swarm.run(
+    result = swarm.run(
         "service", "create", "--name", "shy", "--timeout", "3s", f"{host}/app:1", *SLEEP
     )
-    assert done.returncode != 0
-    assert f"swarmpy registry login {host}" in done.stdout + done.stderr
+    assert result.returncode != 0
+    assert f"swarmpy registry login {host}" in result.stdout + result.stderr
     swarm.must("service", "rm", "shy")
 
     swarm.must("registry", "login", host, "-u", "me", "--password-stdin", stdin=PASSWORD)
@@ -74,7 +74,9 @@ def test_a_service_is_pulled_with_the_swarms_login_and_keeps_its_digest(
     new = registry.put("app", "1", saved, layer=b"new")
     assert new != old
     swarm.must("service", "scale", "app=2", "--timeout", "30s")
-    references = {docker("inspect", "-f", "{{.Config.Image}}", one)[0] for one in _ids(swarm)}
+    references = {
+        docker("inspect", "-f", "{{.Config.Image}}", one)[0] for one in _container_ids(swarm)
+    }
     assert f"{host}/app@{old}" in references, "the second task runs the digest"
     assert registry.pulls(f"/v2/app/manifests/{new}") == 0
     logs = swarm.nodes[0].state_dir
@@ -96,21 +98,21 @@ def test_an_image_that_is_built_is_pushed_and_pulled_back(
         swarm.must("stack", "deploy", "-c", str(stack), "shop")
         assert "shop/web:1" in registry.manifests, "it was pushed"
         swarm.must("stack", "rm", "shop")
-        _forget(image)
+        _remove_image(image)
         swarm.must("service", "create", "--name", "back", "--timeout", "30s", image)
-        [made] = docker("image", "inspect", "-f", "{{.Config.Env}}", image)
-        assert "MADE=here" in made
+        [variables] = docker("image", "inspect", "-f", "{{.Config.Env}}", image)
+        assert "MADE=here" in variables
         assert registry.pulls("/v2/shop/web/manifests/1"), "it was pulled"
         swarm.must("service", "rm", "back")
-        _forget(image)
+        _remove_image(image)
 
 
-def _forget(image: str) -> None:
+def _remove_image(image: str) -> None:
     """Remove an image once no container uses it."""
     of_image = ("ps", "-aq", "--filter", f"ancestor={image}")
     until(lambda: not docker(*of_image), 30, f"the containers of {image} are gone")
     docker("rmi", "-f", image)
 
 
-def _ids(swarm: LocalSwarm) -> list[str]:
+def _container_ids(swarm: LocalSwarm) -> list[str]:
     return [str(task["status"]["container_id"]) for task in swarm.tasks("app")]

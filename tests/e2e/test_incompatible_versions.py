@@ -60,8 +60,8 @@ def test_node_ls_and_doctor_show_an_incompatible_manager(swarm, future):
 def test_an_incompatible_node_cannot_join_and_does_not_use_up_the_token(swarm, future):
     swarm.init(1)
     token = swarm.swarmpy(1, "token", "create", "--role", "manager", "-q").stdout.strip()
-    words = ("join", f"{swarm.address(1)}:2377", "--token", token, *swarm.flags(2))
-    refused = swarm.swarmpy(2, *words, environment=future, code=1)
+    args = ("join", f"{swarm.address(1)}:2377", "--token", token, *swarm.flags(2))
+    refused = swarm.swarmpy(2, *args, environment=future, code=1)
     assert "the joining node supports raft version 9" in refused.stderr
     assert len(swarm.json(1, "node", "ls")) == 1
     assert [row["uses_left"] for row in swarm.json(1, "token", "ls")] == [1]

@@ -10,7 +10,7 @@ from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.pb.objects_pb2 import Network
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host
-from tests.e2e.test_overlay import Ends, pairs
+from tests.e2e.test_overlay import ServiceContainers, pairs
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(120)]
 
@@ -56,30 +56,33 @@ def ipv6_of(cluster: Cluster, service: str) -> dict[str, str]:
     """Return host address -> IPv6 address of the service's task on that host."""
     rows = cluster.json(cluster.hosts[0], "network", "ls")
     networks = DualStack.of(Network(subnet=r["subnet"], ipv6_subnet=r["ipv6_subnet"]) for r in rows)
-    return {host: networks.ipv6(one) for host, one in Ends(cluster, service).address.items()}
+    return {
+        host: networks.ipv6(one)
+        for host, one in ServiceContainers(cluster, service).address.items()
+    }
 
 
 @pytest.mark.parametrize("service", ["six_web", "six_db"])
 def test_containers_on_different_hosts_reach_each_other_by_ipv6(
     cluster: Cluster, service: str
 ) -> None:
-    ends, addresses = Ends(cluster, service), ipv6_of(cluster, service)
+    containers, addresses = ServiceContainers(cluster, service), ipv6_of(cluster, service)
     assert len(addresses) == 3
     for one, other in pairs(cluster):
         address = addresses[other.address]
-        assert ends.reaches(one, address), f"{one.name} does not reach {other.name}"
-        assert ends.reaches(one, address, size=4000), "fragmented packets do not arrive"
-        assert ends.answers(one, f"[{address}]")
-        assert ends.reaches(one, ends.address[other.address]), "IPv4 still works"
+        assert containers.reaches(one, address), f"{one.name} does not reach {other.name}"
+        assert containers.reaches(one, address, size=4000), "fragmented packets do not arrive"
+        assert containers.can_fetch(one, f"[{address}]")
+        assert containers.reaches(one, containers.address[other.address]), "IPv4 still works"
 
 
 def test_dns_returns_ipv6_addresses(cluster: Cluster) -> None:
-    ends, addresses = Ends(cluster, "six_web"), ipv6_of(cluster, "six_web")
+    containers, addresses = ServiceContainers(cluster, "six_web"), ipv6_of(cluster, "six_web")
     for host in cluster.hosts:
         until(
             lambda host=host: (
                 set(addresses.values())  # type: ignore[misc]
-                <= set(ends.run(host, "nslookup", "tasks.web").split())
+                <= set(containers.run(host, "nslookup", "tasks.web").split())
             ),
             10,
             "every task is in DNS",
@@ -92,12 +95,14 @@ def test_a_container_reaches_only_networks_that_it_joined_by_ipv6(cluster: Clust
     of = {one: set(ipv6_of(cluster, one).values()) for one in ("six_web", "six_db", "six_vault")}
     for one, own in of.items():
         outside = set() if one == "six_vault" else {lan(other)}
-        found = Ends(cluster, one).which_answer(host, *set().union(*of.values()), lan(other))
+        found = ServiceContainers(cluster, one).reachable_addresses(
+            host, *set().union(*of.values()), lan(other)
+        )
         assert found == own | outside, one
 
 
 def test_a_published_port_serves_ipv6_clients(cluster: Cluster) -> None:
-    asker, *others = cluster.hosts
+    client, *others = cluster.hosts
     for host in others:
-        said = asker.exec("curl", "-s", "-m", "5", f"http://[{lan(host)}]:8080/")
-        assert "hello from" in said
+        output = client.exec("curl", "-s", "-m", "5", f"http://[{lan(host)}]:8080/")
+        assert "hello from" in output

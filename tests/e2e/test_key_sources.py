@@ -24,8 +24,8 @@ def test_unlock_prompts_for_the_passphrase_and_then_the_unlock_key(swarm: Loopba
     init = ("init", "--autolock", "--key-source", "passphrase", *swarm.flags(1))
     swarm.swarmpy(1, *init, stdin="", code=2)
     assert not swarm.dir(1).exists()
-    said = swarm.swarmpy(1, *init, stdin="open sesame\n")
-    found = re.search(r"SWMKEY-1-\w+", said.stdout)
+    result = swarm.swarmpy(1, *init, stdin="open sesame\n")
+    found = re.search(r"SWMKEY-1-\w+", result.stdout)
     assert found is not None
     swarm.swarmpy(1, "config", "create", "motd", "-", stdin="hello")
     swarm.stop_supervised(1)
@@ -53,16 +53,16 @@ def test_a_node_stays_locked_when_its_key_is_missing_from_the_keyring(swarm: Loo
     try:
         swarm.kill(1)
         swarm.start(1)
-        swarm.until_answers(1)
+        swarm.until_responsive(1)
         swarm.kill(1)
         kernel_keyring.remove(f"swarmpy:{node_id}")  # as a reboot does
         swarm.start(1)
         assert "this node is locked" in swarm.swarmpy(1, "node", "ls", code=1).stderr
         swarm.swarmpy(1, "unlock", stdin=found.group())
-        swarm.until_answers(1)
+        swarm.until_responsive(1)
         swarm.kill(1)
         swarm.start(1)
-        swarm.until_answers(1)
+        swarm.until_responsive(1)
         swarm.stop(1)
         swarm.swarmpy(1, "leave", "--force", "--state-dir", str(swarm.dir(1)))
         assert kernel_keyring.find(f"swarmpy:{node_id}") is None
@@ -79,20 +79,20 @@ def test_a_systemd_credential_unlocks_the_node(swarm: LoopbackSwarm) -> None:
     assert not (swarm.root / "keys").exists()
     swarm.stop(1)
     swarm.start(1)
-    swarm.until_answers(1)
+    swarm.until_responsive(1)
     swarm.stop(1)
     (credentials / "swarmpy-key").write_bytes(bytes(64))
-    fails(swarm, "wrong key for this node")
+    assert_start_fails(swarm, "wrong key for this node")
     swarm.environment.clear()
-    fails(swarm, "did not pass the credential swarmpy-key")
+    assert_start_fails(swarm, "did not pass the credential swarmpy-key")
 
 
 def test_a_node_does_not_run_twice(swarm: LoopbackSwarm) -> None:
     swarm.init(1)
-    fails(swarm, "is running")
-    swarm.until_answers(1)
+    assert_start_fails(swarm, "is running")
+    swarm.until_responsive(1)
 
 
-def fails(swarm: LoopbackSwarm, why: str) -> None:
+def assert_start_fails(swarm: LoopbackSwarm, message: str) -> None:
     """Start the node and assert that it exits with the given message."""
-    assert why in swarm.run_to_its_end(1)
+    assert message in swarm.run_expecting_failure(1)

@@ -23,9 +23,9 @@ def unlock_key(swarm: LoopbackSwarm, number: int) -> str:
     return swarm.swarmpy(number, "unlock-key", "-q").stdout.strip()
 
 
-def recovery_key(said: str) -> str:
-    found = re.search(r"SWMBAK-1-\w+", said)
-    assert found is not None, said
+def recovery_key(printed: str) -> str:
+    found = re.search(r"SWMBAK-1-\w+", printed)
+    assert found is not None, printed
     return found.group()
 
 
@@ -38,18 +38,20 @@ def objects(swarm: LoopbackSwarm, number: int) -> dict[str, Any]:
     return {**named, "cluster": swarm.json(number, "cluster", "inspect")["id"]}
 
 
-def places_of(canary: str, directory: Path) -> list[str]:
+def files_containing(canary: str, directory: Path) -> list[str]:
     """Return the files that contain the canary as plain text, hex, or base64 at any offset."""
     plain = canary.encode()
-    shapes = {plain, plain.hex().encode(), plain.hex().upper().encode()}
+    encodings = {plain, plain.hex().encode(), plain.hex().upper().encode()}
     for offset in range(3):
         whole = base64.b64encode(b"x" * offset + plain)
-        shapes.add(whole[4 if offset else 0 : -4])
+        encodings.add(whole[4 if offset else 0 : -4])
     found = []
     for path in sorted(directory.rglob("*")):
         if path.is_file() and not path.is_symlink():
             data = path.read_bytes()
-            found += [str(path.relative_to(directory)) for shape in shapes if shape in data]
+            found += [
+                str(path.relative_to(directory)) for encoding in encodings if encoding in data
+            ]
     return found
 
 
@@ -68,7 +70,7 @@ def test_the_search_finds_the_canary_in_every_encoding(tmp_path: Path, shown: by
     (tmp_path / "deep").mkdir()
     (tmp_path / "deep" / "file").write_bytes(b"before" + shown + b"after")
     (tmp_path / "innocent").write_bytes(b"before" + shown[1:4] + b"after")
-    assert set(places_of(CANARY, tmp_path)) == {"deep/file"}
+    assert set(files_containing(CANARY, tmp_path)) == {"deep/file"}
 
 
 def test_a_promoted_node_is_locked_and_a_demoted_node_deletes_its_keys(
@@ -103,11 +105,11 @@ def test_a_locked_manager_reports_it_and_only_unlocks_with_the_right_key(
     assert pids
     swarm.kill(1)
     swarm.start(1)
-    for words in (("secret", "ls"), ("node", "ls"), ("unlock-key",), ("events",)):
-        refused = swarm.swarmpy(1, *words, code=1)
+    for args in (("secret", "ls"), ("node", "ls"), ("unlock-key",), ("events",)):
+        refused = swarm.swarmpy(1, *args, code=1)
         assert "this manager is locked" in refused.stderr
         assert "swarmpy unlock" in refused.stderr
-    other = UNLOCK_KEY.shown(UNLOCK_KEY.create(random.Random(1)))
+    other = UNLOCK_KEY.format(UNLOCK_KEY.create(random.Random(1)))
     wrong = swarm.swarmpy(1, "unlock", stdin=other + "\n", code=1)
     assert "wrong unlock key for this manager" in wrong.stderr
     typo = key[:-4] + ("aaaa" if key[-4:] != "aaaa" else "bbbb")
@@ -124,18 +126,18 @@ def test_a_locked_manager_reports_it_and_only_unlocks_with_the_right_key(
 def test_no_node_file_contains_service_secrets_in_plain_text(swarm: LoopbackSwarm) -> None:
     swarm.init(1)
     swarm.deploy(1, CANARY)
-    assert places_of(CANARY, swarm.dir(1)) == []
+    assert files_containing(CANARY, swarm.dir(1)) == []
     swarm.swarmpy(1, "cluster", "update", "--autolock")
     key = unlock_key(swarm, 1)
     swarm.kill(1)
-    assert places_of(CANARY, swarm.dir(1)) == []
+    assert files_containing(CANARY, swarm.dir(1)) == []
     swarm.start(1)
-    assert places_of(CANARY, swarm.dir(1)) == [], "while it is locked"
+    assert files_containing(CANARY, swarm.dir(1)) == [], "while it is locked"
     swarm.swarmpy(1, "unlock", stdin=key)
     swarm.stop(1)
-    assert places_of(CANARY, swarm.dir(1)) == []
-    assert places_of(key, swarm.dir(1)) == []
-    assert places_of("BEGIN EC", swarm.dir(1)) == [], "no plain-text private key"
+    assert files_containing(CANARY, swarm.dir(1)) == []
+    assert files_containing(key, swarm.dir(1)) == []
+    assert files_containing("BEGIN EC", swarm.dir(1)) == [], "no plain-text private key"
     private = [path.name for path in swarm.dir(1).rglob("*") if path.is_file()
                and b"PRIVATE KEY" in path.read_bytes()]  # fmt: skip
     assert private == []
@@ -149,7 +151,7 @@ def test_turning_autolock_off_lets_a_manager_start_by_itself(swarm: LoopbackSwar
     swarm.swarmpy(1, "unlock-key", "--rotate", code=1)
     swarm.kill(1)
     swarm.start(1)
-    swarm.until_answers(1)
+    swarm.until_responsive(1)
 
 
 def test_a_rotated_key_unlocks_all_managers_except_one_that_was_down(swarm: LoopbackSwarm) -> None:
@@ -189,12 +191,12 @@ def test_a_backup_restores_the_same_swarm_into_an_empty_directory(swarm: Loopbac
     before = objects(swarm, 2)
     file = swarm.root / "backup"
     key = recovery_key(swarm.swarmpy(2, "backup", str(file)).stdout)
-    assert places_of(CANARY, swarm.root) == []
+    assert files_containing(CANARY, swarm.root) == []
     assert file.stat().st_mode & 0o777 == 0o600
     assert "already exists" in swarm.swarmpy(2, "backup", str(file), code=6).stderr
     swarm.kill(1, 2, 3)
     restore = ("restore", str(file), *swarm.flags(4))
-    other = RECOVERY_KEY.shown(RECOVERY_KEY.create(random.Random(1)))
+    other = RECOVERY_KEY.format(RECOVERY_KEY.create(random.Random(1)))
     assert "wrong recovery key" in swarm.swarmpy(4, *restore, stdin=other, code=1).stderr
     cut = swarm.root / "cut"
     cut.write_bytes(file.read_bytes()[:-1])
@@ -223,11 +225,11 @@ def test_a_locked_manager_is_backed_up_from_its_files(swarm: LoopbackSwarm) -> N
     swarm.kill(1)
     swarm.start(1)
     file = swarm.root / "backup"
-    wrong = UNLOCK_KEY.shown(UNLOCK_KEY.create(random.Random(1)))
+    wrong = UNLOCK_KEY.format(UNLOCK_KEY.create(random.Random(1)))
     swarm.swarmpy(1, "backup", str(file), stdin=wrong, code=1)
     assert not file.exists()
-    said = swarm.swarmpy(1, "backup", str(file), "--passphrase", stdin=f"{key}\nopen sesame\n")
-    assert "from this manager's local files" in said.stdout
+    printed = swarm.swarmpy(1, "backup", str(file), "--passphrase", stdin=f"{key}\nopen sesame\n")
+    assert "from this manager's local files" in printed.stdout
     swarm.stop(1)
     try:
         restore = ("restore", str(file), *swarm.flags(4))
@@ -251,7 +253,7 @@ def test_force_new_cluster_recovers_from_losing_two_of_three_managers(
     swarm.deploy(1, CANARY, replicas=4)
     before, pids = objects(swarm, 1), swarm.task_pids(4)
     assert pids
-    assert places_of(CANARY, swarm.dir(4)) == [], "a worker's files are sealed too"
+    assert files_containing(CANARY, swarm.dir(4)) == [], "a worker's files are sealed too"
     key = unlock_key(swarm, 1) if autolock else ""
     force = ("init", "--force-new-cluster", "--state-dir", str(swarm.dir(1)))
     assert "is running" in swarm.swarmpy(1, *force, stdin=key, code=1).stderr
@@ -262,27 +264,27 @@ def test_force_new_cluster_recovers_from_losing_two_of_three_managers(
         assert "is not a manager" in swarm.swarmpy(4, *worker, code=1).stderr
         swarm.start(4)
     if autolock:
-        wrong = UNLOCK_KEY.shown(UNLOCK_KEY.create(random.Random(1)))
+        wrong = UNLOCK_KEY.format(UNLOCK_KEY.create(random.Random(1)))
         assert "wrong unlock key" in swarm.swarmpy(1, *force, stdin=wrong, code=1).stderr
-    said = swarm.swarmpy(1, *force, stdin=key)
-    assert "now the only manager" in said.stdout
+    printed = swarm.swarmpy(1, *force, stdin=key)
+    assert "now the only manager" in printed.stdout
     try:
         assert objects(swarm, 1) == before
         swarm.swarmpy(1, "config", "create", "later", "-", stdin="x")
-        until(lambda: ready_addresses(swarm) == 2, 40, "the worker is back")
+        until(lambda: count_ready_nodes(swarm) == 2, 40, "the worker is back")
         assert swarm.task_pids(4) & pids, "its tasks kept running"
         swarm.start(2)
         swarm.start(3)
-        refused_everywhere(swarm)
+        assert_old_managers_excluded(swarm)
     finally:
         swarm.stop_supervised(1)
 
 
-def ready_addresses(swarm: LoopbackSwarm) -> int:
+def count_ready_nodes(swarm: LoopbackSwarm) -> int:
     return sum(row["status"]["state"] == "ready" for row in swarm.json(1, "node", "ls"))
 
 
-def refused_everywhere(swarm: LoopbackSwarm) -> None:
+def assert_old_managers_excluded(swarm: LoopbackSwarm) -> None:
     """Assert that the restarted old managers are not members and cannot disrupt the swarm."""
     swarm.swarmpy(1, "config", "create", "undisturbed", "-", stdin="x")
     rows = swarm.json(1, "node", "ls")

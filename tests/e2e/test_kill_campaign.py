@@ -15,5 +15,5 @@ async def test_acknowledged_writes_are_on_every_manager_exactly_once(
     tmp_path: Path, managers: int
 ) -> None:
     verdict = await Campaign(tmp_path, managers, seed=20).run(faults=20)
-    assert verdict.holds, verdict
+    assert verdict.passed, verdict
     assert verdict.acknowledged > 500

@@ -28,22 +28,22 @@ class Kubectl:
     def __init__(self, swarm: LocalSwarm) -> None:
         self.swarm = swarm
 
-    def __call__(self, *words: str, stdin: str = "") -> str:
-        return self.swarm.must("kubectl", *words, stdin=stdin)
+    def __call__(self, *args: str, stdin: str = "") -> str:
+        return self.swarm.must("kubectl", *args, stdin=stdin)
 
-    def start(self, *words: str) -> subprocess.Popen[str]:
+    def start(self, *args: str) -> subprocess.Popen[str]:
         """Start a command that runs until it is interrupted."""
         environment = {**os.environ, "SWARMPY_HOST": self.swarm.host(1)}
         return subprocess.Popen(
-            [SWARMPY, "kubectl", *words], stdout=subprocess.PIPE, text=True, env=environment
+            [SWARMPY, "kubectl", *args], stdout=subprocess.PIPE, text=True, env=environment
         )
 
-    def column(self, *words: str) -> list[str]:
+    def column(self, *args: str) -> list[str]:
         """Return the first column of a table."""
-        return [line.split()[0] for line in self("get", *words, "--no-headers").splitlines()]
+        return [line.split()[0] for line in self("get", *args, "--no-headers").splitlines()]
 
-    def json(self, *words: str) -> Any:
-        return json.loads(self("get", *words, "-o", "json"))
+    def json(self, *args: str) -> Any:
+        return json.loads(self("get", *args, "-o", "json"))
 
 
 @pytest.fixture(scope="module")
@@ -75,16 +75,18 @@ def test_the_tutorial_commands_run_verbatim(kubectl: Kubectl) -> None:
     kubectl("rollout", "status", "deployment/webserver-blue")
     pods = kubectl.column("pods", "-l", "color=blue")
     assert len(pods) == 3
-    has = kubectl("exec", pods[0], "--", "sh", "-c", "echo $PROJECT_ID $SECRET_ID $SECRET_KEY")
-    assert has == "hello-docker asa aBcD123\n"
+    variables = kubectl(
+        "exec", pods[0], "--", "sh", "-c", "echo $PROJECT_ID $SECRET_ID $SECRET_KEY"
+    )
+    assert variables == "hello-docker asa aBcD123\n"
     assert "project.id: hello-docker" in kubectl("get", "configmap", "projectid", "-o", "yaml")
     assert "id=3 bytes" in kubectl("describe", "secret", "apikey")
-    [made] = kubectl.json("replicasets")["items"]
-    [owner] = made["metadata"]["ownerReferences"]
+    [replica_set] = kubectl.json("replicasets")["items"]
+    [owner] = replica_set["metadata"]["ownerReferences"]
     assert (owner["kind"], owner["name"]) == ("Deployment", "webserver-blue")
-    hashed = made["metadata"]["labels"]["pod-template-hash"]
-    assert made["metadata"]["name"] == f"webserver-blue-{hashed}"
-    kubectl("delete", "replicaset", made["metadata"]["name"])
+    hashed = replica_set["metadata"]["labels"]["pod-template-hash"]
+    assert replica_set["metadata"]["name"] == f"webserver-blue-{hashed}"
+    kubectl("delete", "replicaset", replica_set["metadata"]["name"])
     kubectl("rollout", "status", "deployment/webserver-blue")
     others = kubectl.column("pods", "-l", "color=blue")
     assert len(others) == 3
@@ -110,47 +112,51 @@ def test_the_tutorial_commands_run_verbatim(kubectl: Kubectl) -> None:
 def test_an_account_sees_the_pods_of_one_namespace_and_nothing_else(
     kubectl: Kubectl, tmp_path: Path
 ) -> None:
-    of_shop = ("viewer", "-n", "shop")
-    kubectl("create", "serviceaccount", *of_shop)
-    kubectl("create", "role", *of_shop, "--verb=get,list", "--resource=pods")
-    kubectl("create", "rolebinding", *of_shop, "--role=viewer", "--serviceaccount=shop:viewer")
+    name_args = ("viewer", "-n", "shop")
+    kubectl("create", "serviceaccount", *name_args)
+    kubectl("create", "role", *name_args, "--verb=get,list", "--resource=pods")
+    kubectl("create", "rolebinding", *name_args, "--role=viewer", "--serviceaccount=shop:viewer")
     kubectl("run", "page", "--image=swarmpy/hello:1", "-n", "shop")
     token = tmp_path / "viewer.pem"
-    token.write_text(kubectl("create", "token", *of_shop, "--duration=10m"))
+    token.write_text(kubectl("create", "token", *name_args, "--duration=10m"))
     elsewhere = {
         "SWARMPY_HOST": f"{kubectl.swarm.address(1)}:2378",
         "SWARMPY_IDENTITY": str(token),
     }
 
-    def says(*words: str) -> tuple[int, str]:
-        done = swarmpy("kubectl", *words, environment=elsewhere)
-        return done.returncode, done.stdout + done.stderr
+    def run_as_viewer(*args: str) -> tuple[int, str]:
+        result = swarmpy("kubectl", *args, environment=elsewhere)
+        return result.returncode, result.stdout + result.stderr
 
-    code, said = says("get", "pods", "-n", "shop")
-    assert (code, "page" in said) == (0, True), said
-    assert says("auth", "whoami") == (0, "system:serviceaccount:shop:viewer\n")
-    for words in (
+    code, output = run_as_viewer("get", "pods", "-n", "shop")
+    assert (code, "page" in output) == (0, True), output
+    assert run_as_viewer("auth", "whoami") == (0, "system:serviceaccount:shop:viewer\n")
+    for args in (
         ("get", "pods"),
         ("get", "secrets", "-n", "shop"),
         ("delete", "pod", "page", "-n", "shop"),
         ("exec", "page", "-n", "shop", "--", "true"),
     ):
-        code, said = says(*words)
-        assert (code, "(Forbidden)" in said, "has the rule {" in said) == (1, True, True), said
-    kubectl("delete", "rolebinding", *of_shop)
-    assert "(Forbidden)" in says("get", "pods", "-n", "shop")[1]
+        code, output = run_as_viewer(*args)
+        assert (code, "(Forbidden)" in output, "has the rule {" in output) == (1, True, True), (
+            output
+        )
+    kubectl("delete", "rolebinding", *name_args)
+    assert "(Forbidden)" in run_as_viewer("get", "pods", "-n", "shop")[1]
     kubectl("delete", "namespace", "shop")
-    assert "no longer exists" in says("get", "pods", "-n", "shop")[1]
+    assert "no longer exists" in run_as_viewer("get", "pods", "-n", "shop")[1]
 
 
 def test_run_attaches_to_the_pod(kubectl: Kubectl) -> None:
     image = "--image=swarmpy/hello:1"
-    said = kubectl("run", "-i", "--rm", "cat", image, "--restart=Never", "--", "cat", stdin="mine")
-    assert said.startswith("mine"), said
+    output = kubectl(
+        "run", "-i", "--rm", "cat", image, "--restart=Never", "--", "cat", stdin="mine"
+    )
+    assert output.startswith("mine"), output
     assert "cat" not in kubectl.column("pods")
     late = ("run", "--attach", "late", image, "--restart=Never", "--command", "--")
-    done = kubectl.swarm.run("kubectl", *late, "sh", "-c", "echo over; exit 3")
-    assert (done.returncode, done.stdout) == (3, "over\n"), done.stderr
+    result = kubectl.swarm.run("kubectl", *late, "sh", "-c", "echo over; exit 3")
+    assert (result.returncode, result.stdout) == (3, "over\n"), result.stderr
     kubectl("delete", "pod", "late")
 
 
@@ -193,8 +199,8 @@ def test_diff_shows_changes_and_prune_deletes_unlisted_objects(
     kubectl: Kubectl, tmp_path: Path
 ) -> None:
     def config(name: str, value: str) -> str:
-        about = f"{{name: {name}, labels: {{app: pruned}}}}"
-        return f"{{apiVersion: v1, kind: ConfigMap, metadata: {about}, data: {{a: {value}}}}}"
+        metadata = f"{{name: {name}, labels: {{app: pruned}}}}"
+        return f"{{apiVersion: v1, kind: ConfigMap, metadata: {metadata}, data: {{a: {value}}}}}"
 
     path = tmp_path / "configs.yaml"
     path.write_text("\n---\n".join([config("one", "b"), config("two", "b")]))
@@ -205,7 +211,7 @@ def test_diff_shows_changes_and_prune_deletes_unlisted_objects(
     differs = kubectl.swarm.run("kubectl", "diff", "-f", str(path))
     assert (differs.returncode, "config default_one" in differs.stdout) == (1, True), differs
     assert kubectl.swarm.run("kubectl", "diff", "-f", "nowhere.yaml").returncode == 2
-    said = kubectl("apply", "-f", str(path), "--prune", "-l", "app=pruned")
-    assert said == "configmap/one configured\nconfigmap/two pruned\n"
+    output = kubectl("apply", "-f", str(path), "--prune", "-l", "app=pruned")
+    assert output == "configmap/one configured\nconfigmap/two pruned\n"
     assert kubectl.column("configmaps", "-l", "app=pruned") == ["one"]
     kubectl("delete", "-f", str(path))

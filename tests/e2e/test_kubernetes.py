@@ -32,7 +32,7 @@ services: {web: {image: "swarmpy/hello:2"}}
 networks: {default: {name: pods, external: true}}
 """
 REQUESTS = 16_000
-CALLERS = 4
+CLIENTS = 4
 IMAGES = {
     "busybox": "swarmpy/hello:1",
     "gcr.io/hello/imageview:blue": "swarmpy/hello:1",
@@ -42,12 +42,14 @@ IMAGES = {
 
 @pytest.fixture(scope="module")
 def swarm() -> Iterator[LocalSwarm]:
-    with local_swarm(workers=1) as made:
+    with local_swarm(workers=1) as started_swarm:
         for name, image in IMAGES.items():
             docker("tag", image, name)
-        said = made.must("create", "-f", manifest("cronjob"))  # its minute passes meanwhile
-        assert said == "cronjob.batch/showdate created\n"
-        yield made
+        output = started_swarm.must(
+            "create", "-f", manifest("cronjob")
+        )  # its minute passes meanwhile
+        assert output == "cronjob.batch/showdate created\n"
+        yield started_swarm
 
 
 def manifest(name: str) -> str:
@@ -60,7 +62,7 @@ def load(address: str) -> subprocess.Popen[str]:
         [
             *("curl", "-s", "--max-time", "10", "-o", "/dev/null", "-H", "Connection: close"),
             *("--rate", "250/s", "-w", "%{http_code}\n"),
-            f"http://{address}/?[1-{REQUESTS // CALLERS}]",
+            f"http://{address}/?[1-{REQUESTS // CLIENTS}]",
         ],
         stdout=subprocess.PIPE,
         text=True,
@@ -77,7 +79,7 @@ def test_changing_the_selector_or_the_image_fails_no_request(swarm: LocalSwarm) 
         return all(f"version {version}" in node.get(80) for node in swarm.nodes for _ in range(5))
 
     until(lambda: answers(1), 30, "every node serves the blue version")
-    callers = [load(swarm.nodes[n % len(swarm.nodes)].address) for n in range(CALLERS)]
+    clients = [load(swarm.nodes[n % len(swarm.nodes)].address) for n in range(CLIENTS)]
     green = Path(manifest("service")).read_text().replace("color: blue", "color: green")
     assert swarm.must("apply", "-f", "-", stdin=green) == "service/webserver configured\n"
     until(lambda: answers(2), 2, "no node answers with the blue version any more")
@@ -85,8 +87,8 @@ def test_changing_the_selector_or_the_image_fails_no_request(swarm: LocalSwarm) 
     swarm.must("kubectl", "set", "image", "deployment/webserver-green", image)
     swarm.must("kubectl", "rollout", "status", "deployment/webserver-green")
     assert answers(1), "the green one was updated to the other image"
-    assert any(caller.poll() is None for caller in callers), "the load lasts longer than both"
-    codes = Counter(code for caller in callers for code in caller.communicate()[0].split())
+    assert any(client.poll() is None for client in clients), "the load lasts longer than both"
+    codes = Counter(code for client in clients for code in client.communicate()[0].split())
     assert codes == {"200": REQUESTS}
     swarm.must("delete", *colours, "-f", manifest("service"))
     assert not any(node.get(80) for node in swarm.nodes)
@@ -99,13 +101,15 @@ def test_a_manifest_and_a_compose_file_find_each_other_by_name(
     (tmp_path / "shop.yaml").write_text(SHOP)
     swarm.must("stack", "deploy", "-c", str(tmp_path / "shop.yaml"), "shop")
 
-    def hears(task: str, name: str, said: str) -> bool:
-        return said in swarm.run("task", "exec", task, "wget", "-qO-", f"http://{name}").stdout
+    def can_fetch(task: str, name: str, output: str) -> bool:
+        return output in swarm.run("task", "exec", task, "wget", "-qO-", f"http://{name}").stdout
 
-    until(lambda: hears("default_pod.1", "web.shop", "version 2"), 20, "a pod finds the stack")
-    until(lambda: hears("shop_web.1", "page.default", "version 1"), 20, "the stack finds the pod")
+    until(lambda: can_fetch("default_pod.1", "web.shop", "version 2"), 20, "a pod finds the stack")
+    until(
+        lambda: can_fetch("shop_web.1", "page.default", "version 1"), 20, "the stack finds the pod"
+    )
     for task in ("shop_web.1", "default_pod.1"):
-        assert hears(task, "page.default:81", "version 1"), "a port maps to its targetPort"
+        assert can_fetch(task, "page.default:81", "version 1"), "a port maps to its targetPort"
 
     def answers() -> list[str]:
         return [node.get(80, host="page.example") for node in swarm.nodes]

@@ -14,7 +14,7 @@ from typing import Any
 import kubernetes as typed_in_parts
 import pytest
 
-from tests.e2e.browser import opened
+from tests.e2e.browser import open_page
 from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
@@ -35,10 +35,10 @@ def swarm() -> Iterator[LocalSwarm]:
 
 
 @contextlib.contextmanager
-def serving(swarm: LocalSwarm, *words: str) -> Iterator[str]:
+def serving(swarm: LocalSwarm, *args: str) -> Iterator[str]:
     """Run a server command and yield the address at the end of its first output line."""
     environment = {**os.environ, "SWARMPY_HOST": swarm.host(1)}
-    server = subprocess.Popen([SWARMPY, *words], stdout=subprocess.PIPE, text=True, env=environment)
+    server = subprocess.Popen([SWARMPY, *args], stdout=subprocess.PIPE, text=True, env=environment)
     assert server.stdout is not None
     try:
         yield server.stdout.readline().split()[-1]
@@ -57,15 +57,15 @@ class Kubectl:
     def __init__(self, api: str, cache: Path) -> None:
         self._argv = [KUBECTL, f"--server={api}", f"--cache-dir={cache}"]
 
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def run(self, *args: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            [*self._argv, *words], capture_output=True, text=True, timeout=90, check=False
+            [*self._argv, *args], capture_output=True, text=True, timeout=90, check=False
         )
 
-    def __call__(self, *words: str) -> str:
-        done = self.run(*words)
-        assert done.returncode == 0, (words, done.stdout, done.stderr)
-        return done.stdout
+    def __call__(self, *args: str) -> str:
+        result = self.run(*args)
+        assert result.returncode == 0, (args, result.stdout, result.stderr)
+        return result.stdout
 
 
 @pytest.fixture
@@ -88,8 +88,8 @@ def test_real_kubectl_runs_the_tutorial(kubectl: Kubectl, tmp_path: Path) -> Non
         assert "created" in kubectl("create", "-f", str(path))
     again = kubectl.run("create", "-f", str(tmp_path / "configmap.yaml"))
     assert (again.returncode, "(AlreadyExists)" in again.stderr) == (1, True)
-    said = kubectl("rollout", "status", "deployment/webserver-green", "--timeout=60s")
-    assert "successfully rolled out" in said
+    output = kubectl("rollout", "status", "deployment/webserver-green", "--timeout=60s")
+    assert "successfully rolled out" in output
     assert kubectl("get", "nodes", "--no-headers").count(" Ready ") == 2
     pods = kubectl("get", "pods", "-l", "color=green", "-o", "name").split()
     assert len(pods) == 3
@@ -144,33 +144,35 @@ def test_the_python_client_can_watch_exec_and_port_forward(api: str) -> None:
             phases.append(event["object"].status.phase)
             if phases[-1] == "Running":
                 watch.stop()
-        said = "serving on port 80"
-        until(lambda: said in core.read_namespaced_pod_log("shell", "default"), 10, "it has logged")
-        say = ["sh", "-c", "read line; echo heard $line; exit 3"]
-        ends = kubernetes.stream.stream(
+        output = "serving on port 80"
+        until(
+            lambda: output in core.read_namespaced_pod_log("shell", "default"), 10, "it has logged"
+        )
+        command = ["sh", "-c", "read line; echo heard $line; exit 3"]
+        exec_stream = kubernetes.stream.stream(
             core.connect_get_namespaced_pod_exec,
             "shell",
             "default",
-            command=say,
+            command=command,
             stdin=True,
             stdout=True,
             stderr=True,
             _preload_content=False,
         )
-        ends.write_stdin("you\n")
-        ends.run_forever(timeout=20)
-        assert (ends.read_stdout(), ends.returncode) == ("heard you\n", 3)
-        ends.sock.shutdown()
-        ways = kubernetes.stream.portforward(
+        exec_stream.write_stdin("you\n")
+        exec_stream.run_forever(timeout=20)
+        assert (exec_stream.read_stdout(), exec_stream.returncode) == ("heard you\n", 3)
+        exec_stream.sock.shutdown()
+        forwarder = kubernetes.stream.portforward(
             core.connect_get_namespaced_pod_portforward, "shell", "default", ports="80"
         )
-        way = ways.socket(80)
-        way.sendall(b"GET / HTTP/1.0\r\n\r\n")
-        way.settimeout(10)
-        assert b"version 1" in b"".join(iter(lambda: way.recv(4096), b""))
-        ways.close()
-        ways.local_ports[80].python.close()  # the library leaves these two open
-        ways.websocket.shutdown()
+        forwarded = forwarder.socket(80)
+        forwarded.sendall(b"GET / HTTP/1.0\r\n\r\n")
+        forwarded.settimeout(10)
+        assert b"version 1" in b"".join(iter(lambda: forwarded.recv(4096), b""))
+        forwarder.close()
+        forwarder.local_ports[80].python.close()  # the library leaves these two open
+        forwarder.websocket.shutdown()
         core.delete_namespaced_pod("shell", "default")
         client.rest_client.close()
 
@@ -178,50 +180,50 @@ def test_the_python_client_can_watch_exec_and_port_forward(api: str) -> None:
 def test_the_api_authenticates_and_authorizes_clients(swarm: LocalSwarm, tmp_path: Path) -> None:
     if not KUBECTL:
         pytest.skip("no kubectl here: apt-get install kubernetes-client")
-    of_shop = ("reader", "-n", "shop")
-    swarm.must("kubectl", "create", "serviceaccount", *of_shop)
-    swarm.must("kubectl", "create", "role", *of_shop, "--verb=get,list", "--resource=pods")
+    name_args = ("reader", "-n", "shop")
+    swarm.must("kubectl", "create", "serviceaccount", *name_args)
+    swarm.must("kubectl", "create", "role", *name_args, "--verb=get,list", "--resource=pods")
     binding = ("--role=reader", "--serviceaccount=shop:reader")
-    swarm.must("kubectl", "create", "rolebinding", *of_shop, *binding)
+    swarm.must("kubectl", "create", "rolebinding", *name_args, *binding)
     swarm.must("kubectl", "run", "page", "--image=swarmpy/hello:1", "-n", "shop")
     config = tmp_path / "config"
-    config.write_text(swarm.must("kubectl", "create", "token", *of_shop, "--kubeconfig"))
+    config.write_text(swarm.must("kubectl", "create", "token", *name_args, "--kubeconfig"))
 
-    def says(*words: str) -> tuple[int, str]:
-        argv = [KUBECTL, f"--kubeconfig={config}", f"--cache-dir={tmp_path}", *words]
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
-        return done.returncode, done.stdout + done.stderr
+    def run_as_reader(*args: str) -> tuple[int, str]:
+        argv = [KUBECTL, f"--kubeconfig={config}", f"--cache-dir={tmp_path}", *args]
+        result = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
+        return result.returncode, result.stdout + result.stderr
 
-    code, said = says("get", "pods")
-    assert (code, "page" in said) == (0, True), said
-    for words in (("get", "pods", "-A"), ("get", "secrets"), ("delete", "pod", "page")):
-        code, said = says(*words)
-        assert (code, "(Forbidden)" in said, "may not" in said) == (1, True, True), said
+    code, output = run_as_reader("get", "pods")
+    assert (code, "page" in output) == (0, True), output
+    for args in (("get", "pods", "-A"), ("get", "secrets"), ("delete", "pod", "page")):
+        code, output = run_as_reader(*args)
+        assert (code, "(Forbidden)" in output, "may not" in output) == (1, True, True), output
     root = f"https://{swarm.address(1)}:6443"
-    stranger = ["curl", "-sk", "-w", "%{http_code}", f"{root}/api/v1/pods"]
-    refused = subprocess.run(stranger, capture_output=True, text=True, check=True).stdout
+    anonymous = ["curl", "-sk", "-w", "%{http_code}", f"{root}/api/v1/pods"]
+    refused = subprocess.run(anonymous, capture_output=True, text=True, check=True).stdout
     assert refused.endswith("401"), refused
     swarm.must("kubectl", "delete", "namespace", "shop")
-    assert "no longer exists" in says("get", "pods")[1]
+    assert "no longer exists" in run_as_reader("get", "pods")[1]
 
 
 def test_the_web_ui_shows_objects_and_pod_logs(swarm: LocalSwarm, tmp_path: Path) -> None:
-    says = "trap exit TERM; echo good morning; sleep 600 & wait"
-    speaks = ("--command", "--", "sh", "-c", says)
-    swarm.must("kubectl", "run", "speaker", "--image=swarmpy/hello:1", *speaks)
+    script = "trap exit TERM; echo good morning; sleep 600 & wait"
+    command_args = ("--command", "--", "sh", "-c", script)
+    swarm.must("kubectl", "run", "speaker", "--image=swarmpy/hello:1", *command_args)
     with (
         serving(swarm, "ui", "--port=0", "--no-browser") as address,
-        opened(address, tmp_path) as page,
+        open_page(address, tmp_path) as page,
     ):
-        until(lambda: page.says("speaker"), 20, "the pod is in the table")
+        until(lambda: page.contains_text("speaker"), 20, "the pod is in the table")
         page.click("speaker")
-        until(lambda: page.says("good morning"), 20, "its log is shown")
+        until(lambda: page.contains_text("good morning"), 20, "its log is shown")
         page.click("Object")
-        until(lambda: page.says("image: swarmpy/hello:1"), 20, "its spec is shown")
+        until(lambda: page.contains_text("image: swarmpy/hello:1"), 20, "its spec is shown")
         swarm.must("kubectl", "delete", "pod", "speaker", "--now")
         page.evaluate("document.getElementById('close').click()")
-        until(lambda: not page.says("speaker"), 30, "the table is updated")
+        until(lambda: not page.contains_text("speaker"), 30, "the table is updated")
         page.click("Nodes")
-        until(lambda: page.says("control-plane"), 20, "nodes")
+        until(lambda: page.contains_text("control-plane"), 20, "nodes")
         page.click("Services")
-        until(lambda: page.says("CLUSTER-IP"), 20, "services")
+        until(lambda: page.contains_text("CLUSTER-IP"), 20, "services")

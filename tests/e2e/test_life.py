@@ -17,8 +17,8 @@ HELLO = "swarmpy/hello:1"
 SOON_S = 20.0
 GRACE_S = 2.0
 ROUNDS = 20
-PATIENT = "trap exit TERM; touch /well; while :; do sleep 1 & wait $!; done"
-DEAF = "trap '' TERM; while :; do sleep 1; done"
+EXITS_ON_SIGTERM = "trap exit TERM; touch /well; while :; do sleep 1 & wait $!; done"
+IGNORES_SIGTERM = "trap '' TERM; while :; do sleep 1; done"
 
 PAIR = """
 services:
@@ -35,8 +35,8 @@ services:
 
 @pytest.fixture(scope="module")
 def swarm() -> Iterator[LocalSwarm]:
-    with local_swarm(workers=1) as made:
-        yield made
+    with local_swarm(workers=1) as started_swarm:
+        yield started_swarm
 
 
 @pytest.fixture(autouse=True)
@@ -51,7 +51,7 @@ def containers(swarm: LocalSwarm, *, ended: bool = False) -> set[str]:
     return {one for node in swarm.nodes for one in node.containers(ended=ended)}
 
 
-def create(swarm: LocalSwarm, name: str, *flags: str, script: str = PATIENT) -> None:
+def create(swarm: LocalSwarm, name: str, *flags: str, script: str = EXITS_ON_SIGTERM) -> None:
     swarm.must("service", "create", HELLO, "--name", name, *flags, "--", "/bin/sh", "-c", script)
 
 
@@ -59,7 +59,7 @@ def ids(swarm: LocalSwarm, service: str) -> set[str]:
     return {task["id"] for task in swarm.tasks(service)}
 
 
-def has_another(swarm: LocalSwarm, before: set[str]) -> bool:
+def one_task_replaced(swarm: LocalSwarm, before: set[str]) -> bool:
     """Return whether exactly one task of the service "app" was replaced."""
     now = ids(swarm, "app")
     return len(now) == len(before) == len(now & before) + 1
@@ -72,22 +72,22 @@ def reasons(swarm: LocalSwarm, service: str) -> list[str]:
 def test_a_removed_container_that_ignores_sigterm_is_killed_after_its_grace_period(
     swarm: LocalSwarm,
 ) -> None:
-    create(swarm, "deaf", "--stop-grace-period", f"{GRACE_S:g}s", script=DEAF)
+    create(swarm, "deaf", "--stop-grace-period", f"{GRACE_S:g}s", script=IGNORES_SIGTERM)
     assert len(containers(swarm)) == 1
-    began_s = time.monotonic()
+    started_s = time.monotonic()
     swarm.must("service", "rm", "deaf")
     until(lambda: not containers(swarm, ended=True), SOON_S, "the container is removed")
-    assert GRACE_S <= time.monotonic() - began_s < GRACE_S + 5
+    assert GRACE_S <= time.monotonic() - started_s < GRACE_S + 5
 
 
 def test_a_killed_or_removed_container_is_replaced_and_an_event_is_recorded(
     swarm: LocalSwarm,
 ) -> None:
     create(swarm, "app", "--replicas", "3")
-    for blow in (("kill",), ("rm", "-f")):
+    for docker_args in (("kill",), ("rm", "-f")):
         before = ids(swarm, "app")
-        docker(*blow, min(containers(swarm)))
-        until(partial(has_another, swarm, before), SOON_S, "the task is replaced")
+        docker(*docker_args, min(containers(swarm)))
+        until(partial(one_task_replaced, swarm, before), SOON_S, "the task is replaced")
         assert len(containers(swarm)) == 3, "never more than three"
     assert reasons(swarm, "app").count("TaskFailed") == 2
 
@@ -97,7 +97,7 @@ def test_a_container_that_fails_its_health_check_is_replaced(swarm: LocalSwarm) 
     create(swarm, "app", *health, "1")
     [before] = ids(swarm, "app")
     swarm.must("task", "exec", before, "rm", "/well")
-    until(partial(has_another, swarm, {before}), SOON_S, "the task is replaced")
+    until(partial(one_task_replaced, swarm, {before}), SOON_S, "the task is replaced")
     assert "TaskFailed" in reasons(swarm, "app")
 
 

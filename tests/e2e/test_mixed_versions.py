@@ -50,8 +50,8 @@ def first_containers(cluster):
 
 
 def nodes(cluster):
-    done = cluster.swarmpy(cluster.hosts[1], "node", "ls", check=False)
-    return cluster.json(cluster.hosts[1], "node", "ls") if done.returncode == 0 else []
+    result = cluster.swarmpy(cluster.hosts[1], "node", "ls", check=False)
+    return cluster.json(cluster.hosts[1], "node", "ls") if result.returncode == 0 else []
 
 
 def is_healthy(cluster):

@@ -43,9 +43,9 @@ CHANGE_S = 2.0
 def swarm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalSwarm]:
     file = tmp_path_factory.mktemp("names") / "shop.yaml"
     file.write_text(STACK)
-    with local_swarm(workers=2) as made:
-        made.must("stack", "deploy", "-c", str(file), "shop", "--timeout", "60s")
-        yield made
+    with local_swarm(workers=2) as started_swarm:
+        started_swarm.must("stack", "deploy", "-c", str(file), "shop", "--timeout", "60s")
+        yield started_swarm
 
 
 def container(swarm: LocalSwarm, service: str) -> str:
@@ -60,22 +60,22 @@ def addresses_of(swarm: LocalSwarm, service: str, network: int = 0) -> list[str]
     return sorted(task["addresses"][network]["address"].partition("/")[0] for task in tasks)
 
 
-def asked(client: str, *words: str) -> str:
+def exec_output(client: str, *args: str) -> str:
     """Run a command in a container and return its output, even if it fails."""
-    done = subprocess.run(
-        ["docker", "-H", ENGINE, "exec", client, *words],
+    result = subprocess.run(
+        ["docker", "-H", ENGINE, "exec", client, *args],
         capture_output=True,
         text=True,
         timeout=30,
         check=False,
     )
-    return done.stdout + done.stderr
+    return result.stdout + result.stderr
 
 
-def looked_up(client: str, name: str) -> list[str]:
+def resolve(client: str, name: str) -> list[str]:
     """Resolve a name from inside a container and return the addresses."""
-    said = asked(client, "nslookup", "-type=a", name)
-    return sorted(re.findall(r"^Address(?: \d+)?: *([0-9.]+)$", said, re.MULTILINE))
+    output = exec_output(client, "nslookup", "-type=a", name)
+    return sorted(re.findall(r"^Address(?: \d+)?: *([0-9.]+)$", output, re.MULTILINE))
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def looked_up(client: str, name: str) -> list[str]:
 def test_the_tasks_name_resolves_to_all_task_addresses(
     swarm: LocalSwarm, name: str, service: str
 ) -> None:
-    assert looked_up(container(swarm, "shop_client"), name) == addresses_of(swarm, service)
+    assert resolve(container(swarm, "shop_client"), name) == addresses_of(swarm, service)
 
 
 @pytest.mark.parametrize(
@@ -99,8 +99,10 @@ def test_the_tasks_name_resolves_to_all_task_addresses(
 )
 def test_every_form_of_a_service_name_resolves(swarm: LocalSwarm, name: str) -> None:
     client = container(swarm, "shop_client")
-    assert looked_up(client, name)
-    assert "hello from" in asked(client, "timeout", "5", "wget", "-q", "-O", "-", f"http://{name}/")
+    assert resolve(client, name)
+    assert "hello from" in exec_output(
+        client, "timeout", "5", "wget", "-q", "-O", "-", f"http://{name}/"
+    )
 
 
 @pytest.mark.parametrize(
@@ -109,7 +111,7 @@ def test_every_form_of_a_service_name_resolves(swarm: LocalSwarm, name: str) -> 
 def test_a_stateful_task_resolves_by_its_name(swarm: LocalSwarm, name: str) -> None:
     [task] = [task for task in swarm.tasks("shop_db") if task["name"] == "shop_db-1"]
     own = task["addresses"][0]["address"].partition("/")[0]
-    assert looked_up(container(swarm, "shop_client"), name) == [own]
+    assert resolve(container(swarm, "shop_client"), name) == [own]
 
 
 def test_reverse_lookup_returns_the_task_name(swarm: LocalSwarm) -> None:
@@ -117,29 +119,29 @@ def test_reverse_lookup_returns_the_task_name(swarm: LocalSwarm) -> None:
     task = swarm.tasks("shop_client")[0]
     address = ipaddress.ip_interface(task["addresses"][0]["address"])
     gateway = str(address.network.broadcast_address - 1)
-    said = asked(container(swarm, "shop_web"), "nslookup", str(address.ip), gateway)
-    assert f"{str(address.ip).replace('.', '-')}.client.shop.svc.cluster.local" in said
+    output = exec_output(container(swarm, "shop_web"), "nslookup", str(address.ip), gateway)
+    assert f"{str(address.ip).replace('.', '-')}.client.shop.svc.cluster.local" in output
 
 
 def test_a_service_on_another_network_does_not_resolve(swarm: LocalSwarm) -> None:
     client = container(swarm, "shop_client")
     for name in ("far", "tasks.far", "shop_far", "far.shop.svc.cluster.local"):
-        assert looked_up(client, name) == []
-    assert looked_up(container(swarm, "shop_db"), "tasks.far") == addresses_of(swarm, "shop_far")
+        assert resolve(client, name) == []
+    assert resolve(container(swarm, "shop_db"), "tasks.far") == addresses_of(swarm, "shop_far")
 
 
 def test_a_stopped_task_is_removed_from_dns(swarm: LocalSwarm) -> None:
     client = container(swarm, "shop_client")
-    before = set(looked_up(client, "tasks.web"))
+    before = set(resolve(client, "tasks.web"))
     task = swarm.tasks("shop_web")[0]
     gone = task["addresses"][0]["address"].partition("/")[0]
     [victim] = docker("ps", "-q", "--filter", f"label=swarmpy.task={task['id']}")
     docker("kill", victim)
     ended = time.monotonic()
-    while gone in looked_up(client, "tasks.web"):
+    while gone in resolve(client, "tasks.web"):
         assert time.monotonic() < ended + CHANGE_S
-    assert set(looked_up(client, "tasks.web")) >= before - {gone}
-    until(lambda: len(looked_up(client, "tasks.web")) == 3, SOON_S, "its replacement is in DNS")
+    assert set(resolve(client, "tasks.web")) >= before - {gone}
+    until(lambda: len(resolve(client, "tasks.web")) == 3, SOON_S, "its replacement is in DNS")
 
 
 def test_dns_follows_scaling(swarm: LocalSwarm) -> None:
@@ -147,11 +149,11 @@ def test_dns_follows_scaling(swarm: LocalSwarm) -> None:
     for replicas in (5, 2, 3):
         swarm.must("service", "scale", f"shop_web={replicas}", "--timeout", "60s")
         until(
-            lambda wanted=replicas: len(looked_up(client, "tasks.web")) == wanted,  # type: ignore[misc]
+            lambda wanted=replicas: len(resolve(client, "tasks.web")) == wanted,  # type: ignore[misc]
             SOON_S,
             f"{replicas} tasks are in DNS",
         )
-        assert looked_up(client, "tasks.web") == addresses_of(swarm, "shop_web")
+        assert resolve(client, "tasks.web") == addresses_of(swarm, "shop_web")
 
 
 def test_dns_works_without_managers_and_stateful_names_work_without_any_daemon(
@@ -163,13 +165,13 @@ def test_dns_works_without_managers_and_stateful_names_work_without_any_daemon(
         task for task in swarm.tasks("shop_web") if task["node_id"] != swarm.nodes[0].node_id
     ]
     swarm.kill(1)
-    until(lambda: looked_up(client, "tasks.web") == before, CHANGE_S, "another node responds")
+    until(lambda: resolve(client, "tasks.web") == before, CHANGE_S, "another node responds")
     gone = victims[0]["addresses"][0]["address"].partition("/")[0]
     docker("kill", *docker("ps", "-q", "--filter", f"label=swarmpy.task={victims[0]['id']}"))
-    until(lambda: gone not in looked_up(client, "tasks.web"), CHANGE_S, "the task is not in DNS")
+    until(lambda: gone not in resolve(client, "tasks.web"), CHANGE_S, "the task is not in DNS")
     swarm.kill(2, 3)
-    assert looked_up(client, "db-0") == [own["addresses"][0]["address"].partition("/")[0]]
-    assert looked_up(client, "web") == []
+    assert resolve(client, "db-0") == [own["addresses"][0]["address"].partition("/")[0]]
+    assert resolve(client, "web") == []
     for number in (1, 2, 3):
         swarm.start(number)
-    until(lambda: len(looked_up(client, "tasks.web")) == 3, SOON_S, "DNS works again")
+    until(lambda: len(resolve(client, "tasks.web")) == 3, SOON_S, "DNS works again")

@@ -33,25 +33,25 @@ networks: {front: {}}
 def cluster(
     make_hosts: Callable[[int], list[Host]], tmp_path_factory: pytest.TempPathFactory
 ) -> Cluster:
-    made = Cluster(make_hosts(1))
-    [host] = made.hosts
-    made.init(host)
-    until(lambda: made.all_ready(host), 30, "the node is ready")
+    new_cluster = Cluster(make_hosts(1))
+    [host] = new_cluster.hosts
+    new_cluster.init(host)
+    until(lambda: new_cluster.all_ready(host), 30, "the node is ready")
     file = tmp_path_factory.mktemp("names") / "shop.yaml"
     file.write_text(STACK)
-    made.swarmpy(host, "stack", "deploy", "-c", str(file), "shop", "--timeout", "60s")
-    return made
+    new_cluster.swarmpy(host, "stack", "deploy", "-c", str(file), "shop", "--timeout", "60s")
+    return new_cluster
 
 
-def asked(host: Host, *words: str) -> str:
+def exec_output(host: Host, *args: str) -> str:
     """Run a command in the `client` container and return its output, even if it fails."""
     [client] = host.docker("ps", "-q", "--filter", "label=swarmpy.service=shop_client").split()
-    return host.docker("exec", client, *words, check=False)
+    return host.docker("exec", client, *args, check=False)
 
 
-def looked_up(host: Host, name: str) -> list[str]:
-    said = asked(host, "nslookup", "-type=a", name)
-    return sorted(re.findall(r"^Address(?: \d+)?: *([0-9.]+)$", said, re.MULTILINE))
+def resolve(host: Host, name: str) -> list[str]:
+    output = exec_output(host, "nslookup", "-type=a", name)
+    return sorted(re.findall(r"^Address(?: \d+)?: *([0-9.]+)$", output, re.MULTILINE))
 
 
 def addresses(cluster: Cluster, host: Host, service: str) -> list[str]:
@@ -61,23 +61,23 @@ def addresses(cluster: Cluster, host: Host, service: str) -> list[str]:
 
 def test_a_service_name_resolves_to_a_vip_that_reaches_every_task(cluster: Cluster) -> None:
     [host] = cluster.hosts
-    [address] = looked_up(host, "web")
+    [address] = resolve(host, "web")
     assert address not in addresses(cluster, host, "shop_web")
-    assert looked_up(host, "tasks.web") == addresses(cluster, host, "shop_web")
+    assert resolve(host, "tasks.web") == addresses(cluster, host, "shop_web")
     fetch = "for i in $(seq 30); do timeout 5 wget -q -O - http://web/; done"
-    assert len(set(asked(host, "sh", "-c", fetch).splitlines())) == 3
+    assert len(set(exec_output(host, "sh", "-c", fetch).splitlines())) == 3
 
 
 def test_a_dnsrr_service_name_resolves_to_its_tasks(cluster: Cluster) -> None:
     [host] = cluster.hosts
-    assert looked_up(host, "each") == addresses(cluster, host, "shop_each")
+    assert resolve(host, "each") == addresses(cluster, host, "shop_each")
 
 
 def test_the_vip_works_without_the_daemon(cluster: Cluster) -> None:
     [host] = cluster.hosts
-    [address] = looked_up(host, "web")
+    [address] = resolve(host, "web")
     cluster.kill_node(host)
     fetch = f"for i in $(seq 10); do timeout 5 wget -q -O - http://{address}/; done"
-    assert len(asked(host, "sh", "-c", fetch).splitlines()) == 10
+    assert len(exec_output(host, "sh", "-c", fetch).splitlines()) == 10
     cluster.start_node(host)
-    until(lambda: looked_up(host, "web") == [address], 20, "the name resolves again")
+    until(lambda: resolve(host, "web") == [address], 20, "the name resolves again")

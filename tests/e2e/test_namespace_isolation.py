@@ -24,9 +24,11 @@ CONFINED = {
 
 @pytest.fixture(scope="module")
 def swarm():
-    with local_swarm(workers=0) as made:
-        made.must("kubectl", "apply", "-f", "-", stdin=SETUP.replace("hello", "swarmpy/hello:1"))
-        yield made
+    with local_swarm(workers=0) as started_swarm:
+        started_swarm.must(
+            "kubectl", "apply", "-f", "-", stdin=SETUP.replace("hello", "swarmpy/hello:1")
+        )
+        yield started_swarm
 
 
 @pytest.fixture
@@ -37,12 +39,12 @@ def ed(swarm, tmp_path):
     config = tmp_path / "config"
     config.write_text(swarm.must("kubectl", "create", "token", "ed", "-n", "a", "--kubeconfig"))
 
-    def run(*words, stdin=""):
-        argv = [KUBECTL, f"--kubeconfig={config}", f"--cache-dir={tmp_path}", *words]
-        done = subprocess.run(
+    def run(*args, stdin=""):
+        argv = [KUBECTL, f"--kubeconfig={config}", f"--cache-dir={tmp_path}", *args]
+        result = subprocess.run(
             argv, input=stdin, capture_output=True, text=True, timeout=90, check=False
         )
-        return done.returncode, done.stdout + done.stderr
+        return result.returncode, result.stdout + result.stderr
 
     return run
 
@@ -76,8 +78,8 @@ def test_pod_security_warns_refuses_and_checks_the_user_of_an_image(swarm, ed):
     swarm.must("kubectl", "label", "namespace", "a", f"{WARN}=restricted")
     code, output = ed("create", "-f", "-", stdin=pod("warned", {}))
     assert (code, "Warning: a_warned would violate PodSecurity" in output) == (0, True), output
-    done = swarm.run("kubectl", "apply", "--dry-run", "-f", "-", stdin=pod("cli", {}))
-    assert "warning: a_cli would violate PodSecurity" in done.stderr
+    result = swarm.run("kubectl", "apply", "--dry-run", "-f", "-", stdin=pod("cli", {}))
+    assert "warning: a_cli would violate PodSecurity" in result.stderr
 
     swarm.must("kubectl", "label", "namespace", "a", f"{ENFORCE}=restricted")
     assert "pod security" not in doctor()

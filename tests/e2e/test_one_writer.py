@@ -21,7 +21,7 @@ from tests.e2e.postgres_image import UID, postgres_bin, write_root_filesystem
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1800)]
 
-PATIENCE_S = 120
+TIMEOUT_S = 120
 FAULTS = [("outage", None), ("restart", None)]
 """(kind, seconds); None lasts until the task has been replaced."""
 if os.environ.get("SWARMPY_ONE_WRITER_FULL"):
@@ -131,7 +131,7 @@ def test_postgres_loses_no_committed_row(make_hosts, tmp_path):
     (tmp_path / "stack.yml").write_text(STACK.format(uid=UID))
     cluster.swarmpy(manager, "stack", "deploy", "-c", str(tmp_path / "stack.yml"), "pg")
     create = "create table if not exists rows (id uuid primary key)"
-    until(lambda: database.query(create) is not None, PATIENCE_S, "the database responds")
+    until(lambda: database.query(create) is not None, TIMEOUT_S, "the database responds")
 
     def wanted():
         tasks = cluster.json(manager, "service", "ps", "pg_db")
@@ -143,7 +143,7 @@ def test_postgres_loses_no_committed_row(make_hosts, tmp_path):
 
     def until_more_rows():
         count = len(database.committed())
-        until(lambda: len(database.committed()) > count + 20, PATIENCE_S, "rows are committed")
+        until(lambda: len(database.committed()) > count + 20, TIMEOUT_S, "rows are committed")
 
     with database.writing():
         for kind, seconds in FAULTS:
@@ -151,11 +151,11 @@ def test_postgres_loses_no_committed_row(make_hosts, tmp_path):
             [before] = wanted()
             worker.unplug() if kind == "outage" else cluster.kill_node(worker)
             if seconds is None:
-                until(lambda old=before: old not in wanted(), PATIENCE_S, "the task is replaced")
+                until(lambda old=before: old not in wanted(), TIMEOUT_S, "the task is replaced")
             else:
                 time.sleep(seconds)
             worker.plug() if kind == "outage" else cluster.start_node(worker)
-            until(is_back, PATIENCE_S, f"the database is back after the {kind}")
+            until(is_back, TIMEOUT_S, f"the database is back after the {kind}")
             print(f"{kind} of {seconds} s: replaced={before not in wanted()}")
         until_more_rows()
 

@@ -41,7 +41,7 @@ services:
         readiness: {{http: ":8080/", period: 500ms}}
 """
 
-TENDED = """
+WITH_PROBES = """
 services:
   web:
     image: swarmpy/hello:1
@@ -75,8 +75,8 @@ services:
 
 @pytest.fixture(scope="module")
 def swarm() -> Iterator[LocalSwarm]:
-    with local_swarm(workers=1) as made:
-        yield made
+    with local_swarm(workers=1) as started_swarm:
+        yield started_swarm
 
 
 @pytest.fixture
@@ -109,11 +109,11 @@ def status(swarm: LocalSwarm, stack: str) -> Any:
     return task["status"]
 
 
-def main(found: Any) -> Any:
+def main_container(found: Any) -> Any:
     return next(one for one in found["containers"] if one["name"] == "web")
 
 
-def served(node: LocalNode, port: int) -> bool:
+def is_served(node: LocalNode, port: int) -> bool:
     """Return whether the published port serves the task's page."""
     return node.get(port) == "hello\n"
 
@@ -142,11 +142,11 @@ def test_containers_on_one_node_support_localhost_and_volume_sharing(
         shared = swarm.must("task", "exec", "-c", "beside", task["id"], "cat", "/shared/page")
         assert shared == "from the init container\n"
     for node in swarm.nodes:
-        whose = docker(
+        task_ids = docker(
             "ps", "-a", "--filter", f"label=swarmpy.node={node.node_id}",
             "--format", '{{.Label "swarmpy.task"}}',
         )  # fmt: skip
-        assert {len([one for one in whose if one == task]) for task in set(whose)} <= {4}, (
+        assert {len([one for one in task_ids if one == task]) for task in set(task_ids)} <= {4}, (
             "all containers of a pod, and its sandbox, are on one node"
         )
     assert "2/2" in swarm.must("service", "ps", f"{stack}_web")
@@ -159,22 +159,22 @@ def test_readiness_gates_traffic_and_liveness_restarts_in_place_with_probes(
     swarm: LocalSwarm, stack: str
 ) -> None:
     port = 18432
-    deploy(swarm, stack, TENDED.format(port=port))
+    deploy(swarm, stack, WITH_PROBES.format(port=port))
     (task,) = swarm.tasks(f"{stack}_web")
     address = swarm.nodes[0]
 
-    until(lambda: served(address, port), SOON_S, "it responds")
+    until(lambda: is_served(address, port), SOON_S, "it responds")
     swarm.must("task", "exec", task["id"], "rm", "/ready")
     until(lambda: status(swarm, stack).get("unready"), SOON_S, "it is reported as not ready")
-    until(lambda: not served(address, port), SOON_S, "it gets no traffic")
+    until(lambda: not is_served(address, port), SOON_S, "it gets no traffic")
     assert swarm.must("task", "exec", task["id"], "echo", "up") == "up\n", "it is still running"
     swarm.must("task", "exec", task["id"], "touch", "/ready")
-    until(lambda: served(address, port), SOON_S, "it is in the routes again")
+    until(lambda: is_served(address, port), SOON_S, "it is in the routes again")
 
     swarm.must("task", "exec", task["id"], "rm", "/alive")
-    restarted = lambda: main(status(swarm, stack)).get("restarts", 0) == 1  # noqa: E731
+    restarted = lambda: main_container(status(swarm, stack)).get("restarts", 0) == 1  # noqa: E731
     until(restarted, SOON_S, "its container is restarted")
-    until(lambda: served(address, port), SOON_S, "and serves again")
+    until(lambda: is_served(address, port), SOON_S, "and serves again")
     (same,) = swarm.tasks(f"{stack}_web")
     assert same["id"] == task["id"]
     assert "1/1" in swarm.must("task", "ls")
@@ -184,9 +184,11 @@ def test_readiness_gates_traffic_and_liveness_restarts_in_place_with_probes(
 
 def test_crash_loop_backoff_is_reported_while_crashing(swarm: LocalSwarm, stack: str) -> None:
     deploy(swarm, stack, CRASHING, "--detach")
-    words = "CrashLoopBackOff: back-off 10 s restarting web; last run: terminated with exit code 3"
-    until(lambda: words in str(status(swarm, stack)), SOON_S, "its back-off is told")
-    assert main(status(swarm, stack))["restarts"] == 1
+    message = (
+        "CrashLoopBackOff: back-off 10 s restarting web; last run: terminated with exit code 3"
+    )
+    until(lambda: message in str(status(swarm, stack)), SOON_S, "its back-off is told")
+    assert main_container(status(swarm, stack))["restarts"] == 1
     assert "CrashLoopBackOff" in swarm.must("service", "ps", f"{stack}_web")
     (task,) = swarm.rows("service", "ps", f"{stack}_web")
     assert swarm.must("task", "logs", "--raw", task["id"]) == "tried\ntried\n"

@@ -31,7 +31,7 @@ def quickstart(engine: str, *argv: str) -> subprocess.Popen[str]:
     )
 
 
-def end_of(process: subprocess.Popen[str], timeout_s: float) -> str:
+def wait_for_output(process: subprocess.Popen[str], timeout_s: float) -> str:
     """Wait for the process, assert that it succeeded, and return its output."""
     printed, _ = process.communicate(timeout=timeout_s)
     assert process.returncode == 0, printed
@@ -46,13 +46,13 @@ def assert_it_worked(printed: str, runtime: str) -> None:
     assert float(total) <= READY_S
 
 
-def assert_nothing_stays(printed: str) -> None:
+def assert_cleaned_up(printed: str) -> None:
     [state_dir] = re.findall(r"^state +(\S+)$", printed, re.MULTILINE)
     assert not Path(state_dir).exists()
-    assert not processes_that_name(state_dir)
+    assert not pids_with_argument(state_dir)
 
 
-def processes_that_name(text: str) -> list[str]:
+def pids_with_argument(text: str) -> list[str]:
     """Return the ids of processes with `text` among their arguments."""
     found = []
     for path in Path("/proc").glob("[0-9]*/cmdline"):
@@ -69,16 +69,16 @@ def processes_that_name(text: str) -> list[str]:
 def test_hello_runs_in_containers_with_an_engine() -> None:
     require_engine()
     before = docker("ps", "-aq")
-    printed = end_of(quickstart(ENGINE, "--once"), READY_S + STOP_S)
+    printed = wait_for_output(quickstart(ENGINE, "--once"), READY_S + STOP_S)
     assert_it_worked(printed, "docker")
-    assert_nothing_stays(printed)
+    assert_cleaned_up(printed)
     assert docker("ps", "-aq") == before
 
 
 def test_hello_process_runs_as_processes_without_an_engine() -> None:
-    printed = end_of(quickstart(NO_ENGINE, "--once"), READY_S + STOP_S)
+    printed = wait_for_output(quickstart(NO_ENGINE, "--once"), READY_S + STOP_S)
     assert_it_worked(printed, "process")
-    assert_nothing_stays(printed)
+    assert_cleaned_up(printed)
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "terminate"])
@@ -99,4 +99,4 @@ def test_a_signal_shuts_everything_down(number: signal.Signals) -> None:
             process.terminate()
             raise
     assert process.returncode == 0, printed
-    assert_nothing_stays(printed)
+    assert_cleaned_up(printed)

@@ -40,14 +40,14 @@ def deploy(swarm, **values):
 def until_started(swarm, times):
     """Wait until both services have found `times` starts recorded in their volumes."""
 
-    def have():
+    def both_started():
         logs = (
             swarm.swarmpy(1, "service", "logs", name, code=None)
             for name in ("keep_one", "keep_row")
         )
-        return all(f"starts={times}" in done.stdout for done in logs)
+        return all(f"starts={times}" in result.stdout for result in logs)
 
-    until(have, WAIT_S, f"both services start for time {times} on the same data")
+    until(both_started, WAIT_S, f"both services start for time {times} on the same data")
 
 
 def volumes(swarm):
@@ -57,21 +57,21 @@ def volumes(swarm):
 
 @contextlib.contextmanager
 def engine_swarm(workers):
-    made = []
+    created_volumes = []
     try:
         with local_swarm(workers=workers) as swarm:
-            yield swarm, made
+            yield swarm, created_volumes
     finally:
-        for row in made:
+        for row in created_volumes:
             with contextlib.suppress(subprocess.CalledProcessError):
                 docker("volume", "rm", f"{row['spec']['name']}.{row['id']}")
 
 
 @pytest.mark.engine
 def test_volumes_are_reattached_after_a_restore_once_the_old_containers_have_stopped():
-    with engine_swarm(workers=0) as (swarm, made):
+    with engine_swarm(workers=0) as (swarm, created_volumes):
         deploy(swarm, image="swarmpy/hello:1", root="", host="n1")
-        made.extend(volumes(swarm))
+        created_volumes.extend(volumes(swarm))
         backup = swarm.root / "swarm.bak"
         printed = swarm.swarmpy(1, "backup", str(backup))
         key = re.search(r"SWMBAK-\S+", printed.stdout + printed.stderr).group()
@@ -92,9 +92,9 @@ def test_volumes_are_reattached_after_a_restore_once_the_old_containers_have_sto
 
 @pytest.mark.engine
 def test_the_operator_chooses_among_nodes_that_share_an_engine():
-    with engine_swarm(workers=1) as (swarm, made):
+    with engine_swarm(workers=1) as (swarm, created_volumes):
         deploy(swarm, image="swarmpy/hello:1", root="", host="n2")
-        made.extend(volumes(swarm))
+        created_volumes.extend(volumes(swarm))
         swarm.stop(2)
         swarm.swarmpy(2, "leave", "--state-dir", str(swarm.dir(2)))
 
@@ -104,7 +104,7 @@ def test_the_operator_chooses_among_nodes_that_share_an_engine():
         until(lambda: reported_by(1), WAIT_S, "n1 reports the volumes")
         swarm.join(2, "worker")
         until(lambda: reported_by(2), WAIT_S, "the new n2 reports them too")
-        [old_id] = made[0]["node_ids"]
+        [old_id] = created_volumes[0]["node_ids"]
 
         def old_state():
             return swarm.json(1, "node", "inspect", old_id)["status"]["state"]
@@ -112,7 +112,7 @@ def test_the_operator_chooses_among_nodes_that_share_an_engine():
         until(lambda: old_state() == "down", WAIT_S, "the old n2 is down")
         assert [row["node_ids"] for row in volumes(swarm)] == [[old_id]] * 2
         assert f"n2 ({swarm.nodes[1].node_id})" in swarm.must("volume", "ls")
-        for row in made:
+        for row in created_volumes:
             swarm.must("volume", "reattach", row["spec"]["name"], "n2")
         until_started(swarm, 2)
 

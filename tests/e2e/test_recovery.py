@@ -31,10 +31,10 @@ def days_ago(days):
     }
 
 
-def on(swarm: LoopbackSwarm, number, *words, **options):
+def on(swarm: LoopbackSwarm, number, *args, **options):
     """Run a command that works on a node's state directory."""
     state_dir = str(swarm.dir(number))
-    return swarm.swarmpy(number, *words, "--state-dir", state_dir, timeout_s=150, **options)
+    return swarm.swarmpy(number, *args, "--state-dir", state_dir, timeout_s=150, **options)
 
 
 def node_ids(swarm: LoopbackSwarm):

@@ -17,12 +17,12 @@ import pytest
 from swarmpy.security.certificates import Authority
 from swarmpy.security.tokens import mint, parse
 from tests.e2e.cluster import until
-from tests.e2e.command_line import Done
+from tests.e2e.command_line import CommandResult
 from tests.e2e.local_swarm import LocalSwarm, local_swarm, swarmpy
 
 pytestmark = pytest.mark.engine
 
-NOWHERE = "unix:///nowhere/docker.sock"
+MISSING_ENGINE = "unix:///nowhere/docker.sock"
 SMALL_DISK_BYTES = 48 << 20
 OUTSIDER = 9
 """The number of a node whose join must fail."""
@@ -30,8 +30,8 @@ OUTSIDER = 9
 
 @pytest.fixture(scope="module")
 def swarm() -> Iterator[LocalSwarm]:
-    with local_swarm(workers=1) as made:
-        yield made
+    with local_swarm(workers=1) as started_swarm:
+        yield started_swarm
 
 
 @pytest.fixture
@@ -62,66 +62,66 @@ def fill(root: Path) -> Path:
     return path
 
 
-def assert_refused(done: Done, exit_code: int, *parts: str) -> None:
+def assert_refused(result: CommandResult, exit_code: int, *parts: str) -> None:
     """Assert the exit code, and an error with a hint, all of `parts`, and no traceback."""
-    assert done.returncode == exit_code, done.stdout + done.stderr
-    assert done.stderr.startswith("error: "), done.stderr
-    assert "\nhint: " in done.stderr
-    assert "Traceback" not in done.stderr
+    assert result.returncode == exit_code, result.stdout + result.stderr
+    assert result.stderr.startswith("error: "), result.stderr
+    assert "\nhint: " in result.stderr
+    assert "Traceback" not in result.stderr
     for part in parts:
-        assert part in done.stderr
+        assert part in result.stderr
 
 
 # --- invalid stacks
 
 
 @dataclass(frozen=True, slots=True)
-class Bad:
+class InvalidStack:
     """A stack that must be rejected before any change is made."""
 
     name: str
     text: str
     exit_code: int
-    said: tuple[str, ...]
+    expected: tuple[str, ...]
 
 
-BAD_STACKS = [
-    Bad(
+INVALID_STACKS = [
+    InvalidStack(
         "unknown key",
         "services:\n  web:\n    image: swarmpy/hello:1\n    prots: ['8090:80']\n",
         2,
         ("bad.yaml:4:5 services.web: unknown key 'prots', did you mean 'ports'?",),
     ),
-    Bad(
+    InvalidStack(
         "wrong type",
         "services:\n  web:\n    image: swarmpy/hello:1\n    deploy: {replicas: many}\n",
         2,
         ("bad.yaml:4:24 services.web.deploy.replicas: found 'many', expected a whole number",),
     ),
-    Bad(
+    InvalidStack(
         "several faults at once",
         "services:\n  web:\n    imagee: x\n    ports: 80\n",
         2,
         ("bad.yaml:3:5", "bad.yaml:4:12", "expected a list"),
     ),
-    Bad("no yaml", "services: [\n", 2, ("bad.yaml:2:1",)),
-    Bad(
+    InvalidStack("no yaml", "services: [\n", 2, ("bad.yaml:2:1",)),
+    InvalidStack(
         "a key twice", "services: {}\nservices: {}\n", 2, ("bad.yaml:2:1 services: duplicate key",)
     ),
-    Bad(
+    InvalidStack(
         "a variable without a value",
         "services:\n  web:\n    image: ${NO_SUCH_VARIABLE:?say which image}\n",
         2,
         ("bad.yaml:3:12", "say which image"),
     ),
-    Bad(
+    InvalidStack(
         "a port of another service",
         "services:\n  web:\n    image: swarmpy/hello:1\n    ports: ['8091:80']\n"
         "configs: {page: {content: x}}\n",
         6,
         ("port 8091/tcp of service 'bad_web' is published by service 'holder'",),
     ),
-    Bad(
+    InvalidStack(
         "an impossible constraint",
         "services:\n  web:\n    image: swarmpy/hello:1\n"
         "    deploy: {placement: {constraints: ['node.colour==red']}}\n",
@@ -137,35 +137,35 @@ def holder(swarm: LocalSwarm) -> None:
     swarm.must("service", "create", "swarmpy/hello:1", "--name", "holder", "-p", "8091:80")
 
 
-@pytest.mark.parametrize("bad", BAD_STACKS, ids=lambda bad: bad.name)
+@pytest.mark.parametrize("bad", INVALID_STACKS, ids=lambda bad: bad.name)
 @pytest.mark.usefixtures("holder")
 def test_an_invalid_stack_is_rejected_without_changes(
-    swarm: LocalSwarm, bad: Bad, tmp_path: Path
+    swarm: LocalSwarm, bad: InvalidStack, tmp_path: Path
 ) -> None:
     file = tmp_path / "bad.yaml"
     file.write_text(bad.text)
     before = swarm.objects()
-    done = swarm.run("stack", "deploy", "-c", str(file), "bad")
-    assert_refused(done, bad.exit_code, *bad.said)
+    result = swarm.run("stack", "deploy", "-c", str(file), "bad")
+    assert_refused(result, bad.exit_code, *bad.expected)
     assert swarm.objects() == before
 
 
 # --- services that cannot run
 
 
-def create(swarm: LocalSwarm, name: str, image: str, *argv: str) -> Done:
+def create(swarm: LocalSwarm, name: str, image: str, *argv: str) -> CommandResult:
     return swarm.run("service", "create", image, "--name", name, *argv)
 
 
 def test_a_missing_image_is_reported(swarm: LocalSwarm) -> None:
-    done = create(swarm, "lost", "nobody/has-this:1")
-    assert_refused(done, 4, "no image nobody/has-this:1 on this node, and the pull failed")
+    result = create(swarm, "lost", "nobody/has-this:1")
+    assert_refused(result, 4, "no image nobody/has-this:1 on this node, and the pull failed")
     swarm.must("service", "rm", "lost")
 
 
 def test_a_constraint_that_no_node_meets_is_explained_for_each_node(swarm: LocalSwarm) -> None:
-    done = create(swarm, "picky", "swarmpy/hello:1", "--constraint", "node.labels.disk==ssd")
-    assert_refused(done, 3, "no suitable node; needs node.labels.disk==ssd (missing on 2 of 2)")
+    result = create(swarm, "picky", "swarmpy/hello:1", "--constraint", "node.labels.disk==ssd")
+    assert_refused(result, 3, "no suitable node; needs node.labels.disk==ssd (missing on 2 of 2)")
     why = swarm.must("why", "picky")
     for node in ("n1", "n2"):
         assert f"✘ {node}" in why
@@ -179,8 +179,8 @@ def test_a_port_in_use_on_a_host_is_reported_with_the_node(swarm: LocalSwarm) ->
     with socket.socket() as other:
         other.bind((swarm.nodes[1].address, 8092))
         other.listen()
-        done = create(swarm, "shadowed", "swarmpy/hello:1", "-p", "8092:80")
-        assert done.returncode == 0
+        result = create(swarm, "shadowed", "swarmpy/hello:1", "-p", "8092:80")
+        assert result.returncode == 0
         until(
             lambda: "port 8092/tcp is not open on n2" in swarm.must("why", "shadowed"),
             10,
@@ -206,7 +206,7 @@ def outside(swarm: LocalSwarm) -> Iterator[Path]:
     assert swarm.objects()["nodes"] == before
 
 
-def join(swarm: LocalSwarm, token: str, state_dir: Path, **environment: str) -> Done:
+def join(swarm: LocalSwarm, token: str, state_dir: Path, **environment: str) -> CommandResult:
     address = f"{swarm.nodes[0].address}:2377"
     flags = ["--state-dir", str(state_dir), *swarm.flags(OUTSIDER)]
     return swarmpy("join", address, "--token", token, *flags, environment=environment)
@@ -219,8 +219,8 @@ def new_token(swarm: LocalSwarm, *argv: str) -> str:
 def test_an_expired_token_is_refused(swarm: LocalSwarm, outside: Path) -> None:
     token = new_token(swarm, "--ttl", "1s")
     until(lambda: "expired" in swarm.must("token", "ls"), 10, "the token expires")
-    done = join(swarm, token, outside)
-    assert_refused(done, 1, "this join token expired", "swarmpy token create")
+    result = join(swarm, token, outside)
+    assert_refused(result, 1, "this join token expired", "swarmpy token create")
 
 
 def test_a_revoked_token_is_refused(swarm: LocalSwarm, outside: Path) -> None:
@@ -235,10 +235,10 @@ def test_a_token_for_another_ca_is_refused_and_its_secret_is_not_shown(
     token = parse(new_token(swarm))
     other = Authority.create("another", time.time()).digest
     secret = mint(token.role, other, token.token_id, token.secret)
-    done = join(swarm, secret, outside)
-    assert_refused(done, 1, "for a different swarm than the one at this address")
+    result = join(swarm, secret, outside)
+    assert_refused(result, 1, "for a different swarm than the one at this address")
     shown = secret.rpartition("-")[2]
-    assert shown not in done.stderr
+    assert shown not in result.stderr
     assert shown not in swarm.log_tail(1)
 
 
@@ -247,8 +247,8 @@ def test_a_host_with_large_clock_skew_is_refused(
 ) -> None:
     late = "import time\nnow = time.time\ntime.time = lambda: now() + 3600\n"
     (tmp_path / "sitecustomize.py").write_text(late)
-    done = join(swarm, new_token(swarm), outside, PYTHONPATH=str(tmp_path))
-    assert_refused(done, 1, "clock", "3600 s ahead")
+    result = join(swarm, new_token(swarm), outside, PYTHONPATH=str(tmp_path))
+    assert_refused(result, 1, "clock", "3600 s ahead")
 
 
 # --- host problems
@@ -256,29 +256,29 @@ def test_a_host_with_large_clock_skew_is_refused(
 
 def test_init_without_docker_fails_and_leaves_no_state(tmp_path: Path) -> None:
     state_dir = tmp_path / "node"
-    done = swarmpy(
+    result = swarmpy(
         "init", "--state-dir", str(state_dir), "--advertise-addr", "127.0.74.1",
-        "--listen-addr", "127.0.74.1", environment={"DOCKER_HOST": NOWHERE},
+        "--listen-addr", "127.0.74.1", environment={"DOCKER_HOST": MISSING_ENGINE},
     )  # fmt: skip
-    assert_refused(done, 1, "cannot connect to the Docker Engine", "--runtime process")
+    assert_refused(result, 1, "cannot connect to the Docker Engine", "--runtime process")
     assert not state_dir.exists()
 
 
 def test_init_refuses_a_non_empty_state_directory(tmp_path: Path) -> None:
     (tmp_path / "thesis.txt").write_text("42")
-    done = swarmpy(
+    result = swarmpy(
         "init", "--state-dir", str(tmp_path), "--advertise-addr", "127.0.74.4",
         "--listen-addr", "127.0.74.4",
     )  # fmt: skip
-    assert_refused(done, 1, "is not empty", "--state-dir")
+    assert_refused(result, 1, "is not empty", "--state-dir")
     assert (tmp_path / "thesis.txt").read_text() == "42"
 
 
 def test_a_second_init_changes_nothing(swarm: LocalSwarm) -> None:
     before = swarm.objects()
     state_dir = swarm.nodes[0].state_dir
-    done = swarm.run("init", "--state-dir", str(state_dir), *swarm.flags(1))
-    assert_refused(done, 1, "is already in a swarm", "swarmpy leave")
+    result = swarm.run("init", "--state-dir", str(state_dir), *swarm.flags(1))
+    assert_refused(result, 1, "is already in a swarm", "swarmpy leave")
     assert swarm.objects() == before
 
 
@@ -286,27 +286,27 @@ def test_init_reports_a_cluster_port_that_is_in_use(tmp_path: Path) -> None:
     with socket.socket() as other:
         other.bind(("127.0.74.2", 2377))
         other.listen()
-        done = swarmpy(
+        result = swarmpy(
             "init", "--state-dir", str(tmp_path / "node"), "--advertise-addr", "127.0.74.2",
             "--listen-addr", "127.0.74.2",
         )  # fmt: skip
-    assert_refused(done, 1, "127.0.74.2:2377", "--cluster-port")
+    assert_refused(result, 1, "127.0.74.2:2377", "--cluster-port")
     assert not (tmp_path / "node").exists()
 
 
 def test_a_command_without_a_daemon_reports_the_socket_path(tmp_path: Path) -> None:
-    nobody = {"SWARMPY_HOST": f"unix://{tmp_path}/swarmpy.sock"}
-    assert_refused(swarmpy("node", "ls", environment=nobody), 1, "swarmpy.sock")
+    no_daemon = {"SWARMPY_HOST": f"unix://{tmp_path}/swarmpy.sock"}
+    assert_refused(swarmpy("node", "ls", environment=no_daemon), 1, "swarmpy.sock")
 
 
 def test_init_on_a_full_disk_leaves_nothing(small_disk: Path) -> None:
     fill(small_disk)
     state_dir = small_disk / "node"
-    done = swarmpy(
+    result = swarmpy(
         "init", "--state-dir", str(state_dir), "--advertise-addr", "127.0.74.3",
         "--listen-addr", "127.0.74.3",
     )  # fmt: skip
-    assert_refused(done, 1, "No space left on device", "free some disk space")
+    assert_refused(result, 1, "No space left on device", "free some disk space")
     assert not state_dir.exists()
 
 
@@ -314,18 +314,20 @@ def test_a_disk_that_fills_up_refuses_writes_and_recovers_by_itself(small_disk: 
     swarm = LocalSwarm(small_disk)
     with ExitStack() as stack:
         stack.callback(swarm.end)
-        swarm.found()
+        swarm.bootstrap()
         swarm.must("config", "create", "before", "-", stdin="kept")
-        ballast = fill(small_disk)
+        filler = fill(small_disk)
         tries = (
             swarm.run("config", "create", f"during{number}", "-", stdin="x" * 100_000)
             for number in range(10)
         )
-        refused = next(done for done in tries if done.returncode)  # the log's zeros ahead are full
+        refused = next(
+            result for result in tries if result.returncode
+        )  # the log's zeros ahead are full
         assert_refused(refused, 1, "disk is full", "free space")
         kept = {row["spec"]["name"] for row in swarm.rows("config", "ls")}
         assert "before" in kept
-        ballast.unlink()
+        filler.unlink()
         until(
             lambda: not swarm.run("config", "create", "after", "-", stdin="y").returncode,
             10,

@@ -19,18 +19,20 @@ SOON_S = 20.0
 
 @pytest.fixture(scope="module")
 def swarm() -> Iterator[LocalSwarm]:
-    with local_swarm(workers=2) as made:
+    with local_swarm(workers=2) as started_swarm:
         try:
-            yield made
+            yield started_swarm
         finally:
-            made.run("stack", "rm", "--volumes", "stateful")
-            until(lambda: not engine_volumes(made), SOON_S, "no volume is left on the engine")
+            started_swarm.run("stack", "rm", "--volumes", "stateful")
+            until(
+                lambda: not engine_volumes(started_swarm), SOON_S, "no volume is left on the engine"
+            )
 
 
 def engine_volumes(swarm: LocalSwarm) -> list[str]:
     """Return the names of the engine volumes that this swarm's nodes created."""
-    mine = [f"label=swarmpy.node={node.node_id}" for node in swarm.nodes]
-    return [name for one in mine for name in docker("volume", "ls", "-q", "--filter", one)]
+    filters = [f"label=swarmpy.node={node.node_id}" for node in swarm.nodes]
+    return [name for one in filters for name in docker("volume", "ls", "-q", "--filter", one)]
 
 
 def deploy(swarm: LocalSwarm) -> None:
@@ -43,7 +45,7 @@ def running(swarm: LocalSwarm) -> dict[str, Any]:
     return {task["name"]: task for task in swarm.tasks("stateful_db")}
 
 
-def say(swarm: LocalSwarm, name: str, line: str) -> str:
+def exec_shell(swarm: LocalSwarm, name: str, line: str) -> str:
     return swarm.must("task", "exec", name, "sh", "-c", line).strip()
 
 
@@ -56,9 +58,11 @@ def test_stateful_names_and_data_outlive_containers_and_the_whole_stack(swarm: L
     deploy(swarm)
     before = running(swarm)
     assert sorted(before) == NAMES
-    told = "echo $(hostname) $SWARMPY_ORDINAL; echo data of $SWARMPY_TASK_NAME > /data/mine"
-    assert [say(swarm, name, told) for name in NAMES] == ["db-0 0", "db-1 1", "db-2 2"]
-    found = say(swarm, NAMES[0], "nslookup db-1 127.0.0.11; nslookup stateful_db-2 127.0.0.11")
+    script = "echo $(hostname) $SWARMPY_ORDINAL; echo data of $SWARMPY_TASK_NAME > /data/mine"
+    assert [exec_shell(swarm, name, script) for name in NAMES] == ["db-0 0", "db-1 1", "db-2 2"]
+    found = exec_shell(
+        swarm, NAMES[0], "nslookup db-1 127.0.0.11; nslookup stateful_db-2 127.0.0.11"
+    )
     assert found.count("Address: 10.") == 2, found
 
     docker("kill", *(container_of(task) for task in before.values()))
@@ -84,7 +88,7 @@ def test_stateful_names_and_data_outlive_containers_and_the_whole_stack(swarm: L
     assert json.loads(shown)["backup"] == "daily"
 
     deploy(swarm)
-    assert [say(swarm, name, "cat /data/mine") for name in NAMES] == [
+    assert [exec_shell(swarm, name, "cat /data/mine") for name in NAMES] == [
         f"data of {name}" for name in NAMES
     ]
 
@@ -132,5 +136,5 @@ def test_an_update_replaces_tasks_from_the_highest_ordinal_to_the_lowest(
     deploy(swarm)
     until(lambda: sorted(running(swarm)) == NAMES, SOON_S, "all three run")
     swarm.must("service", "update", "--force", "stateful_db", "--timeout", "60s")
-    made = {name: int(task["created_at_ms"]) for name, task in running(swarm).items()}
-    assert sorted(NAMES, key=made.__getitem__) == list(reversed(NAMES))
+    created_ms = {name: int(task["created_at_ms"]) for name, task in running(swarm).items()}
+    assert sorted(NAMES, key=created_ms.__getitem__) == list(reversed(NAMES))

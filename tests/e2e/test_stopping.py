@@ -8,7 +8,7 @@ from tests.e2e.cluster import Cluster, until
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
-PATIENCE_S = 120
+TIMEOUT_S = 120
 RESTARTED = """
 x-exits-0: &exits-0
   image: swarmpy/hello:1
@@ -48,10 +48,10 @@ spec:
 def cluster(make_hosts):
     [host] = hosts = make_hosts(1)
     host.stop_engine()
-    host.start_engine(PATIENCE_S, live_restore=False)
-    made = Cluster(hosts)
-    made.init(host)
-    return made
+    host.start_engine(TIMEOUT_S, live_restore=False)
+    new_cluster = Cluster(hosts)
+    new_cluster.init(host)
+    return new_cluster
 
 
 def test_an_engine_restart_is_not_a_completion(cluster, tmp_path):
@@ -66,10 +66,10 @@ def test_an_engine_restart_is_not_a_completion(cluster, tmp_path):
     def summary():
         return [sorted(tasks.values()) for tasks in states()]
 
-    until(lambda: summary() == [["running"], ["running"], ["complete"]], PATIENCE_S, "they run")
+    until(lambda: summary() == [["running"], ["running"], ["complete"]], TIMEOUT_S, "they run")
     worker, job, done = states()
     host.stop_engine()
-    host.start_engine(PATIENCE_S, live_restore=False)
+    host.start_engine(TIMEOUT_S, live_restore=False)
 
     def are_replaced():
         return all(
@@ -77,7 +77,7 @@ def test_an_engine_restart_is_not_a_completion(cluster, tmp_path):
             for old, now in zip((worker, job), states(), strict=False)
         )
 
-    until(are_replaced, PATIENCE_S, "the service and the job run again")
+    until(are_replaced, TIMEOUT_S, "the service and the job run again")
     assert states()[2] == done
 
 
@@ -88,8 +88,8 @@ def test_leave_uses_stop_signals_grace_periods_and_hooks(cluster, tmp_path):
     (tmp_path / "pod.yml").write_text(POD.format(out=out))
     cluster.swarmpy(host, "stack", "deploy", "-c", str(tmp_path / "stack.yml"), "slow")
     cluster.swarmpy(host, "apply", "-f", str(tmp_path / "pod.yml"))
-    until((out / "up").exists, PATIENCE_S, "the signal handler is installed")
-    until(lambda: cluster.running_on(host, "default_hooked"), PATIENCE_S, "the pod runs")
+    until((out / "up").exists, TIMEOUT_S, "the signal handler is installed")
+    until(lambda: cluster.running_on(host, "default_hooked"), TIMEOUT_S, "the pod runs")
     cluster.swarmpy(host, "leave", "--force", "--state-dir", str(cluster.state_dir(host)))
     assert sorted(path.name for path in out.iterdir()) == ["db", "hook", "up"]
     assert host.docker("ps", "-aq") == ""

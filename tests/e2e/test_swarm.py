@@ -49,12 +49,12 @@ def test_a_five_node_swarm_is_created_with_one_command_per_host(cluster: Cluster
 
 
 def test_init_a_second_time_changes_nothing(cluster: Cluster) -> None:
-    done = cluster.swarmpy(
+    result = cluster.swarmpy(
         cluster.hosts[0], "init", "--state-dir", str(cluster.state_dir(cluster.hosts[0])),
         "--advertise-addr", cluster.hosts[0].address, check=False,
     )  # fmt: skip
-    assert done.returncode == 1
-    assert "is already in a swarm" in done.stderr
+    assert result.returncode == 1
+    assert "is already in a swarm" in result.stderr
 
 
 def test_every_host_routes_to_every_replica(cluster: Cluster) -> None:
@@ -116,9 +116,7 @@ def test_tasks_of_a_dead_host_run_elsewhere_within_20_s(cluster: Cluster) -> Non
     until(lambda: cluster.all_ready(cluster.hosts[0]), 30, "the host is back")
 
 
-def tasks_of_a_node_whose_engine_died_run_elsewhere(
-    cluster: Cluster, node: Host, cut_off: Host
-) -> None:
+def assert_engine_failure_reschedules_tasks(cluster: Cluster, node: Host, cut_off: Host) -> None:
     """Kill a node's engine, while another node is cut off."""
     first = cluster.hosts[0]
     before = containers(node)
@@ -142,7 +140,7 @@ def test_a_host_serves_within_2_s_after_a_30_s_partition(cluster: Cluster) -> No
     victim, *others = reversed(cluster.hosts)
     victim.unplug()
     plugged_at = time.monotonic() + 30
-    tasks_of_a_node_whose_engine_died_run_elsewhere(cluster, others[0], victim)
+    assert_engine_failure_reschedules_tasks(cluster, others[0], victim)
     time.sleep(max(0.0, plugged_at - time.monotonic()))
     assert all(cluster.get(host, 8080) for host in others)
     victim.plug()
@@ -204,8 +202,8 @@ def test_acknowledged_writes_survive_a_crash_of_all_managers(cluster: Cluster) -
         30,
         "the managers agree again",
     )
-    there = {row["spec"]["name"] for row in cluster.json(managers[0], "secret", "ls")}
-    assert set(names) <= there
+    stored = {row["spec"]["name"] for row in cluster.json(managers[0], "secret", "ls")}
+    assert set(names) <= stored
     assert {host.name: containers(host) for host in cluster.hosts} == before
 
 

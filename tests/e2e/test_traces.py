@@ -29,12 +29,12 @@ networks:
   plain: {driver: overlay, driver_opts: {encrypted: "false"}}
 volumes: {data: {}}
 """
-CHANGES = re.compile("[#:]|.*DOCKER-USER$")
+VOLATILE_LINE = re.compile("[#:]|.*DOCKER-USER$")
 """Lines to ignore: dates, counters, and a rule that the engine duplicates when it creates networks
 concurrently.
 """
 PORTS = range(8080, 8085)
-LISTED = (
+STATE_COMMANDS = (
     ("ip", "-o", "link"),
     ("ip", "-o", "address"),
     ("ip", "rule"),
@@ -63,7 +63,7 @@ def test_a_hundred_deployments_leak_nothing(cluster: Cluster, tmp_path: Path) ->
         for port in PORTS
     ]
 
-    def come_and_go(times: int) -> None:
+    def deploy_and_remove(times: int) -> None:
         for _ in range(times):
             for spec in specs:
                 client.deploy(spec)
@@ -74,30 +74,32 @@ def test_a_hundred_deployments_leak_nothing(cluster: Cluster, tmp_path: Path) ->
             until(lambda: not client.stacks(), 30, "the stacks are gone")
 
     with SyncClient.connect(f"unix://{cluster.state_dir(host)}/swarmpy.sock") as client:
-        come_and_go(1)
+        deploy_and_remove(1)
         until(lambda: is_clean(host), 30, "the stacks are cleaned up")
-        before, open_before = traces(host), files(cluster, host)
-        come_and_go(100 // len(PORTS))
+        before, open_before = host_state(host), count_open_files(cluster, host)
+        deploy_and_remove(100 // len(PORTS))
         until(lambda: is_clean(host), 30, "the stacks are cleaned up")
-    now = traces(host)
-    more, less = now - before, before - now
-    assert (more, less) == (Counter(), Counter())
-    assert files(cluster, host) <= open_before + 5
+    now = host_state(host)
+    added, removed = now - before, before - now
+    assert (added, removed) == (Counter(), Counter())
+    assert count_open_files(cluster, host) <= open_before + 5
 
 
-def traces(host: Host) -> Counter[str]:
+def host_state(host: Host) -> Counter[str]:
     """Return the lines that describe the host's network state and volumes."""
-    said = [host.exec(*one) for one in LISTED]
-    said.append(host.docker("volume", "ls"))
-    return Counter(line for text in said for line in text.splitlines() if not CHANGES.match(line))
+    output = [host.exec(*one) for one in STATE_COMMANDS]
+    output.append(host.docker("volume", "ls"))
+    return Counter(
+        line for text in output for line in text.splitlines() if not VOLATILE_LINE.match(line)
+    )
 
 
 def is_clean(host: Host) -> bool:
     """Return whether no network or volume of the stacks remains."""
-    return not any("swb" in line or "brief" in line for line in traces(host))
+    return not any("swb" in line or "brief" in line for line in host_state(host))
 
 
-def files(cluster: Cluster, host: Host) -> int:
+def count_open_files(cluster: Cluster, host: Host) -> int:
     """Return how many files the node's processes have open."""
     pids = cluster.node_pids(host)
     pids += [int(pid) for one in pids for pid in run("pgrep", "-P", str(one), check=False).split()]

@@ -201,8 +201,8 @@ def test_a_stack_rolls_back_to_a_revision_that_the_release_stored(cluster, befor
 
 def test_a_node_of_the_release_joins_with_a_token_from_before_the_upgrade(cluster, before):
     first, second, _ = cluster.hosts
-    words = ("join", f"{first.address}:2377", "--token", before.join_token)
-    cluster.swarmpy(second, *words, *cluster._flags(second))
+    args = ("join", f"{first.address}:2377", "--token", before.join_token)
+    cluster.swarmpy(second, *args, *cluster._flags(second))
     cluster.members.append(second)
     until(lambda: cluster.all_ready(first), WAIT_S, "both nodes are ready")
 
@@ -211,8 +211,8 @@ def test_a_backup_made_by_the_release_is_restored_whole(cluster, before):
     first, _, empty = cluster.hosts
     cluster.stop(first)
     cluster.upgraded.add(empty)
-    words = ("restore", str(before.backup), *cluster._flags(empty))
-    cluster.swarmpy(empty, *words, stdin=before.recovery_key)
+    args = ("restore", str(before.backup), *cluster._flags(empty))
+    cluster.swarmpy(empty, *args, stdin=before.recovery_key)
     until(lambda: "second" in cluster.get(empty, 8080), WAIT_S, "the restored swarm serves")
     # A restore replaces the old managers, so their tasks are scheduled again.
     may_change = r"node\.|task\.|volume\.\w+\.node_ids|cluster\.\w+\.gossip_keys"

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import pytest
 
 from swarmpy import SyncClient
-from swarmpy.core.model.task import counts_for_service
+from swarmpy.core.model.task import is_serving
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 
@@ -20,16 +20,16 @@ pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
 PORT = 8090
 REQUESTS = 20_000
-CALLERS = 4
+CLIENTS = 4
 HELLO = "swarmpy/hello:1"
-FOR_EVER = ("--", "/bin/sh", "-c", "trap exit TERM; while :; do sleep 1 & wait $!; done")
+RUN_FOREVER = ("--", "/bin/sh", "-c", "trap exit TERM; while :; do sleep 1 & wait $!; done")
 """A command that runs until SIGTERM and then exits immediately."""
 
 
 @pytest.fixture(scope="module")
 def swarm() -> Iterator[LocalSwarm]:
-    with local_swarm(workers=2) as made:
-        yield made
+    with local_swarm(workers=2) as started_swarm:
+        yield started_swarm
 
 
 @pytest.fixture(autouse=True)
@@ -43,8 +43,8 @@ def nothing_stays(swarm: LocalSwarm) -> Iterator[None]:
 
 
 def create(swarm: LocalSwarm, name: str, *flags: str) -> None:
-    argv = [flag for flag in flags if flag not in FOR_EVER]
-    swarm.must("service", "create", HELLO, "--name", name, *argv, *FOR_EVER)
+    argv = [flag for flag in flags if flag not in RUN_FOREVER]
+    swarm.must("service", "create", HELLO, "--name", name, *argv, *RUN_FOREVER)
 
 
 def serve(swarm: LocalSwarm, order: str) -> None:
@@ -57,23 +57,23 @@ def serve(swarm: LocalSwarm, order: str) -> None:
 
 
 @contextlib.contextmanager
-def serving_counted(swarm: LocalSwarm, service: str) -> Iterator[list[int]]:
+def sample_serving_count(swarm: LocalSwarm, service: str) -> Iterator[list[int]]:
     """Sample the number of serving tasks ten times a second into the yielded list."""
     counts: list[int] = []
-    over = threading.Event()
+    stop = threading.Event()
 
     def count() -> None:
         with SyncClient.connect(swarm.host(1)) as client:
-            while not over.wait(0.1):
+            while not stop.wait(0.1):
                 tasks = client.tasks(service=service)
-                counts.append(sum(counts_for_service(task) for task in tasks))
+                counts.append(sum(is_serving(task) for task in tasks))
 
     counting = threading.Thread(target=count)
     counting.start()
     try:
         yield counts
     finally:
-        over.set()
+        stop.set()
         counting.join()
 
 
@@ -84,7 +84,7 @@ def load(address: str) -> subprocess.Popen[str]:
             *("curl", "-s", "--max-time", "10", "-o", "/dev/null", "-H", "Connection: close"),
             *("--rate", "200/s"),
             *("-w", "%{http_code} %{errormsg}\n"),
-            f"http://{address}:{PORT}/?[1-{REQUESTS // CALLERS}]",
+            f"http://{address}:{PORT}/?[1-{REQUESTS // CLIENTS}]",
         ],
         stdout=subprocess.PIPE,
         text=True,
@@ -98,11 +98,11 @@ def load(address: str) -> subprocess.Popen[str]:
 def test_an_update_under_load_fails_none_of_20000_requests(swarm: LocalSwarm, order: str) -> None:
     serve(swarm, order)
     addresses = [node.address for node in swarm.nodes]
-    callers = [load(addresses[number % len(addresses)]) for number in range(CALLERS)]
+    clients = [load(addresses[number % len(addresses)]) for number in range(CLIENTS)]
     swarm.must("service", "update", "web", "--image", "swarmpy/hello:2")
-    assert any(caller.poll() is None for caller in callers), "the load lasts longer than the update"
-    said = Counter(line for caller in callers for line in caller.communicate()[0].splitlines())
-    assert said == {"200 ": REQUESTS}
+    assert any(client.poll() is None for client in clients), "the load lasts longer than the update"
+    output = Counter(line for client in clients for line in client.communicate()[0].splitlines())
+    assert output == {"200 ": REQUESTS}
     assert all("version 2" in node.get(PORT) for node in swarm.nodes)
 
 
@@ -118,10 +118,10 @@ def test_a_bad_version_is_rolled_back_with_at_most_one_task_unavailable(
     swarm: LocalSwarm, bad: tuple[str, ...]
 ) -> None:
     serve(swarm, "stop-first")
-    with serving_counted(swarm, "web") as counts:
+    with sample_serving_count(swarm, "web") as counts:
         failing = ("--update-failure-action", "rollback", "--update-monitor", "4s")
-        done = swarm.run("service", "update", "web", *bad, *failing)
-    assert done.returncode == 4, done.stdout + done.stderr
+        result = swarm.run("service", "update", "web", *bad, *failing)
+    assert result.returncode == 4, result.stdout + result.stderr
     assert min(counts) >= 2
     assert "version 1" in swarm.nodes[0].get(PORT)
     assert len(swarm.tasks("web")) == 3
@@ -151,11 +151,11 @@ def test_an_unschedulable_task_stays_pending_with_a_reason(swarm: LocalSwarm) ->
     whole = str(int(cpus) / 1e9)
     create(swarm, "big", "--reserve-cpu", whole, "--replicas", "4", "--detach")
     until(lambda: len(swarm.tasks("big")) == 3, 30, "a task runs on each of the three nodes")
-    said = swarm.must("why", "big")
-    assert "3 of 4 tasks" in said
+    output = swarm.must("why", "big")
+    assert "3 of 4 tasks" in output
     reason = "no suitable node; needs"
-    assert reason in said
-    assert "missing on 3 of 3" in said
+    assert reason in output
+    assert "missing on 3 of 3" in output
     assert "; closest match is n1: free up" in swarm.must("service", "ps", "big")
     [event] = [one for one in swarm.rows("events", "big") if one["reason"] == "NoNode"]
     assert reason in event["message"]
@@ -170,7 +170,7 @@ def test_draining_moves_tasks_one_at_a_time(swarm: LocalSwarm) -> None:
     create(swarm, "app", "--replicas", "6", "--disruption-max-unavailable", "1")
     drained = swarm.nodes[1]
     assert len(drained.containers()) == 2
-    with serving_counted(swarm, "app") as counts:
+    with sample_serving_count(swarm, "app") as counts:
         swarm.must("node", "drain", drained.name)
         until(lambda: not drained.containers(), 60, "the node is empty")
         until(lambda: len(swarm.tasks("app")) == 6, 60, "all run elsewhere")
@@ -189,7 +189,7 @@ def test_the_only_task_of_a_service_is_never_missing_while_its_node_drains(
 ) -> None:
     create(swarm, "one", "--update-order", "start-first")
     node = next(node for node in swarm.nodes if node.containers())
-    with serving_counted(swarm, "one") as counts:
+    with sample_serving_count(swarm, "one") as counts:
         swarm.must("node", "drain", node.name)
         until(lambda: not node.containers(), 30, "the node is empty")
     assert min(counts) == 1
@@ -199,7 +199,7 @@ def test_a_maintenance_window_drains_a_node_and_ends(swarm: LocalSwarm) -> None:
     create(swarm, "app", "--replicas", "3")
     node = swarm.nodes[2]
     swarm.must("node", "maintenance", node.name, "--for", "8s")
-    began = time.monotonic()
+    started_at = time.monotonic()
     until(lambda: not node.containers(), 30, "the node is empty")
 
     def in_maintenance() -> bool:
@@ -207,4 +207,4 @@ def test_a_maintenance_window_drains_a_node_and_ends(swarm: LocalSwarm) -> None:
         return bool(rows[node.name].get("in_maintenance"))
 
     until(lambda: not in_maintenance(), 30, "the window is over")
-    assert time.monotonic() - began >= 7
+    assert time.monotonic() - started_at >= 7

@@ -23,7 +23,7 @@ class FakeCore(Gossip):
     """Acks pings. The test controls all other behavior."""
 
     def __init__(self, node_id: str, address: str) -> None:
-        self.said = GossipMember(node_id=node_id, address=address, epoch=1)
+        self.info = GossipMember(node_id=node_id, address=address, epoch=1)
         self.packets: list[GossipPacket] = []
         self.frames: list[GossipFrame] = []
         self.refusals: list[GossipFrame] = []
@@ -31,13 +31,13 @@ class FakeCore(Gossip):
         self.wakes_at = NEVER
         self.datagrams: list[Datagram] = []
         self.requests: list[StreamRequest] = []
-        self.happened: list[Event] = []
+        self.pending_events: list[Event] = []
         self.addresses: dict[str, str] = {}
         self.views: dict[str, MemberView] = {}
-        self.answer: Callable[[GossipFrame], Iterator[GossipFrame]] = lambda _frame: iter(())
+        self.respond: Callable[[GossipFrame], Iterator[GossipFrame]] = lambda _frame: iter(())
 
-    def join(self, members: Iterable[GossipMember], now: float, *, ask: bool = True) -> None:
-        self.addresses |= {one.node_id: one.address for one in members}
+    def join(self, members: Iterable[GossipMember], now: float, *, sync: bool = True) -> None:
+        self.addresses |= {member.node_id: member.address for member in members}
 
     def receive(self, packet: GossipPacket, now: float) -> None:
         self.packets.append(packet)
@@ -49,7 +49,7 @@ class FakeCore(Gossip):
         self.frames.append(frame)
         if frame.HasField("ping"):
             return iter([GossipFrame(ack=GossipAck(number=frame.ping.number))])
-        return self.answer(frame)
+        return self.respond(frame)
 
     def refused(self, frame: GossipFrame, now: float) -> None:
         self.refusals.append(frame)
@@ -68,12 +68,12 @@ class FakeCore(Gossip):
         return box
 
     def events(self) -> tuple[Event, ...]:
-        events, self.happened = tuple(self.happened), []
+        events, self.pending_events = tuple(self.pending_events), []
         return events
 
     @property
     def me(self) -> GossipMember:
-        return self.said
+        return self.info
 
     def member(self, node_id: str, now: float) -> MemberView | None:
         return self.views.get(node_id)
@@ -91,7 +91,7 @@ class FakeCore(Gossip):
         return 0
 
     def members(self, now: float) -> list[MemberView]:
-        return [MemberView(self.said, GOSSIP_STATE_ALIVE, 0.0, certain=True)]
+        return [MemberView(self.info, GOSSIP_STATE_ALIVE, 0.0, certain=True)]
 
     def endpoints(self) -> Iterator[GossipEndpoint]:
         return iter(())

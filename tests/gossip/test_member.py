@@ -7,10 +7,10 @@ import random
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
-from swarmpy.gossip.member import Member
+from swarmpy.gossip.member import GossipNode
 from swarmpy.gossip.swim.context import Datagram, StreamRequest
 from swarmpy.gossip.swim.events import Event, MemberDead
-from swarmpy.gossip.wire import Wire
+from swarmpy.gossip.wire import PacketCodec
 from swarmpy.pb.gossip_pb2 import (
     GossipEndpoint,
     GossipFrame,
@@ -25,11 +25,11 @@ from tests.gossip.fake_core import FakeCore
 from tests.gossip.ports import free_address
 
 RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(32))], primary_id=1)
-SOON_S = 10.0
+TIMEOUT_S = 10.0
 
 
-def made(node_id: str, ring: GossipKeyRing = RING) -> tuple[Member, FakeCore]:
-    wire = Wire("c", random.Random(node_id), 0.0)
+def new_node(node_id: str, ring: GossipKeyRing = RING) -> tuple[GossipNode, FakeCore]:
+    wire = PacketCodec("c", random.Random(node_id), 0.0)
     wire.set_keys(ring)
     cores: list[FakeCore] = []
 
@@ -37,12 +37,12 @@ def made(node_id: str, ring: GossipKeyRing = RING) -> tuple[Member, FakeCore]:
         cores.append(FakeCore(node_id, address))
         return cores[0]
 
-    member = Member(free_address(), wire, None, "c", core)
+    member = GossipNode(free_address(), wire, None, "c", core)
     return member, cores[0]
 
 
 @asynccontextmanager
-async def running(*members: Member) -> AsyncIterator[None]:
+async def running(*members: GossipNode) -> AsyncIterator[None]:
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(member.run()) for member in members]
         await asyncio.sleep(0)
@@ -53,13 +53,13 @@ async def running(*members: Member) -> AsyncIterator[None]:
 
 async def until(condition: object) -> None:
     assert callable(condition)
-    async with asyncio.timeout(SOON_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while not condition():
             await asyncio.sleep(0.005)
 
 
 async def test_a_datagram_reaches_the_other_core() -> None:
-    (a, core_a), (b, core_b) = made("a"), made("b")
+    (a, core_a), (b, core_b) = new_node("a"), new_node("b")
     packet = GossipPacket(sender_id="a", pulled=True)
     core_a.datagrams.append(Datagram(b.address, packet))
     async with running(a, b):
@@ -68,37 +68,37 @@ async def test_a_datagram_reaches_the_other_core() -> None:
 
 
 async def test_a_stream_request_returns_all_responses() -> None:
-    (a, core_a), (b, core_b) = made("a"), made("b")
-    answers = [
+    (a, core_a), (b, core_b) = new_node("a"), new_node("b")
+    responses = [
         GossipFrame(set=GossipSet(endpoints=[GossipEndpoint(task_id=f"t{number}")]))
         for number in range(5)
     ]
 
-    def answer(_frame: GossipFrame) -> Iterator[GossipFrame]:
-        yield from answers
+    def respond(_frame: GossipFrame) -> Iterator[GossipFrame]:
+        yield from responses
 
-    core_b.answer = answer
+    core_b.respond = respond
     request = GossipFrame(sender=core_a.me, sums=GossipSums())
     core_a.requests.append(StreamRequest(b.address, request))
     async with running(a, b):
         await until(lambda: len(core_a.frames) == 5)
-    assert core_a.frames == answers
+    assert core_a.frames == responses
     assert core_b.frames == [request]
 
 
 async def test_only_refused_connections_are_reported_to_the_core() -> None:
-    member, core = made("n1")
+    member, core = new_node("n1")
     frame = GossipFrame(ping=GossipPing(number=7))
     async with running(member):
         core.requests.append(StreamRequest("nonsense", GossipFrame(sums=GossipSums())))
         core.requests.append(StreamRequest(free_address(), frame))
         member.flush()
-        await until(lambda: core.refusals and member.streams.broken == 2)
+        await until(lambda: core.refusals and member.streams.failures == 2)
     assert core.refusals == [frame]
 
 
 async def test_the_timer_is_rescheduled_when_wake_at_moves_earlier() -> None:
-    a, core = made("a")
+    a, core = new_node("a")
     core.wakes_at = a.now() + 60.0
     async with running(a):
         core.wakes_at = a.now() + 0.05
@@ -108,7 +108,7 @@ async def test_the_timer_is_rescheduled_when_wake_at_moves_earlier() -> None:
 
 
 async def test_a_wake_at_in_the_past_does_not_starve_the_event_loop() -> None:
-    a, core = made("a")
+    a, core = new_node("a")
     core.tick = core.ticks.append  # type: ignore[method-assign, assignment]
     core.wakes_at = 0.0
     async with running(a):
@@ -119,38 +119,38 @@ async def test_a_wake_at_in_the_past_does_not_starve_the_event_loop() -> None:
 
 
 async def test_events_are_passed_on() -> None:
-    a, core = made("a")
-    heard: list[tuple[Event, ...]] = []
-    a.on_events = heard.append
-    core.happened.append(MemberDead("b", certain=True))
+    a, core = new_node("a")
+    received: list[tuple[Event, ...]] = []
+    a.on_events = received.append
+    core.pending_events.append(MemberDead("b", certain=True))
     async with running(a):
-        await until(lambda: heard)
-    assert heard == [(MemberDead("b", certain=True),)]
+        await until(lambda: received)
+    assert received == [(MemberDead("b", certain=True),)]
 
 
 async def test_an_authentic_but_unparsable_packet_is_counted() -> None:
-    (a, _), (b, core_b) = made("a"), made("b")
+    (a, _), (b, core_b) = new_node("a"), new_node("b")
     async with running(a, b):
-        data = a.wire.seal(b"\xff\xff\xff")
+        data = a.codec.encrypt(b"\xff\xff\xff")
         assert data is not None
         a._udp.send(b.address, data)
-        await until(lambda: b.wire.dropped["meaningless"])
+        await until(lambda: b.codec.dropped["meaningless"])
     assert core_b.packets == []
 
 
 async def test_without_keys_neither_packets_nor_streams_are_sent() -> None:
-    (a, core_a), (b, core_b) = made("a", GossipKeyRing()), made("b")
+    (a, core_a), (b, core_b) = new_node("a", GossipKeyRing()), new_node("b")
     core_a.datagrams.append(Datagram(b.address, GossipPacket(sender_id="a")))
     core_a.requests.append(StreamRequest(b.address, GossipFrame(ping=GossipPing(number=1))))
     async with running(a, b):
         await asyncio.sleep(0.05)
-    assert a.wire.dropped["unsent"] == 2
+    assert a.codec.dropped["unsent"] == 2
     assert core_b.packets == []
     assert core_b.frames == []
 
 
 async def test_a_diagnostic_probe_uses_udp_and_tcp_and_bypasses_the_core() -> None:
-    (a, core_a), (b, core_b) = made("a"), made("b")
+    (a, core_a), (b, core_b) = new_node("a"), new_node("b")
     core_b.addresses["a"] = a.address
     async with running(a, b):
         datagram_s, stream_s = await a.probe(GossipMember(node_id="b", address=b.address))
@@ -161,7 +161,7 @@ async def test_a_diagnostic_probe_uses_udp_and_tcp_and_bypasses_the_core() -> No
 
 
 async def test_a_probe_of_an_unreachable_member_returns_none() -> None:
-    a, _ = made("a")
+    a, _ = new_node("a")
     async with running(a):
-        nobody = GossipMember(node_id="x", address=free_address())
-        assert await a.probe(nobody) == (None, None)
+        unreachable = GossipMember(node_id="x", address=free_address())
+        assert await a.probe(unreachable) == (None, None)

@@ -18,10 +18,10 @@ import pytest
 from swarmpy.core.cluster.keyring import due_at_ms, next_ring
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import InvalidInput, Unavailable
-from swarmpy.gossip.child import child
+from swarmpy.gossip.child import spawn_gossip_process
 from swarmpy.gossip.epoch import EpochFile
-from swarmpy.gossip.neighbours import Place, ProcessNeighbours
-from swarmpy.interfaces import GossipPicture
+from swarmpy.gossip.neighbours import GossipConfig, GossipSupervisor
+from swarmpy.interfaces import GossipSnapshot
 from swarmpy.pb.gossip_local_pb2 import GossipOrder, GossipStart
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GossipMember
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, GossipKey, GossipKeyRing
@@ -32,7 +32,7 @@ from tests.gossip.ports import free_address
 from tests.privileges import assert_unprivileged, forbid_late_imports
 
 RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(range(32)))], primary_id=1)
-SOON_S = 20.0
+TIMEOUT_S = 20.0
 
 
 class Nodes:
@@ -43,11 +43,11 @@ class Nodes:
         self._identities = SwarmIdentities()
         self.addresses: list[str] = []
 
-    def node(self, node_id: str) -> ProcessNeighbours:
+    def node(self, node_id: str) -> GossipSupervisor:
         identity = self._identities.of(node_id, NODE_ROLE_WORKER)
         clock, address = SystemClock(), free_address()
-        neighbours = ProcessNeighbours(
-            Place(node_id, CLUSTER_ID, address),
+        neighbours = GossipSupervisor(
+            GossipConfig(node_id, CLUSTER_ID, address),
             lambda: identity,
             EpochFile(LocalDisk(), self._directory / node_id, clock),
             clock,
@@ -60,7 +60,7 @@ class Nodes:
 
 
 @asynccontextmanager
-async def running(*nodes: ProcessNeighbours) -> AsyncIterator[None]:
+async def running(*nodes: GossipSupervisor) -> AsyncIterator[None]:
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(node.run()) for node in nodes]
         yield
@@ -68,8 +68,10 @@ async def running(*nodes: ProcessNeighbours) -> AsyncIterator[None]:
             task.cancel()
 
 
-async def sees(node: ProcessNeighbours, condition: Callable[[GossipPicture], bool]) -> None:
-    async with asyncio.timeout(SOON_S), aclosing(node.watch()) as pictures:
+async def wait_for_view(
+    node: GossipSupervisor, condition: Callable[[GossipSnapshot], bool]
+) -> None:
+    async with asyncio.timeout(TIMEOUT_S), aclosing(node.watch()) as pictures:
         async for picture in pictures:
             if condition(picture):
                 return
@@ -109,7 +111,7 @@ async def test_it_gossips_without_privileges(
     a, b = nodes.node("a"), nodes.node("b")
     async with running(a, b):
         a.put_all([endpoint("t1")])
-        await sees(b, lambda seen: len(seen.endpoints) == 1)
+        await wait_for_view(b, lambda seen: len(seen.endpoints) == 1)
         await b.probe("a")
         first, second = children()
         assert_unprivileged(first)
@@ -123,13 +125,13 @@ async def test_a_killed_process_is_restarted_and_its_state_replayed(tmp_path: Pa
     async with running(a):
         a.put_all([endpoint("t1")])
         a.describe(api_address="10.0.0.1:2378", term=3, leader_id="a")
-        await sees(a, lambda seen: len(seen.endpoints) == 1)
+        await wait_for_view(a, lambda seen: len(seen.endpoints) == 1)
         (first,) = children()
         async with running(b):
-            await sees(b, lambda seen: len(seen.endpoints) == 1)
+            await wait_for_view(b, lambda seen: len(seen.endpoints) == 1)
             before = b.picture.members["a"].member.epoch
             os.kill(first, signal.SIGKILL)
-            await sees(
+            await wait_for_view(
                 b,
                 lambda seen: (
                     seen.members["a"].member.epoch > before
@@ -150,9 +152,9 @@ async def test_the_old_state_is_served_until_the_new_process_catches_up(
         (first,) = await one_child()
         async with running(b):
             b.put_all([endpoint("t1")])
-            await sees(a, lambda seen: len(seen.endpoints) == 1)
+            await wait_for_view(a, lambda seen: len(seen.endpoints) == 1)
             os.kill(first, signal.SIGKILL)
-            async with asyncio.timeout(SOON_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 while len(children()) < 2 or first in children():
                     assert len(a.picture.endpoints) == 1
                     await asyncio.sleep(0.01)
@@ -160,7 +162,7 @@ async def test_the_old_state_is_served_until_the_new_process_catches_up(
 
 
 async def one_child() -> list[int]:
-    async with asyncio.timeout(SOON_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while not (found := children()):
             await asyncio.sleep(0.01)
     return found
@@ -171,7 +173,7 @@ async def test_no_packet_is_dropped_during_key_rotation(tmp_path: Path) -> None:
     a, b = nodes.node("a"), nodes.node("b")
     ring = RING
     async with running(a, b):
-        await sees(b, lambda seen: "a" in seen.members)
+        await wait_for_view(b, lambda seen: "a" in seen.members)
         assert b.picture.members["a"].member.key_id == ring.primary_id
         for number in range(6):
             after = next_ring(ring, bytes([number]) * 32, due_at_ms(ring))
@@ -179,16 +181,16 @@ async def test_no_packet_is_dropped_during_key_rotation(tmp_path: Path) -> None:
             ring = after
             a.set_keys(ring)
             a.put_all([endpoint(f"t{number}")])
-            await sees(b, partial(is_told, f"t{number}"))
+            await wait_for_view(b, partial(has_only_task, f"t{number}"))
             b.set_keys(ring)
-        await sees(b, lambda seen: seen.members["a"].member.key_id == ring.primary_id)
+        await wait_for_view(b, lambda seen: seen.members["a"].member.key_id == ring.primary_id)
         for node in (a, b):
             assert node.picture.dropped["foreign"] == 0
             assert node.picture.dropped["forged"] == 0
 
 
-def is_told(task_id: str, seen: GossipPicture) -> bool:
-    return [one.task_id for one in seen.endpoints.values()] == [task_id]
+def has_only_task(task_id: str, seen: GossipSnapshot) -> bool:
+    return [entry.task_id for entry in seen.endpoints.values()] == [task_id]
 
 
 async def test_probe_fails_before_the_process_starts(tmp_path: Path) -> None:
@@ -205,25 +207,25 @@ async def test_an_address_in_use_is_reported_and_retried(tmp_path: Path) -> None
         cluster_id=CLUSTER_ID,
         keys=RING,
     )
-    async with child() as other:
+    async with spawn_gossip_process() as other:
         other.send(GossipOrder(start=order))
         assert (await other.read()).HasField("started")
-        async with child() as late:
+        async with spawn_gossip_process() as late:
             late.send(GossipOrder(start=order))
             assert "cannot listen" in (await late.read()).refusal.message
     async with running(a):
-        await sees(a, lambda seen: "a" in seen.members)
+        await wait_for_view(a, lambda seen: "a" in seen.members)
 
 
 async def test_the_process_exits_with_its_daemon() -> None:
-    async with child():
+    async with spawn_gossip_process():
         await one_child()
     assert children() == []
 
 
 async def test_cancellation_during_shutdown_leaves_no_process() -> None:
     async def live() -> None:
-        async with child():
+        async with spawn_gossip_process():
             (pid,) = await one_child()
             os.kill(pid, signal.SIGSTOP)  # so that it cannot exit by itself
             living.set()
@@ -245,12 +247,12 @@ async def test_changing_the_profile_restarts_the_process_and_keeps_its_state(
     a, b = nodes.node("a"), nodes.node("b")
     b.put_all([endpoint("t1")])
     async with running(a, b):
-        await sees(a, lambda picture: len(picture.endpoints) == 1)
+        await wait_for_view(a, lambda picture: len(picture.endpoints) == 1)
         epoch = a.picture.members["b"].member.epoch
         for name in ("default", "lan"):
             b.set_profile(name)
-        await sees(a, lambda picture: picture.members["b"].member.epoch > epoch)
-        await sees(a, lambda picture: len(picture.endpoints) == 1)
+        await wait_for_view(a, lambda picture: picture.members["b"].member.epoch > epoch)
+        await wait_for_view(a, lambda picture: len(picture.endpoints) == 1)
         assert a.picture.members["b"].state == GOSSIP_STATE_ALIVE
         with pytest.raises(InvalidInput, match="expected one of default, lan, wan"):
             b.set_profile("fast")

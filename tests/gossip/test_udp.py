@@ -4,10 +4,10 @@ import socket
 import pytest
 
 from swarmpy.errors import WrongState
-from swarmpy.gossip.udp import ENTRIES_A_TURN, PACKETS_A_TURN, UdpSocket, sockaddr
+from swarmpy.gossip.udp import ENTRIES_PER_ITERATION, PACKETS_PER_ITERATION, UdpSocket, sockaddr
 
 
-async def heard(sender: UdpSocket, packets: int, entries: int) -> list[int]:
+async def batch_sizes(sender: UdpSocket, packets: int, entries: int) -> list[int]:
     """Send packets with `entries` entries each; return how many were read per loop iteration."""
     turns: list[int] = []
     receiver = UdpSocket("127.0.0.1:0")
@@ -31,11 +31,11 @@ async def heard(sender: UdpSocket, packets: int, entries: int) -> list[int]:
 
 
 @pytest.mark.parametrize(
-    ("entries", "most"), [(1, PACKETS_A_TURN), (50, ENTRIES_A_TURN // 50), (1000, 1)]
+    ("entries", "most"), [(1, PACKETS_PER_ITERATION), (50, ENTRIES_PER_ITERATION // 50), (1000, 1)]
 )
 async def test_reads_per_loop_iteration_are_bounded(entries: int, most: int) -> None:
     sender = UdpSocket("127.0.0.1:0")
-    turns = await heard(sender, 130, entries)
+    turns = await batch_sizes(sender, 130, entries)
     sender.close()
     assert sum(turns) == 130
     assert max(turns) == most

@@ -9,5 +9,5 @@ from swarmpy.testing.conformance.data_plane import (
     who_left_is_asked_no_more_and_who_came_is,
 )
 
-OF_SCTP = (who_left_is_asked_no_more_and_who_came_is, a_virtual_address_leads_to_all_tasks)
+SCTP_CHECKS = (who_left_is_asked_no_more_and_who_came_is, a_virtual_address_leads_to_all_tasks)
 """These conformance checks suffice for SCTP, which uses the same kernel rules as TCP."""

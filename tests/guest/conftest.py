@@ -13,7 +13,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         and subprocess.run(["modprobe", "-q", "ip_vs"], check=False).returncode == 0
     ):
         return
-    why = "needs a kernel with IPVS: scripts/qemu-guest .venv/bin/pytest tests/guest"
+    reason = "needs a kernel with IPVS: scripts/qemu-guest .venv/bin/pytest tests/guest"
     for item in items:
         if "tests/guest/" in item.nodeid:
-            item.add_marker(pytest.mark.skip(reason=why))
+            item.add_marker(pytest.mark.skip(reason=reason))

@@ -18,15 +18,15 @@ from tests.dataplane import stages
 from tests.dataplane.stages import NODE, OTHER
 from tests.dataplane.test_firewall import check_user_rules
 from tests.dataplane.test_task_ports import check_published_port, two_nodes
-from tests.guest import OF_SCTP
+from tests.guest import SCTP_CHECKS
 
 
-async def tasks_on_other_nodes_and_processes_answer_too(stage: Stage, protocol: str) -> None:
-    assert isinstance(stage, stages.Machines)
+async def remote_tasks_and_host_processes_are_reached(stage: Stage, protocol: str) -> None:
+    assert isinstance(stage, stages.KernelStage)
     async with AsyncExitStack() as stack:
         await stage.serve(stack, "other", OTHER, 4000, protocol)
         await stage.serve(stack, "node", NODE, 4000, protocol)
-        endpoints = (Endpoint(NODE, 4000, "process", is_here=True), Endpoint(OTHER, 4000, "task"))
+        endpoints = (Endpoint(NODE, 4000, "process", is_local=True), Endpoint(OTHER, 4000, "task"))
         await stage.plane.install(RoutingTable({Listener(protocol, stage.port): endpoints}))
         assert {await stage.ask(protocol) for _ in range(4)} == {"node", "other"}
 
@@ -35,28 +35,28 @@ async def tasks_on_other_nodes_and_processes_answer_too(stage: Stage, protocol: 
 async def test_ipvs_passes_the_conformance_suite(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stages, "TIMEOUT_S", 3.0)
     monkeypatch.setattr(data_plane, "ASKED", 9)  # round robin reaches every task in few requests
-    async with stages.machines(IpvsRouter) as stage:
+    async with stages.kernel_stage(IpvsRouter) as stage:
         await asyncio.to_thread(check_ipvs)
-        for promise in (
+        for check in (
             *PROMISES,
             *VIRTUAL_PROMISES,
-            tasks_on_other_nodes_and_processes_answer_too,
+            remote_tasks_and_host_processes_are_reached,
         ):
-            for protocol in (TCP, UDP, SCTP) if promise in OF_SCTP else (TCP, UDP):
-                print(promise.__name__, protocol)  # shown when it fails
-                await promise(stage, protocol)
+            for protocol in (TCP, UDP, SCTP) if check in SCTP_CHECKS else (TCP, UDP):
+                print(check.__name__, protocol)  # shown when it fails
+                await check(stage, protocol)
                 await stage.plane.install(RoutingTable())
-        node = stage.machines["node"]
+        node = stage.hosts["node"]
         await stage.plane.install(published(stage, "tcp", "a"))
-        there = node.run("cat", "/proc/net/ip_vs") + node.run("iptables-save")
-        assert ":1F90 wrr" in there
-        assert "MASQUERADE" in there
-        assert CHAIN in there
+        state = node.run("cat", "/proc/net/ip_vs") + node.run("iptables-save")
+        assert ":1F90 wrr" in state
+        assert "MASQUERADE" in state
+        assert CHAIN in state
         await stage.plane.remove()
-        there = node.run("cat", "/proc/net/ip_vs") + node.run("iptables-save")
-        assert ":1F90 wrr" not in there
-        assert "ipvs" not in there
-        assert CHAIN not in there
+        state = node.run("cat", "/proc/net/ip_vs") + node.run("iptables-save")
+        assert ":1F90 wrr" not in state
+        assert "ipvs" not in state
+        assert CHAIN not in state
 
 
 @pytest.mark.timeout(600)
@@ -65,7 +65,7 @@ async def test_docker_user_applies_to_ipvs(
     monkeypatch: pytest.MonkeyPatch, verb: str, when: str
 ) -> None:
     monkeypatch.setattr(stages, "TIMEOUT_S", 3.0)
-    async with stages.machines(IpvsRouter) as stage:
+    async with stages.kernel_stage(IpvsRouter) as stage:
         await check_user_rules(stage, verb, when)
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.dataplane.stages import NODE, wired
+from tests.dataplane.stages import NODE, create_hosts
 from tests.e2e import loopback
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm, state_directory
@@ -33,7 +33,7 @@ class OneNode(LoopbackSwarm):
         del number
         return NODE
 
-    def until_answers(self, number: int) -> None:
+    def until_responsive(self, number: int) -> None:
         until(lambda: '"leading"' in self.log_tail(number), 300, "the node leads")
 
 
@@ -52,28 +52,28 @@ def test_requests_reach_all_tasks_through_ipvs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(loopback, "COMMAND_S", 300.0)
-    of = wired()
+    hosts = create_hosts()
     try:
-        with of["node"].entered(), state_directory() as root, disk_at(root):
+        with hosts["node"].entered(), state_directory() as root, disk_at(root):
             (root / "index.html").write_text("hello")
             (root / "stack.yaml").write_text(STACK.format(root=root))
             swarm = OneNode(root)
             try:
                 plane = ("--data-plane", "ipvs", "--ipvs-scheduler", "lc")
                 swarm.init(1, *plane, "--http-port", "0", "--https-port", "0")
-                words = ("-c", str(root / "stack.yaml"), "shop", "--timeout", "200s")
-                swarm.swarmpy(1, "stack", "deploy", *words)
+                args = ("-c", str(root / "stack.yaml"), "shop", "--timeout", "200s")
+                swarm.swarmpy(1, "stack", "deploy", *args)
 
-                def both_were_asked() -> bool:
-                    ask = f"curl -s --max-time 20 http://{NODE}:8080/ || true"
-                    said = of["client"].run("sh", "-c", ask)
-                    tasks = of["node"].run("cat", "/proc/net/ip_vs").partition(PORT)[2]
+                def both_got_requests() -> bool:
+                    curl = f"curl -s --max-time 20 http://{NODE}:8080/ || true"
+                    body = hosts["client"].run("sh", "-c", curl)
+                    tasks = hosts["node"].run("cat", "/proc/net/ip_vs").partition(PORT)[2]
                     connections = [line.split()[-1] for line in tasks.splitlines()[1:3]]
-                    return said == "hello" and len(connections) == 2 and "0" not in connections
+                    return body == "hello" and len(connections) == 2 and "0" not in connections
 
-                until(both_were_asked, 60, "IPVS forwards to both tasks")
+                until(both_got_requests, 60, "IPVS forwards to both tasks")
             finally:
                 swarm.end()
     finally:
-        for machine in of.values():
-            machine.remove()
+        for host in hosts.values():
+            host.remove()

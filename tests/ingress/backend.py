@@ -11,11 +11,11 @@ from typing import TypeAlias
 
 import h11
 
-ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b"
+RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b"
 
 
 @dataclass(frozen=True)
-class Seen:
+class ReceivedRequest:
     """A request as the upstream parsed it."""
 
     method: str
@@ -27,19 +27,19 @@ class Seen:
         return [value for key, value in self.headers if key == name]
 
 
-Answer: TypeAlias = Callable[[Seen, socket.socket], bool]
+Responder: TypeAlias = Callable[[ReceivedRequest, socket.socket], bool]
 """Sends a response and returns whether to keep the connection open."""
 
 
-def echo(seen: Seen, sock: socket.socket) -> bool:
-    sock.sendall(ANSWER % (len(seen.body), seen.body))
+def echo(seen: ReceivedRequest, sock: socket.socket) -> bool:
+    sock.sendall(RESPONSE % (len(seen.body), seen.body))
     return True
 
 
-def sends(*pieces: bytes, then_closes: bool = False) -> Answer:
+def sends(*pieces: bytes, then_closes: bool = False) -> Responder:
     """Return a responder that sends each piece in its own packet."""
 
-    def answer(_seen: Seen, sock: socket.socket) -> bool:
+    def answer(_seen: ReceivedRequest, sock: socket.socket) -> bool:
         for piece in pieces:
             sock.sendall(piece)
         return not then_closes
@@ -52,17 +52,17 @@ class Backend:
     """Responds according to the path, and echoes the body for unknown paths."""
 
     port: int
-    answers: Mapping[str, Answer]
-    seen: list[Seen] = field(default_factory=list)
-    wrong: list[str] = field(default_factory=list)
+    responders: Mapping[str, Responder]
+    requests: list[ReceivedRequest] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
     """h11's parse errors."""
 
     def serve(self, sock: socket.socket) -> None:
         with sock, contextlib.suppress(OSError):
             connection = h11.Connection(h11.SERVER)
             while (seen := self._next(connection, sock)) is not None:
-                self.seen.append(seen)
-                answer = self.answers.get(seen.target.partition("?")[0], echo)
+                self.requests.append(seen)
+                answer = self.responders.get(seen.target.partition("?")[0], echo)
                 if not answer(seen, sock):
                     return
                 rest = connection.trailing_data[0]
@@ -70,14 +70,14 @@ class Backend:
                 if rest:
                     connection.receive_data(rest)
 
-    def _next(self, connection: h11.Connection, sock: socket.socket) -> Seen | None:
+    def _next(self, connection: h11.Connection, sock: socket.socket) -> ReceivedRequest | None:
         request: h11.Request | None = None
         body = b""
         while True:
             try:
                 event = connection.next_event()
             except h11.RemoteProtocolError as error:
-                self.wrong.append(str(error))
+                self.errors.append(str(error))
                 return None
             if event is h11.NEED_DATA:
                 connection.receive_data(sock.recv(65536))
@@ -88,13 +88,15 @@ class Backend:
             elif isinstance(event, h11.EndOfMessage):
                 assert request is not None
                 headers = [(k.decode(), v.decode()) for k, v in request.headers]
-                return Seen(request.method.decode(), request.target.decode(), headers, body)
+                return ReceivedRequest(
+                    request.method.decode(), request.target.decode(), headers, body
+                )
             else:
                 return None
 
 
 @contextlib.contextmanager
-def backend(answers: Mapping[str, Answer] | None = None) -> Iterator[Backend]:
+def backend(answers: Mapping[str, Responder] | None = None) -> Iterator[Backend]:
     """Run an upstream for the duration of the block."""
     with socket.create_server(("127.0.0.1", 0)) as listening:
         running = Backend(listening.getsockname()[1], answers or {})

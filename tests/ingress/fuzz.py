@@ -20,7 +20,7 @@ with atheris.instrument_imports(include=["swarmpy.core.routes", "swarmpy.ingress
 from tests.ingress.test_framing import ACCEPTED, NEXT, REFUSED
 
 
-def try_out(data: bytes) -> None:
+def fuzz_one(data: bytes) -> None:
     """Use the first two bytes as the split position and the rest as client input."""
     check(data[2:], [int.from_bytes(data[:2], "big")])
 
@@ -31,7 +31,7 @@ def main() -> None:
         folder = [corpus] if any("runs" in word for word in sys.argv) else []
         for number, request in enumerate(known):
             (Path(corpus) / str(number)).write_bytes(b"\0\x40" + request + NEXT)
-        atheris.Setup([*sys.argv, "-max_len=2048", *folder], try_out)
+        atheris.Setup([*sys.argv, "-max_len=2048", *folder], fuzz_one)
         atheris.Fuzz()
 
 

@@ -9,18 +9,18 @@ import h2.config
 import h2.connection
 import h2.events
 
-from tests.ingress.rig import PATIENCE_S
+from tests.ingress.rig import TIMEOUT_S
 
 
 @dataclass
-class Answer:
+class Response:
     """The response on one stream."""
 
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes = b""
     trailers: dict[str, str] = field(default_factory=dict)
     reset: int | None = None
-    is_whole: bool = False
+    is_complete: bool = False
 
 
 class Http2:
@@ -28,12 +28,12 @@ class Http2:
 
     def __init__(self, sock: socket.socket) -> None:
         self.sock = sock
-        sock.settimeout(PATIENCE_S)
+        sock.settimeout(TIMEOUT_S)
         config = h2.config.H2Configuration(client_side=True, header_encoding="utf-8")
         self.connection = h2.connection.H2Connection(config)
         self.connection.initiate_connection()
-        self.answers: dict[int, Answer] = {}
-        self.is_over = False
+        self.responses: dict[int, Response] = {}
+        self.is_closed = False
         self.flush()
 
     def flush(self) -> None:
@@ -47,10 +47,10 @@ class Http2:
         method = "POST" if has_body else "GET"
         pseudo = [(":method", method), (":scheme", "http"), (":authority", host), (":path", path)]
         self.connection.send_headers(stream, [*pseudo, *fields], end_stream=not has_body)
-        self.answers[stream] = Answer()
+        self.responses[stream] = Response()
         return stream
 
-    def ask(
+    def request(
         self, path: str, *fields: tuple[str, str], body: bytes | None = None, host: str = "x",
         trailers: tuple[tuple[str, str], ...] = (),
     ) -> int:  # fmt: skip
@@ -70,14 +70,14 @@ class Http2:
         self.flush()
         return stream
 
-    def answer(self, stream: int) -> Answer:
+    def response(self, stream: int) -> Response:
         """Wait for a stream to end and return its response."""
-        answer = self.answers[stream]
-        while not answer.is_whole and not self.is_over:
+        answer = self.responses[stream]
+        while not answer.is_complete and not self.is_closed:
             self.read()
         return answer
 
-    def farewell(self) -> int | None:
+    def goaway_code(self) -> int | None:
         """Return the GOAWAY error code, or None if the connection closes without one."""
         while data := self.sock.recv(65536):
             for event in self.connection.receive_data(data):
@@ -87,16 +87,16 @@ class Http2:
 
     def read(self) -> None:
         data = self.sock.recv(65536)
-        self.is_over = not data
+        self.is_closed = not data
         for event in self.connection.receive_data(data) if data else ():
             self._take(event)
         self.flush()
 
     def _take(self, event: h2.events.Event) -> None:
         if isinstance(event, h2.events.ConnectionTerminated):
-            self.is_over = True
+            self.is_closed = True
             return
-        answer = self.answers.get(getattr(event, "stream_id", 0) or 0, Answer())
+        answer = self.responses.get(getattr(event, "stream_id", 0) or 0, Response())
         if isinstance(event, h2.events.ResponseReceived):
             answer.headers = dict(event.headers or ())  # type: ignore[arg-type]
         elif isinstance(event, h2.events.TrailersReceived):
@@ -107,6 +107,6 @@ class Http2:
                 event.flow_controlled_length or 0, event.stream_id or 0
             )
         elif isinstance(event, h2.events.StreamReset):
-            answer.reset, answer.is_whole = int(event.error_code or 0), True
+            answer.reset, answer.is_complete = int(event.error_code or 0), True
         elif isinstance(event, h2.events.StreamEnded):
-            answer.is_whole = True
+            answer.is_complete = True

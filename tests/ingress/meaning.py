@@ -9,9 +9,9 @@ from functools import lru_cache
 
 import h11
 
-from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.errors import MalformedMessage
 from swarmpy.core.routes.headers import Forwarded
-from swarmpy.ingress.http1.request_parser import Inbound
+from swarmpy.ingress.http1.request_parser import RequestParser
 
 
 @dataclass
@@ -21,31 +21,31 @@ class Sent:
     method: bytes
     target: bytes
     data: bytes
-    is_whole: bool = False
+    is_complete: bool = False
 
 
 def read(data: bytes, cuts: Sequence[int] = ()) -> tuple[list[Sent], bool]:
     """Parse input that is split at `cuts`. Return the requests and whether the rest is rejected."""
-    inbound = Inbound(Forwarded("192.0.2.9", 5000, 80, is_tls=False))
+    parser = RequestParser(Forwarded("192.0.2.9", 5000, 80, is_tls=False))
     found: list[Sent] = []
     places = sorted({0, len(data), *(cut % (len(data) + 1) for cut in cuts)})
     try:
         for start, end in itertools.pairwise(places):
-            came = data[start:end]
-            while came or inbound.rest:
-                if inbound.is_whole:
-                    request = inbound.request(came)
+            received = data[start:end]
+            while received or parser.buffer:
+                if parser.is_complete:
+                    request = parser.request(received)
                     if request is None:
                         break
                     target = request.path + request.query
                     found.append(Sent(request.method, target, request.head(b"1")))
-                    came = b""
-                found[-1].data += inbound.body(came)
-                found[-1].is_whole = inbound.is_whole
-                came = b""
-                if not inbound.is_whole:
+                    received = b""
+                found[-1].data += parser.body(received)
+                found[-1].is_complete = parser.is_complete
+                received = b""
+                if not parser.is_complete:
                     break
-    except Malformed:
+    except MalformedMessage:
         return found, True
     return found, False
 
@@ -57,12 +57,12 @@ def check(data: bytes, cuts: Sequence[int]) -> None:
     if not is_refused:
         assert whole == cut
     for sent in whole:
-        if sent.is_whole and sent.target.isascii():  # h11 only accepts ASCII
-            assert _as_another_reads(sent.data) == (sent.method, sent.target, b"")
+        if sent.is_complete and sent.target.isascii():  # h11 only accepts ASCII
+            assert _parse_with_h11(sent.data) == (sent.method, sent.target, b"")
 
 
 @lru_cache
-def _as_another_reads(data: bytes) -> tuple[bytes, bytes, bytes]:
+def _parse_with_h11(data: bytes) -> tuple[bytes, bytes, bytes]:
     """Return the method, the target and the trailing bytes according to h11."""
     connection = h11.Connection(h11.SERVER)
     connection.receive_data(data)

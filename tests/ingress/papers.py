@@ -20,7 +20,7 @@ def certificate(*hosts: str, tls_alpn_token: str = "") -> ServerCertificate:
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, hosts[0])])
     today = dt.datetime.now(dt.UTC)
-    made = (
+    signed = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
@@ -35,7 +35,7 @@ def certificate(*hosts: str, tls_alpn_token: str = "") -> ServerCertificate:
     )
     return ServerCertificate(
         hosts=hosts,
-        chain_pem=made.public_bytes(serialization.Encoding.PEM),
+        chain_pem=signed.public_bytes(serialization.Encoding.PEM),
         key_pem=key.private_bytes(
             serialization.Encoding.PEM,
             serialization.PrivateFormat.PKCS8,
@@ -45,7 +45,7 @@ def certificate(*hosts: str, tls_alpn_token: str = "") -> ServerCertificate:
     )
 
 
-def credulous() -> ssl.SSLContext:
+def insecure_context() -> ssl.SSLContext:
     """Return a client context that accepts any certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.ingress.tasks import free_port
 
-PATIENCE_S = 20.0
+TIMEOUT_S = 20.0
 NGINX = """
 daemon off;
 master_process off;
@@ -83,11 +83,11 @@ def proxy(program: str, at: Path, task: int) -> Iterator[int]:
             yield port
         finally:
             process.terminate()
-            process.wait(PATIENCE_S)
+            process.wait(TIMEOUT_S)
 
 
 def _until_open(port: int, log: Path) -> None:
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while True:
         try:
             socket.create_connection(("127.0.0.1", port), 1).close()

@@ -9,11 +9,11 @@ import time
 from collections.abc import Iterator, Sequence
 
 from swarmpy.core.routes.table import IngressTable
-from swarmpy.ingress.table_diff import change
+from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.ingress.worker.access_log import AccessLog
-from swarmpy.ingress.worker.listener import Door, Listener
+from swarmpy.ingress.worker.listener import Listener, ProtocolChain
 from swarmpy.ingress.worker.loop import IN, Loop
-from swarmpy.ingress.worker.state import Router, Site
+from swarmpy.ingress.worker.state import RouteConfig, WorkerState
 from swarmpy.ingress.worker.tls import Certificates
 from swarmpy.pb.http_pb2 import (
     BackendPolicy,
@@ -26,8 +26,8 @@ from swarmpy.pb.http_pb2 import (
     UpstreamPool,
 )
 
-PATIENCE_S = 10.0
-NEVER = 9  # the discard port, where nothing listens
+TIMEOUT_S = 10.0
+CLOSED_PORT = 9  # the discard port, where nothing listens
 LAST = b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 
 
@@ -53,43 +53,43 @@ def table(
     return IngressTable(version=version, routes=[route], pools=pools)
 
 
-class Planted(Exception):
+class InjectedBug(Exception):
     """An injected bug, the only exception that a worker under test may survive."""
 
 
-class Rig:
+class Harness:
     """A worker and helpers to connect to it."""
 
     def __init__(self, first: IngressTable, certificates: Sequence[ServerCertificate] = ()) -> None:
-        self.planted_met = 0
+        self.injected_bugs = 0
         self.loop = Loop(self._on_bug)
-        self.router = Router(self.loop, Site(seed=1), AccessLog(), b"test")
-        self.router.site.follow(change(IngressTable(), first))
+        self.router = WorkerState(self.loop, RouteConfig(seed=1), AccessLog(), b"test")
+        self.router.config.update(diff_tables(IngressTable(), first))
         self.certificates = Certificates()
-        self.certificates.follow(certificates)
+        self.certificates.update(certificates)
         self.port = self._listen(None)
         self.tls_port = self._listen(self.certificates)
         self.proxied_port = self._listen(None, "127.0.0.1")
 
     def _on_bug(self, error: Exception) -> None:
-        if not isinstance(error, Planted):
+        if not isinstance(error, InjectedBug):
             raise error
-        self.planted_met += 1
+        self.injected_bugs += 1
 
     def _listen(self, certificates: Certificates | None, *proxies: str) -> int:
         sock = socket.create_server(("127.0.0.1", 0))
         sock.setblocking(False)
         port: int = sock.getsockname()[1]
-        door = Door(self.router, port, certificates, proxies)
-        self.loop.add(Listener(door, sock), IN)
+        chain = ProtocolChain(self.router, port, certificates, proxies)
+        self.loop.add(Listener(chain, sock), IN)
         return port
 
     def connect(self, port: int | None = None) -> socket.socket:
-        sock = socket.create_connection(("127.0.0.1", port or self.port), PATIENCE_S)
+        sock = socket.create_connection(("127.0.0.1", port or self.port), TIMEOUT_S)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return sock
 
-    def say(self, *pieces: bytes, port: int | None = None) -> bytes:
+    def send(self, *pieces: bytes, port: int | None = None) -> bytes:
         """Send each piece in its own packet. Return all output until the router closes."""
         with self.connect(port) as sock:
             for piece in pieces:
@@ -101,23 +101,25 @@ class Rig:
 
 def read_all(sock: socket.socket) -> bytes:
     """Read until the peer closes."""
-    came = b""
+    received = b""
     with contextlib.suppress(ConnectionResetError):
         while data := sock.recv(65536):
-            came += data
-    return came
+            received += data
+    return received
 
 
 @contextlib.contextmanager
-def rig(first: IngressTable, certificates: Sequence[ServerCertificate] = ()) -> Iterator[Rig]:
+def run_worker(
+    first: IngressTable, certificates: Sequence[ServerCertificate] = ()
+) -> Iterator[Harness]:
     """Run a worker for the duration of the block."""
-    running = Rig(first, certificates)
+    running = Harness(first, certificates)
     thread = threading.Thread(target=running.loop.run, daemon=True)
     thread.start()
     try:
         yield running
     finally:
         running.loop.is_stopped = True
-        thread.join(PATIENCE_S)
+        thread.join(TIMEOUT_S)
         assert not thread.is_alive()
         running.loop.close()

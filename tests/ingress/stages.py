@@ -20,7 +20,7 @@ from tests.ingress.tasks import free_port, task
 ADDRESS = "0.0.0.0:80"
 
 
-class Pretended:
+class FakeEnvironment:
     """A fake router."""
 
     def __init__(self) -> None:
@@ -40,14 +40,14 @@ class Pretended:
 
 
 @contextlib.asynccontextmanager
-async def pretended() -> AsyncIterator[Pretended]:
-    stage = Pretended()
+async def fake_environment() -> AsyncIterator[FakeEnvironment]:
+    stage = FakeEnvironment()
     await stage.ingress.start()
     yield stage
     await stage.ingress.close()
 
 
-class Real:
+class RealEnvironment:
     """A router with one worker, on a free local port."""
 
     def __init__(self, tasks: Mapping[str, Upstream]) -> None:
@@ -73,9 +73,11 @@ class Real:
 
 
 @contextlib.asynccontextmanager
-async def real() -> AsyncIterator[Real]:
+async def real_environment() -> AsyncIterator[RealEnvironment]:
     async with contextlib.AsyncExitStack() as stack:
-        stage = Real({name: await stack.enter_async_context(task(name)) for name in TASKS})
+        stage = RealEnvironment(
+            {name: await stack.enter_async_context(task(name)) for name in TASKS}
+        )
         await stage.ingress.start()
         try:
             yield stage

@@ -8,26 +8,26 @@ from typing import Any
 
 import pytest
 
-from swarmpy.ingress.http1.downstream import Client
-from swarmpy.ingress.http1.request_parser import Inbound
+from swarmpy.ingress.http1.downstream import Http1Downstream
+from swarmpy.ingress.http1.request_parser import RequestParser
 from swarmpy.ingress.http1.upstream import Upstream
-from swarmpy.ingress.worker.listener import Door
-from tests.ingress.backend import Seen, backend, echo
-from tests.ingress.rig import LAST, PATIENCE_S, Planted, read_all, rig, table
+from swarmpy.ingress.worker.listener import ProtocolChain
+from tests.ingress.backend import ReceivedRequest, backend, echo
+from tests.ingress.rig import LAST, TIMEOUT_S, InjectedBug, read_all, run_worker, table
 
 pytestmark = pytest.mark.interpreted
 
 OK = b"HTTP/1.1 200"
 
 
-def plant(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, *, after: int = 0) -> None:
+def inject_bug(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, *, after: int = 0) -> None:
     """Make a method raise once, after a given number of calls."""
     sound, calls = getattr(owner, name), []
 
     def buggy(*arguments: Any, **named: Any) -> Any:
         calls.append(name)
         if len(calls) == after + 1:
-            raise Planted
+            raise InjectedBug
         return sound(*arguments, **named)
 
     monkeypatch.setattr(owner, name, buggy)
@@ -37,40 +37,41 @@ def plant(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, *, after: int
 def test_other_clients_are_unaffected(monkeypatch: pytest.MonkeyPatch, pipelined: int) -> None:
     asked, may_answer = threading.Event(), threading.Event()
 
-    def slow(seen: Seen, sock: socket.socket) -> bool:
+    def slow(seen: ReceivedRequest, sock: socket.socket) -> bool:
         asked.set()
-        return may_answer.wait(PATIENCE_S) and echo(seen, sock)
+        return may_answer.wait(TIMEOUT_S) and echo(seen, sock)
 
     with (
         backend({"/slow": slow}) as task,
-        rig(table(task.port)) as router,
+        run_worker(table(task.port)) as router,
         router.connect() as other,
     ):
         other.sendall(LAST.replace(b"/ ", b"/slow "))
-        assert asked.wait(PATIENCE_S)
-        plant(monkeypatch, Inbound, "request", after=pipelined)
-        came = router.say(LAST.replace(b"close", b"keep-alive") * pipelined + LAST)
+        assert asked.wait(TIMEOUT_S)
+        inject_bug(monkeypatch, RequestParser, "request", after=pipelined)
+        came = router.send(LAST.replace(b"close", b"keep-alive") * pipelined + LAST)
         assert came.count(OK) == pipelined
         may_answer.set()
         assert read_all(other).startswith(OK)
-        assert router.planted_met == 1
+        assert router.injected_bugs == 1
 
 
 def test_crash_while_reading_a_response_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
-    with backend() as one, backend() as other, rig(table(one.port, other.port)) as router:
-        plant(monkeypatch, Upstream, "head")
-        assert router.say(LAST).startswith(OK)
-        assert router.planted_met == 1
+    with backend() as one, backend() as other, run_worker(table(one.port, other.port)) as router:
+        inject_bug(monkeypatch, Upstream, "head")
+        assert router.send(LAST).startswith(OK)
+        assert router.injected_bugs == 1
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")  # an unowned socket is closed by the GC
 @pytest.mark.parametrize(
-    ("owner", "name"), [(Door, "on_accept"), (Client, "send"), (Client, "on_deadline")]
+    ("owner", "name"),
+    [(ProtocolChain, "on_accept"), (Http1Downstream, "send"), (Http1Downstream, "on_deadline")],
 )
 def test_the_next_client_is_served(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> None:
     monkeypatch.setattr("swarmpy.ingress.http1.downstream.IDLE_TIMEOUT_S", 0)
-    with backend() as task, rig(table(task.port)) as router:
-        plant(monkeypatch, owner, name)
-        router.say(LAST.replace(b"close", b"keep-alive"))
-        assert router.say(LAST).startswith(OK)
-        assert router.planted_met == 1
+    with backend() as task, run_worker(table(task.port)) as router:
+        inject_bug(monkeypatch, owner, name)
+        router.send(LAST.replace(b"close", b"keep-alive"))
+        assert router.send(LAST).startswith(OK)
+        assert router.injected_bugs == 1

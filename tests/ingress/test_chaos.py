@@ -17,9 +17,9 @@ from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.exceptions import H2Error
 
-from swarmpy.ingress.table_diff import change
+from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.pb.http_pb2 import HTTP_VERSION_1, HTTP_VERSION_2, BackendPolicy
-from tests.ingress.rig import LAST, NEVER, Rig, table
+from tests.ingress.rig import CLOSED_PORT, LAST, Harness, table
 
 SEEDS = int(os.environ.get("SWARMPY_CHAOS_SEEDS", "40"))
 STEPS = 1500
@@ -36,7 +36,7 @@ REQUESTS = (
     POST + b"Content-Length: 300000\r\n\r\n",
     POST + CHUNKED,
 )
-ANSWERS = (
+RESPONSES = (
     OK + b"Content-Length: 1\r\n\r\nx",
     OK + b"Content-Length: 600000\r\n\r\n",
     OK + CHUNKED,
@@ -47,7 +47,7 @@ ANSWERS = (
 )
 
 
-class Speaker:
+class Http1Peer:
     """One end of an HTTP/1.1 connection."""
 
     def __init__(self, sock: socket.socket, rng: random.Random, *, asks: bool) -> None:
@@ -61,10 +61,10 @@ class Speaker:
         raise ConnectionError
 
     def speak(self) -> None:
-        self.sock.send(self.rng.choice((REQUESTS if self.asks else ANSWERS) + BODIES))
+        self.sock.send(self.rng.choice((REQUESTS if self.asks else RESPONSES) + BODIES))
 
 
-class Framer(Speaker):
+class Http2Peer(Http1Peer):
     """One end of an HTTP/2 connection."""
 
     def __init__(self, sock: socket.socket, rng: random.Random, *, asks: bool) -> None:
@@ -115,8 +115,8 @@ class Chaos:
             max_body_bytes=rng.choice([0, 10_000]),
         )
         self.table = table(*self.ports, policy=self.policy, mirror=(self.ports[0], 100))
-        self.rig = Rig(self.table)
-        self.ends: list[Speaker] = []
+        self.rig = Harness(self.table)
+        self.ends: list[Http1Peer] = []
         self.now_s = self.rig.loop.now
 
     def step(self) -> None:
@@ -125,8 +125,8 @@ class Chaos:
 
     def turn(self, leap_s: float = 0.0) -> None:
         self.now_s += leap_s or self.rng.choices([0.0, 6.0, 70.0], [100, 3, 1])[0]
-        self.rig.loop.turn(0, lambda: self.now_s)
-        kind = Framer if self.policy.version == HTTP_VERSION_2 else Speaker
+        self.rig.loop.run_once(0, lambda: self.now_s)
+        kind = Http2Peer if self.policy.version == HTTP_VERSION_2 else Http1Peer
         for task in self.tasks:
             task.setblocking(False)
             with contextlib.suppress(BlockingIOError):
@@ -134,7 +134,7 @@ class Chaos:
 
     def _connect(self) -> None:
         if len(self.ends) < 12:
-            kind = self.rng.choice([Speaker, Framer])
+            kind = self.rng.choice([Http1Peer, Http2Peer])
             self.ends.append(kind(self.rig.connect(), self.rng, asks=True))
 
     def _act(self) -> None:
@@ -148,9 +148,9 @@ class Chaos:
                 self.ends.remove(end)
 
     def _move_tasks(self) -> None:
-        ports = self.rng.sample([*self.ports, NEVER], self.rng.randrange(4))
+        ports = self.rng.sample([*self.ports, CLOSED_PORT], self.rng.randrange(4))
         before, self.table = self.table, table(*ports, policy=self.policy)
-        self.rig.router.site.follow(change(before, self.table))
+        self.rig.router.config.update(diff_tables(before, self.table))
 
     def close(self) -> None:
         for sock in itertools.chain(self.tasks, (end.sock for end in self.ends)):
@@ -167,4 +167,4 @@ def test_nothing_leaks_once_all_peers_are_idle(seed: int) -> None:
         for _ in range(100):
             chaos.turn(leap_s=1000)
         assert chaos.rig.loop.handlers() == before
-        assert not any(one.in_flight for one in chaos.rig.router.site.upstreams.values())
+        assert not any(one.in_flight for one in chaos.rig.router.config.upstreams.values())

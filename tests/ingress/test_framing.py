@@ -13,7 +13,7 @@ import pytest
 
 from tests.ingress.backend import Backend, backend
 from tests.ingress.proxies import PROXIES, is_installed, proxy
-from tests.ingress.rig import Rig, rig, table
+from tests.ingress.rig import Harness, run_worker, table
 
 NEXT = b"GET /next HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 
@@ -27,23 +27,23 @@ def origin() -> Iterator[Backend]:
 @pytest.fixture(scope="module", params=["h11", *PROXIES])
 def router(
     origin: Backend, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Rig]:
+) -> Iterator[Harness]:
     """Yield a router whose requests go to the upstream directly or through another proxy."""
     if request.param == "h11":
-        with rig(table(origin.port)) as running:
+        with run_worker(table(origin.port)) as running:
             yield running
         return
     if not is_installed(request.param):
         pytest.skip(f"needs Debian's package {request.param}")
     at = tmp_path_factory.mktemp(request.param)
-    with proxy(request.param, at, origin.port) as port, rig(table(port)) as running:
+    with proxy(request.param, at, origin.port) as port, run_worker(table(port)) as running:
         yield running
 
 
 @pytest.fixture(autouse=True)
 def nothing_seen(origin: Backend) -> None:
-    origin.seen.clear()
-    origin.wrong.clear()
+    origin.requests.clear()
+    origin.errors.clear()
 
 
 def post(*headers: bytes, body: bytes = b"hello", first: bytes = b"POST /first HTTP/1.1") -> bytes:
@@ -140,11 +140,11 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("request_", REFUSED.values(), ids=REFUSED.keys())
-def test_ambiguous_request_is_rejected(request_: bytes, router: Rig, origin: Backend) -> None:
-    answer = router.say(request_ + NEXT)
+def test_ambiguous_request_is_rejected(request_: bytes, router: Harness, origin: Backend) -> None:
+    answer = router.send(request_ + NEXT)
     assert answer[:10] == b"HTTP/1.1 4" or answer.startswith(b"HTTP/1.1 501"), answer
     assert answer.count(b"HTTP/1.1 ") == 1
-    assert origin.seen == []
+    assert origin.requests == []
     assert b"Connection: close" in answer
 
 
@@ -203,20 +203,23 @@ ACCEPTED = {
 
 @pytest.mark.parametrize(("request_", "body"), ACCEPTED.values(), ids=ACCEPTED.keys())
 def test_valid_request_arrives_intact(
-    request_: bytes, body: bytes, router: Rig, origin: Backend
+    request_: bytes, body: bytes, router: Harness, origin: Backend
 ) -> None:
-    answer = router.say(request_ + NEXT)
+    answer = router.send(request_ + NEXT)
     assert answer.count(b"HTTP/1.1 200 OK") == 2, answer
-    assert [(seen.target, seen.body) for seen in origin.seen] == [("/first", body), ("/next", b"")]
-    assert origin.wrong == []
+    assert [(seen.target, seen.body) for seen in origin.requests] == [
+        ("/first", body),
+        ("/next", b""),
+    ]
+    assert origin.errors == []
 
 
 @pytest.mark.parametrize("name", ["a length", "many chunks", "a trailer"])
-def test_request_may_be_split_at_any_byte(name: str, router: Rig, origin: Backend) -> None:
+def test_request_may_be_split_at_any_byte(name: str, router: Harness, origin: Backend) -> None:
     request_, body = ACCEPTED[name]
     whole = request_ + NEXT
     for cut in range(1, len(whole)):
-        origin.seen.clear()
-        answer = router.say(whole[:cut], whole[cut:])
+        origin.requests.clear()
+        answer = router.send(whole[:cut], whole[cut:])
         assert answer.count(b"HTTP/1.1 200 OK") == 2, (cut, answer)
-        assert [seen.body for seen in origin.seen] == [body, b""], cut
+        assert [seen.body for seen in origin.requests] == [body, b""], cut

@@ -11,11 +11,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.routes.errors import Malformed
-from swarmpy.ingress.http1.response import read_answer
+from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.ingress.http1.response import parse_response_head
 from tests.ingress.backend import Backend, backend
 from tests.ingress.meaning import check
-from tests.ingress.rig import Rig, rig, table
+from tests.ingress.rig import Harness, run_worker, table
 
 PIECES = st.sampled_from(
     [
@@ -46,8 +46,8 @@ def test_parsing_does_not_depend_on_how_input_is_split(data: bytes, cuts: list[i
 def test_response_is_parsed_or_rejected(lines: bytes, *, has_body: bool) -> None:
     head = b"HTTP/1.1 200 OK\r\n" + lines + b"\r\n"
     try:
-        answer = read_answer(head, has_body=has_body)
-    except Malformed:
+        answer = parse_response_head(head, has_body=has_body)
+    except MalformedMessage:
         return
     assert answer.size == len(head) + 2
 
@@ -59,8 +59,8 @@ def origin() -> Iterator[Backend]:
 
 
 @pytest.fixture(scope="module")
-def router(origin: Backend) -> Iterator[Rig]:
-    with rig(table(origin.port)) as running:
+def router(origin: Backend) -> Iterator[Harness]:
+    with run_worker(table(origin.port)) as running:
         yield running
 
 
@@ -69,11 +69,11 @@ def router(origin: Backend) -> Iterator[Rig]:
 )
 @given(TRAFFIC)
 def test_upstream_can_parse_every_forwarded_request(
-    router: Rig, origin: Backend, data: bytes
+    router: Harness, origin: Backend, data: bytes
 ) -> None:
-    origin.wrong.clear()
+    origin.errors.clear()
     with router.connect() as sock:
         sock.sendall(data)
     last = b"GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
-    assert router.say(last).startswith(b"HTTP/1.1 200 OK")
-    assert origin.wrong == []
+    assert router.send(last).startswith(b"HTTP/1.1 200 OK")
+    assert origin.errors == []

@@ -11,7 +11,7 @@ import grpc
 import pytest
 
 from swarmpy.pb.http_pb2 import HTTP_VERSION_2, BackendPolicy
-from tests.ingress.rig import rig, table
+from tests.ingress.rig import run_worker, table
 
 BIG = os.urandom(2_000_000)
 
@@ -47,7 +47,7 @@ def channel() -> Iterator[grpc.Channel]:
     server.start()
     policy = BackendPolicy(version=HTTP_VERSION_2)
     with (
-        rig(table(port, policy=policy)) as router,
+        run_worker(table(port, policy=policy)) as router,
         grpc.insecure_channel(f"127.0.0.1:{router.port}") as opened,
     ):
         yield opened

@@ -14,12 +14,12 @@ from swarmpy.pb.http_pb2 import HttpMatch
 from tests.ingress.backend import Backend, backend, sends
 from tests.ingress.http2 import Http2
 from tests.ingress.papers import certificate
-from tests.ingress.rig import Rig, rig, table
+from tests.ingress.rig import Harness, run_worker, table
 from tests.ingress.test_tls import connect
 
 OK = b"HTTP/1.1 200 OK\r\n"
 BIG = os.urandom(3_000_000)
-ANSWERS = {
+RESPONSES = {
     "/chunked": sends(
         OK + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n", b"0\r\nX-Sum: 1\r\n\r\n"
     ),
@@ -35,19 +35,19 @@ ANSWERS = {
 
 @pytest.fixture(scope="module")
 def origin() -> Iterator[Backend]:
-    with backend(ANSWERS) as running:
+    with backend(RESPONSES) as running:
         yield running
 
 
 @pytest.fixture(scope="module")
-def router(origin: Backend) -> Iterator[Rig]:
+def router(origin: Backend) -> Iterator[Harness]:
     match = HttpMatch(hosts=["x"])
-    with rig(table(origin.port, match=match), [certificate("x")]) as running:
+    with run_worker(table(origin.port, match=match), [certificate("x")]) as running:
         yield running
 
 
 @pytest.fixture(params=["tls", "plain"])
-def client(request: pytest.FixtureRequest, router: Rig) -> Iterator[Http2]:
+def client(request: pytest.FixtureRequest, router: Harness) -> Iterator[Http2]:
     sock = connect(router, "x", "h2") if request.param == "tls" else router.connect()
     with sock:
         yield Http2(sock)
@@ -66,7 +66,7 @@ def client(request: pytest.FixtureRequest, router: Rig) -> Iterator[Http2]:
 def test_response_is_translated(
     path: str, status: str, body: bytes, trailers: dict[str, str], client: Http2
 ) -> None:
-    answer = client.answer(client.ask(path))
+    answer = client.response(client.request(path))
     assert (answer.headers[":status"], answer.body, answer.trailers) == (status, body, trailers)
     assert not answer.headers.keys() & {"connection", "transfer-encoding"}
 
@@ -75,37 +75,42 @@ def test_a_body_arrives_with_and_without_a_length(client: Http2, origin: Backend
     body = os.urandom(60_000)
     length = ("content-length", str(len(body)))
     trailer = (("x-sum", "1"),)
-    streams = [client.ask("/", length, body=body), client.ask("/", body=body, trailers=trailer)]
-    assert [client.answer(stream).body for stream in streams] == [body, body]
-    assert [seen.body for seen in origin.seen[-2:]] == [body, body]
+    streams = [
+        client.request("/", length, body=body),
+        client.request("/", body=body, trailers=trailer),
+    ]
+    assert [client.response(stream).body for stream in streams] == [body, body]
+    assert [seen.body for seen in origin.requests[-2:]] == [body, body]
 
 
 def test_streams_are_served_concurrently(client: Http2) -> None:
-    streams = [client.ask(path) for path in ["/chunked", "/none", "/", "/elsewhere"] * 25]
-    statuses = [client.answer(stream).headers[":status"] for stream in streams]
+    streams = [client.request(path) for path in ["/chunked", "/none", "/", "/elsewhere"] * 25]
+    statuses = [client.response(stream).headers[":status"] for stream in streams]
     assert statuses == ["200", "204", "200", "200"] * 25
 
 
 def test_truncated_response_resets_the_stream(client: Http2) -> None:
-    assert client.answer(client.ask("/cut")).reset is not None
-    assert client.answer(client.ask("/none")).headers[":status"] == "204"
+    assert client.response(client.request("/cut")).reset is not None
+    assert client.response(client.request("/none")).headers[":status"] == "204"
 
 
 def test_upstream_gets_one_cookie_header_and_the_client_address(
     client: Http2, origin: Backend
 ) -> None:
-    client.answer(client.ask("/", ("cookie", "a=b"), ("cookie", "c=d"), ("x-real-ip", "6.6.6.6")))
-    seen = origin.seen[-1]
+    client.response(
+        client.request("/", ("cookie", "a=b"), ("cookie", "c=d"), ("x-real-ip", "6.6.6.6"))
+    )
+    seen = origin.requests[-1]
     assert seen.header("cookie") == ["a=b; c=d"]
     assert seen.header("host") == ["x"]
     assert seen.header("x-real-ip") == ["127.0.0.1"]
 
 
-def test_unmatched_request_gets_a_local_reply(client: Http2, router: Rig) -> None:
-    answer = client.answer(client.ask("/", host="y"))
+def test_unmatched_request_gets_a_local_reply(client: Http2, router: Harness) -> None:
+    answer = client.response(client.request("/", host="y"))
     assert answer.headers[":status"] in {"404", "421"}
     assert answer.headers["x-request-id"].encode() in answer.body
-    refused = client.answer(client.ask("/", ("a", "b"), body=b"x" * 9, host="y"))
+    refused = client.response(client.request("/", ("a", "b"), body=b"x" * 9, host="y"))
     assert refused.headers[":status"] in {"404", "421"}
 
 
@@ -113,7 +118,7 @@ def test_immediate_reset_does_not_affect_other_requests(client: Http2) -> None:
     for host in ("x", "y", "a b"):
         client.connection.reset_stream(client.begin("/", host=host))
         client.flush()
-    assert client.answer(client.ask("/none")).headers[":status"] == "204"
+    assert client.response(client.request("/none")).headers[":status"] == "204"
 
 
 @pytest.mark.parametrize(
@@ -129,7 +134,7 @@ def test_immediate_reset_does_not_affect_other_requests(client: Http2) -> None:
         "nghttp -H :authority:x --data=- --expect-continue",
     ],
 )
-def test_third_party_clients_work_with_any_framing(words: str, router: Rig) -> None:
+def test_third_party_clients_work_with_any_framing(words: str, router: Harness) -> None:
     argv = [*words.split(), f"https://127.0.0.1:{router.tls_port}/"]
     if not shutil.which(argv[0]):
         pytest.skip(f"needs {argv[0]}, which scripts/test installs")
@@ -164,4 +169,4 @@ def test_protocol_violation_closes_the_connection_with_its_code(
     sent: bytes, error: str, client: Http2
 ) -> None:
     client.sock.sendall(sent)
-    assert client.farewell() == ErrorCodes[f"{error}_ERROR"]
+    assert client.goaway_code() == ErrorCodes[f"{error}_ERROR"]

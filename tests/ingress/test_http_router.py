@@ -15,17 +15,17 @@ from swarmpy.pb.http_pb2 import Upstream
 from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
 from tests.ingress import rig
 from tests.ingress.backend import backend
-from tests.ingress.stages import Real, real, workers
+from tests.ingress.stages import RealEnvironment, real_environment, workers
 from tests.ingress.tasks import free_port
 
 
-async def serving(stage: Real) -> None:
+async def serving(stage: RealEnvironment) -> None:
     await stage.ingress.install(table(1, SHOP, [stage.upstream(name) for name in TASKS]))
     assert (await stage.ask("shop.example", "/cart"))[0] == 200
 
 
 async def test_no_connection_is_refused_while_a_worker_is_replaced() -> None:
-    async with real() as stage:
+    async with real_environment() as stage:
         await serving(stage)
         (killed,) = workers()
         killed.kill()
@@ -42,7 +42,7 @@ def limit_descriptors(worker: psutil.Process, count: int) -> None:
 
 
 async def test_worker_pauses_accepting_while_out_of_descriptors() -> None:
-    async with asyncio.timeout(20), real() as stage:
+    async with asyncio.timeout(20), real_environment() as stage:
         await serving(stage)
         (worker,) = workers()
         limit_descriptors(worker, 1)
@@ -61,11 +61,11 @@ async def test_wildcard_address_serves_ipv4_and_ipv6() -> None:
     with backend() as task:
         await router.install(rig.table(task.port))
         for host in ("127.0.0.1", "::1"):
-            with socket.create_connection((host, port), rig.PATIENCE_S) as sock:
+            with socket.create_connection((host, port), rig.TIMEOUT_S) as sock:
                 sock.sendall(rig.LAST)
                 rig.read_all(sock)
     await router.close()
-    named = [one.header("forwarded")[0].partition(";")[0] for one in task.seen]
+    named = [one.header("forwarded")[0].partition(";")[0] for one in task.requests]
     assert named == ["for=127.0.0.1", 'for="[::1]"']
 
 
@@ -79,7 +79,7 @@ async def test_removed_upstream_is_awaited_until_its_requests_finish() -> None:
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nslow")
         writer.close()
 
-    async with asyncio.timeout(20), real() as stage:
+    async with asyncio.timeout(20), real_environment() as stage:
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
         slow = Upstream(id="slow", host="127.0.0.1", port=server.sockets[0].getsockname()[1])
         await stage.ingress.install(table(1, SHOP, [slow]))

@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from swarmpy.daemon.roles.metrics_port import serve_metrics
 from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
-from tests.ingress.stages import real
+from tests.ingress.stages import real_environment
 from tests.ingress.tasks import free_port
 
 
@@ -25,7 +25,7 @@ def scrape(port: int) -> dict[tuple[str, ...], float]:
 
 
 async def test_prometheus_sees_requests_by_service_and_status() -> None:
-    async with real() as stage:
+    async with real_environment() as stage:
         metrics_port = free_port()
         serving = asyncio.create_task(serve_metrics(metrics_port, stage.ingress))
         tasks = [stage.upstream(name) for name in TASKS]

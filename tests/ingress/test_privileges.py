@@ -13,7 +13,7 @@ from swarmpy.ingress.ports import Port
 from swarmpy.pb.http_pb2 import BasicAuth, HttpFilter
 from tests.ingress import rig
 from tests.ingress.backend import backend
-from tests.ingress.papers import certificate, credulous
+from tests.ingress.papers import certificate, insecure_context
 from tests.ingress.stages import workers
 from tests.ingress.tasks import free_port
 from tests.privileges import assert_unprivileged, forbid_late_imports
@@ -28,7 +28,7 @@ SCHEMES = {
 
 async def status(port, credentials):
     reader, writer = await asyncio.open_connection(
-        "127.0.0.1", port, ssl=credulous(), server_hostname="shop.example"
+        "127.0.0.1", port, ssl=insecure_context(), server_hostname="shop.example"
     )
     header = b"Authorization: Basic %b\r\n" % base64.b64encode(credentials.encode())
     writer.write(b"GET / HTTP/1.1\r\nHost: shop.example\r\n%b\r\n" % header)

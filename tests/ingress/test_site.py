@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from swarmpy.core.routes.table import IngressTable
-from swarmpy.ingress.table_diff import change
-from swarmpy.ingress.worker.state import Site
+from swarmpy.ingress.table_diff import diff_tables
+from swarmpy.ingress.worker.state import RouteConfig
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_REGEX,
     HttpMatch,
@@ -15,7 +15,7 @@ from swarmpy.pb.http_pb2 import (
     UpstreamPool,
 )
 from tests.ingress.backend import backend
-from tests.ingress.rig import rig, table
+from tests.ingress.rig import run_worker, table
 
 GET = b"GET / HTTP/1.1\r\nHost: %b\r\nConnection: close\r\n\r\n"
 
@@ -25,8 +25,8 @@ def test_invalid_route_only_affects_its_own_hosts() -> None:
     with backend({}) as task:
         good = table(task.port)
         routes = [HttpRoute(id="b", name="bad", matches=[broken]), *good.routes]
-        with rig(replace(good, routes=routes)) as router:
-            statuses = [router.say(GET % host)[9:12] for host in (b"a.example", b"b.example")]
+        with run_worker(replace(good, routes=routes)) as router:
+            statuses = [router.send(GET % host)[9:12] for host in (b"a.example", b"b.example")]
     assert statuses == [b"503", b"200"]
 
 
@@ -39,10 +39,10 @@ def test_upstream_is_kept_while_any_pool_contains_it() -> None:
             }
         )
 
-    site, before = Site(seed=1), IngressTable()
+    site, before = RouteConfig(seed=1), IngressTable()
     known = None
     for after in (pools(p="a"), pools(p="ab", q="a"), pools(q="a"), pools(r="a"), pools(r="b")):
-        site.follow(change(before, after))
+        site.update(diff_tables(before, after))
         wanted = {one.id for pool in after.pools.values() for one in pool.upstreams}
         assert site.upstreams.keys() == wanted
         if "a" in wanted:
@@ -50,4 +50,4 @@ def test_upstream_is_kept_while_any_pool_contains_it() -> None:
             assert site.upstreams["a"] is known
         before = after
     assert known is not None
-    assert known.is_gone
+    assert known.is_removed

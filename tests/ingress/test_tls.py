@@ -10,8 +10,8 @@ import pytest
 
 from swarmpy.pb.http_pb2 import HttpMatch, ServerCertificate
 from tests.ingress.backend import Backend, backend
-from tests.ingress.papers import certificate, credulous
-from tests.ingress.rig import PATIENCE_S, Rig, read_all, rig, table
+from tests.ingress.papers import certificate, insecure_context
+from tests.ingress.rig import TIMEOUT_S, Harness, read_all, run_worker, table
 
 SHOP, ANY, CHALLENGE = (
     certificate("shop.example"),
@@ -27,20 +27,20 @@ def origin() -> Iterator[Backend]:
 
 
 @pytest.fixture(scope="module")
-def router(origin: Backend) -> Iterator[Rig]:
+def router(origin: Backend) -> Iterator[Harness]:
     match = HttpMatch(hosts=["shop.example", "*.example"])
-    with rig(table(origin.port, match=match), [SHOP, CHALLENGE, ANY]) as running:
+    with run_worker(table(origin.port, match=match), [SHOP, CHALLENGE, ANY]) as running:
         yield running
 
 
 def connect(
-    router: Rig, host: str | None, *protocols: str, version: ssl.TLSVersion | None = None
+    router: Harness, host: str | None, *protocols: str, version: ssl.TLSVersion | None = None
 ) -> ssl.SSLSocket:
-    context = credulous()
+    context = insecure_context()
     context.set_alpn_protocols(protocols)
     if version is not None:
         context.maximum_version = version
-    sock = socket.create_connection(("127.0.0.1", router.tls_port), PATIENCE_S)
+    sock = socket.create_connection(("127.0.0.1", router.tls_port), TIMEOUT_S)
     # A close without close_notify is an error here.
     return context.wrap_socket(sock, server_hostname=host, suppress_ragged_eofs=False)
 
@@ -60,7 +60,7 @@ def shown(sock: ssl.SSLSocket) -> str:
     ],
 )
 def test_a_client_sees_the_certificate_of_the_host_it_names(
-    host: str | None, expected: ServerCertificate, router: Rig
+    host: str | None, expected: ServerCertificate, router: Harness
 ) -> None:
     with connect(router, host) as sock:
         assert shown(sock) == expected.chain_pem.decode()
@@ -68,7 +68,7 @@ def test_a_client_sees_the_certificate_of_the_host_it_names(
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 def test_requests_and_responses_pass_through_tls(
-    version: ssl.TLSVersion, router: Rig, origin: Backend
+    version: ssl.TLSVersion, router: Harness, origin: Backend
 ) -> None:
     body = b"x" * 300_000
     head = b"POST / HTTP/1.1\r\nHost: shop.example\r\nContent-Length: %d\r\n" % len(body)
@@ -80,33 +80,33 @@ def test_requests_and_responses_pass_through_tls(
             came += sock.recv(65536)
         sock.sendall(head + b"Connection: close\r\n\r\n" + body)
         assert read_all(sock).endswith(b"\r\n\r\n" + body)
-    assert origin.seen[-1].header("x-forwarded-proto") == ["https"]
+    assert origin.requests[-1].header("x-forwarded-proto") == ["https"]
 
 
 def test_route_can_be_https_only(origin: Backend) -> None:
     ask = b"GET / HTTP/1.1\r\nHost: shop.example\r\nConnection: close\r\n\r\n"
     match = HttpMatch(hosts=["shop.example"], scheme="https")
-    with rig(table(origin.port, match=match), [SHOP]) as router:
-        assert router.say(ask).startswith(b"HTTP/1.1 404 ")
+    with run_worker(table(origin.port, match=match), [SHOP]) as router:
+        assert router.send(ask).startswith(b"HTTP/1.1 404 ")
         with connect(router, "shop.example") as sock:
             sock.sendall(ask)
             assert read_all(sock).startswith(b"HTTP/1.1 200 ")
 
 
-def test_unknown_host_gets_421(router: Rig) -> None:
+def test_unknown_host_gets_421(router: Harness) -> None:
     with connect(router, "shop.example") as sock:
         sock.sendall(b"GET / HTTP/1.1\r\nHost: elsewhere\r\nConnection: close\r\n\r\n")
         assert read_all(sock).startswith(b"HTTP/1.1 421 Misdirected Request")
 
 
-def test_a_challenge_sees_its_own_certificate_and_nothing_else(router: Rig) -> None:
+def test_a_challenge_sees_its_own_certificate_and_nothing_else(router: Harness) -> None:
     with connect(router, "shop.example", "acme-tls/1") as sock:
         assert shown(sock) == CHALLENGE.chain_pem.decode()
         assert sock.selected_alpn_protocol() == "acme-tls/1"
         assert read_all(sock) == b""
 
 
-def test_non_tls_input_gets_an_alert_and_is_closed(router: Rig) -> None:
-    with socket.create_connection(("127.0.0.1", router.tls_port), PATIENCE_S) as sock:
+def test_non_tls_input_gets_an_alert_and_is_closed(router: Harness) -> None:
+    with socket.create_connection(("127.0.0.1", router.tls_port), TIMEOUT_S) as sock:
         sock.sendall(b"GET / HTTP/1.1\r\nHost: shop.example\r\n\r\n")
         assert b"shop" not in read_all(sock)

@@ -12,7 +12,7 @@ from websockets.sync.client import connect
 from websockets.sync.server import ServerConnection, serve
 
 from tests.ingress.papers import certificate
-from tests.ingress.rig import Rig, rig, table
+from tests.ingress.rig import Harness, run_worker, table
 
 
 def echo(connection: ServerConnection) -> None:
@@ -24,19 +24,19 @@ def echo(connection: ServerConnection) -> None:
 
 
 @pytest.fixture(scope="module")
-def router() -> Iterator[Rig]:
+def router() -> Iterator[Harness]:
     with serve(echo, "127.0.0.1", 0, max_size=None) as server:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
         port: int = server.socket.getsockname()[1]
-        with rig(table(port), [certificate("shop.example")]) as running:
+        with run_worker(table(port), [certificate("shop.example")]) as running:
             yield running
         server.shutdown()
         thread.join()
 
 
 @pytest.mark.parametrize("scheme", ["ws", "wss"])
-def test_messages_and_close_reason_pass_through(router: Rig, scheme: str) -> None:
+def test_messages_and_close_reason_pass_through(router: Harness, scheme: str) -> None:
     anybodys = ssl._create_unverified_context() if scheme == "wss" else None
     port = router.tls_port if anybodys else router.port
     with connect(f"{scheme}://127.0.0.1:{port}/chat", ssl=anybodys, max_size=None) as client:

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.kubernetes.encode.metadata import span
+from swarmpy.kubernetes.encode.metadata import human_duration
 
 M, H, D, Y = 60, 3600, 86_400, 365 * 86_400
 
@@ -27,4 +27,4 @@ M, H, D, Y = 60, 3600, 86_400, 365 * 86_400
     ],
 )
 def test_a_duration_has_at_most_two_units(length_s: float, text: str) -> None:
-    assert span(length_s) == text
+    assert human_duration(length_s) == text

@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.kubernetes.update.carry_over import carry_over
+from swarmpy.kubernetes.update.carry_over import merge_changes
 from swarmpy.pb.specs_pb2 import ContainerSpec, ReplicatedMode, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import UpdateConfig
 
 
-def picture() -> ServiceSpec:
+def visible_spec() -> ServiceSpec:
     """Return the part of the spec that its Kubernetes form shows."""
     container = ContainerSpec(name="a", image="a:1", environment={"X": "1"})
     return ServiceSpec(
@@ -24,9 +24,9 @@ def picture() -> ServiceSpec:
     )
 
 
-def whole() -> ServiceSpec:
+def full_spec() -> ServiceSpec:
     """Return the stored spec, which has additional fields."""
-    spec = picture()
+    spec = visible_spec()
     spec.labels["other"] = "kept"
     spec.task.containers[0].stop_signal = "SIGINT"
     spec.task.containers[0].environment["Y"] = "2"
@@ -63,25 +63,25 @@ def _update(spec: ServiceSpec) -> None:
 def test_a_change_is_applied_and_other_fields_are_kept(
     change: Callable[[ServiceSpec], None],
 ) -> None:
-    after, wanted, stored = picture(), whole(), whole()
+    after, expected, stored = visible_spec(), full_spec(), full_spec()
     change(after)
-    change(wanted)
-    carry_over(picture(), after, stored)
-    assert stored == wanted
+    change(expected)
+    merge_changes(visible_spec(), after, stored)
+    assert stored == expected
 
 
 def test_fields_missing_from_the_kubernetes_form_are_kept() -> None:
-    after, stored = picture(), whole()
+    after, stored = visible_spec(), full_spec()
     _labels(after)
-    carry_over(picture(), after, stored)
+    merge_changes(visible_spec(), after, stored)
     assert dict(stored.labels) == {"other": "kept"}
 
 
 def test_a_list_of_different_length_replaces_the_stored_list() -> None:
-    after, stored = picture(), whole()
+    after, stored = visible_spec(), full_spec()
     after.task.containers.add(name="b", image="b:1")
-    carry_over(picture(), after, stored)
-    assert [one.name for one in stored.task.containers] == ["a", "b"]
+    merge_changes(visible_spec(), after, stored)
+    assert [container.name for container in stored.task.containers] == ["a", "b"]
 
 
 @given(before=st.dictionaries(st.text(), st.text()), after=st.dictionaries(st.text(), st.text()))
@@ -89,5 +89,5 @@ def test_a_spec_without_hidden_fields_becomes_the_edited_spec(
     before: dict[str, str], after: dict[str, str]
 ) -> None:
     stored = ServiceSpec(labels=before)
-    carry_over(ServiceSpec(labels=before), ServiceSpec(labels=after), stored)
+    merge_changes(ServiceSpec(labels=before), ServiceSpec(labels=after), stored)
     assert dict(stored.labels) == after

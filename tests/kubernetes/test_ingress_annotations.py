@@ -11,7 +11,7 @@ from swarmpy.client.picture import Picture
 from swarmpy.client.streams import Changes
 from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.load import load_objects
-from swarmpy.kubernetes.encode.cluster import Swarm
+from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.ingress import ingresses
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import Route, Stack
@@ -20,27 +20,27 @@ CASES = Path(__file__).parent / "decode" / "cases"
 
 
 def routes_of(text: str, *, with_passwords: bool = False) -> list[RouteSpec]:
-    asked = load_objects([("it", text)]).asked
-    [stack] = asked.request().stacks if with_passwords else asked.stacks.values()
+    builder = load_objects([("it", text)]).builder
+    [stack] = builder.request().stacks if with_passwords else builder.stacks.values()
     return sorted(stack.routes, key=lambda route: route.name)
 
 
-def printed(routes: list[RouteSpec]) -> str:
+def encode_routes(routes: list[RouteSpec]) -> str:
     rows = [Route(id=str(number), spec=spec, stack_id="s") for number, spec in enumerate(routes)]
     picture = Picture()
     picture.take(Changes(1, True, (Stack(id="s", name="default"), *rows), ()))
-    return "\n---\n".join(json.dumps(one) for one in ingresses(Swarm(picture)))
+    return "\n---\n".join(json.dumps(obj) for obj in ingresses(ClusterView(picture)))
 
 
 def test_routes_survive_an_encode_and_decode_round_trip() -> None:
     routes = routes_of((CASES / "traffic.yaml").read_text())
-    assert routes_of(printed(routes)) == routes
+    assert routes_of(encode_routes(routes)) == routes
 
 
 def test_an_ingress_that_would_drop_a_route_feature_is_rejected() -> None:
     routes = routes_of((CASES / "traffic.yaml").read_text(), with_passwords=True)
     with pytest.raises(InvalidManifest, match="basic_auth, which an Ingress cannot express"):
-        routes_of(printed(routes))
+        routes_of(encode_routes(routes))
 
 
 def test_the_auth_secret_is_needed_to_apply_an_ingress_but_not_to_delete_it() -> None:
@@ -52,7 +52,7 @@ def test_the_auth_secret_is_needed_to_apply_an_ingress_but_not_to_delete_it() ->
         "metadata": {"name": "web", "annotations": annotations},
         "spec": {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}},
     }
-    asked = load_objects([("it", json.dumps(ingress))]).asked
-    assert [part.name for one in asked.objects for part in one.parts] == ["default_web"]
+    builder = load_objects([("it", json.dumps(ingress))]).builder
+    assert [part.name for obj in builder.objects for part in obj.parts] == ["default_web"]
     with pytest.raises(InvalidManifest, match="no Secret 'users' with the key 'auth'"):
-        asked.request()
+        builder.request()

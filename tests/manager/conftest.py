@@ -8,13 +8,13 @@ import pytest
 
 from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
-from tests.manager.one_manager import leading_seat, put
+from tests.manager.one_manager import leader_context, put
 
 
 @pytest.fixture
 async def swarm() -> AsyncIterator[Swarm]:
-    seat = await leading_seat()
-    await put(seat.store, nodes=[builders.node("w1"), builders.node("w2")])
-    swarm = Swarm(seat)
+    ctx = await leader_context()
+    await put(ctx.store, nodes=[builders.node("w1"), builders.node("w2")])
+    swarm = Swarm(ctx)
     yield swarm
     await swarm.close()

@@ -35,7 +35,7 @@ class FakeQuorum:
         self.addresses[node_id] = f"{node_id}:2377"
         return FakeConsensus(self, node_id)
 
-    def lead(self, node_id: str | None) -> None:
+    def set_leader(self, node_id: str | None) -> None:
         self.leader_id = node_id
         self.term += 1
         changed, self.changed = self.changed, asyncio.Event()
@@ -67,7 +67,7 @@ class FakeConsensus:
         return frozenset(self._quorum.addresses) - self._quorum.unreachable
 
     async def propose(self, entry: bytes) -> int:
-        self._require_lead()
+        self._require_leader()
         self._quorum.proposals += 1
         await asyncio.sleep(0)
         if self._quorum.proposing is not None:
@@ -81,24 +81,24 @@ class FakeConsensus:
         return index
 
     async def read_barrier(self) -> None:
-        self._require_lead()
+        self._require_leader()
         await asyncio.sleep(0)
 
     async def add_member(self, node_id: str, address: str) -> None:
-        self._require_lead()
+        self._require_leader()
         self._quorum.addresses[node_id] = address
 
     async def remove_member(self, node_id: str) -> None:
-        self._require_lead()
+        self._require_leader()
         del self._quorum.addresses[node_id]
 
     async def transfer_leadership(self) -> None:
-        self._require_lead()
+        self._require_leader()
         self._quorum.transfers.append(self.node_id)
         others = sorted(self.reachable() - {self.node_id})
         if others:
-            self._quorum.lead(others[0])
+            self._quorum.set_leader(others[0])
 
-    def _require_lead(self) -> None:
+    def _require_leader(self) -> None:
         if self._quorum.leader_id != self.node_id:
             raise NotLeader.ask("")

@@ -16,7 +16,7 @@ async def settle(turns: int = 60) -> None:
         await asyncio.sleep(0)
 
 
-class HandClock:
+class ManualClock:
     """Implements `Clock`."""
 
     def __init__(self, start_s: float = EPOCH_S) -> None:
@@ -53,7 +53,7 @@ class HandClock:
         self._now_s = end_s
         await settle()
 
-    async def oversleep(self, seconds: float) -> None:
+    async def jump(self, seconds: float) -> None:
         """Jump ahead, as if the process was suspended: all due sleepers wake at the end."""
         self._now_s += seconds
         self._wake()

@@ -10,8 +10,8 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.api.nodes import Nodes
 from swarmpy.manager.bootstrap import bootstrap_cluster
-from swarmpy.manager.context import Seat
-from swarmpy.manager.leader import Lead
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.dispatcher_pb2 import Hello
 from swarmpy.pb.objects_pb2 import ManagerStatus, NodeDescription
@@ -30,16 +30,16 @@ GOSSIP_KEY = bytes(range(32))
 
 
 def hello(hostname: str, *, manager: bool = False) -> Hello:
-    greeting = Hello(
+    message = Hello(
         description=NodeDescription(hostname=hostname),
         address=hostname,
         gossip_address=f"{hostname}:7947",
     )
     if manager:
-        greeting.manager.CopyFrom(
+        message.manager.CopyFrom(
             ManagerStatus(raft_address=f"{hostname}:2377", api_address=f"{hostname}:2378")
         )
-    return greeting
+    return message
 
 
 def worker(node_id: str) -> Peer:
@@ -54,18 +54,18 @@ def new_store(clock: Clock, seed: int = 1) -> Store:
     return Store(clock, IdSource(random.Random(seed)), guarded=True)
 
 
-async def leading_seat(
+async def leader_context(
     clock: StoppedClock | None = None,
     quorum: FakeQuorum | None = None,
     settings: ManagerSettings | None = None,
-) -> Seat:
+) -> ManagerContext:
     """Return the context of m1, the leader of a one-node swarm."""
     clock = clock or StoppedClock()
     quorum = quorum or FakeQuorum()
     store = new_store(clock)
     consensus = quorum.member(LEADER, store)
     store.connect(consensus.propose)
-    quorum.lead(LEADER)
+    quorum.set_leader(LEADER)
     rng = random.Random(2)
     await bootstrap_cluster(
         store,
@@ -78,14 +78,14 @@ async def leading_seat(
     )
     neighbours = FakeNeighbours(FakeGossip(clock), LEADER, f"{LEADER}:7947")
     settings = settings or ManagerSettings()
-    return Seat(store, consensus, clock, IdSource(rng), rng, neighbours, settings)
+    return ManagerContext(store, consensus, clock, IdSource(rng), rng, neighbours, settings)
 
 
 async def put(store: Store, **rows: Iterable[Any]) -> None:
     """Store objects without validation: `put(store, nodes=[...], tasks=[...])`."""
     async with store.update() as tx:
-        for table, some in rows.items():
-            for row in some:
+        for table, objects in rows.items():
+            for row in objects:
                 getattr(tx, table).create(row)
 
 
@@ -101,7 +101,7 @@ class Sent:
         self.messages.append(copy)
 
 
-def nodes_of(seat: Seat) -> Nodes:
+def nodes_api(ctx: ManagerContext) -> Nodes:
     """Return the node API handlers of a leader."""
-    lead = Lead(seat, loops=())
-    return Nodes(seat, lambda: lead)
+    leader_state = LeaderState(ctx, controllers=())
+    return Nodes(ctx, lambda: leader_state)

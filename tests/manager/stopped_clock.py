@@ -45,7 +45,7 @@ class StoppedClock:
             await settle()
         self._elapsed_s = end_s
 
-    async def oversleep(self, seconds: float) -> None:
+    async def jump(self, seconds: float) -> None:
         """Jump ahead, as if the process was suspended."""
         await settle()
         self._elapsed_s += seconds

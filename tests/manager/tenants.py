@@ -63,8 +63,8 @@ spec:
 
 def manifest(*objects):
     """Return the request for Kubernetes objects, given as text or as dicts."""
-    texts = [one if isinstance(one, str) else yaml.safe_dump(one) for one in objects]
-    return load_objects([("test", "\n---\n".join(texts))]).asked.request()
+    texts = [item if isinstance(item, str) else yaml.safe_dump(item) for item in objects]
+    return load_objects([("test", "\n---\n".join(texts))]).builder.request()
 
 
 def stack(name="a", **objects):

@@ -12,7 +12,7 @@ from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry, AuditOutcome,
 from swarmpy.pb.audit_pb2_grpc import AuditStub
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
 from swarmpy.rpc.call_metadata import KUBERNETES_SOURCE, attached
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.testing import builders
 from tests.manager.tenants import stack, tenants
 from tests.manager.two_managers import control
@@ -23,8 +23,8 @@ METHODS = list(control_pb2.DESCRIPTOR.services_by_name["Control"].methods)
 
 @pytest.fixture
 async def swarm(tmp_path):
-    async with tenants(tmp_path) as made:
-        yield made
+    async with tenants(tmp_path) as fixture:
+        yield fixture
 
 
 async def entries(swarm, **filters):
@@ -32,9 +32,14 @@ async def entries(swarm, **filters):
     found = await swarm.admin.audit_entries(AuditQuery(**filters))
     assert list(found.warnings) == []
     return [
-        (one.user, one.verb, *one.objects, AuditOutcome.Name(one.outcome).rpartition("_")[2])
-        for one in found.entries
-        if "account/a_ed" not in one.objects
+        (
+            entry.user,
+            entry.verb,
+            *entry.objects,
+            AuditOutcome.Name(entry.outcome).rpartition("_")[2],
+        )
+        for entry in found.entries
+        if "account/a_ed" not in entry.objects
     ]
 
 
@@ -70,10 +75,10 @@ async def test_entries_of_all_managers_are_merged_and_a_missing_manager_is_named
         await swarm.admin.scale("b_web", 1)
         query = AuditQuery(verb="scale")
         found = await swarm.admin.audit_entries(query)
-        assert sorted(one.manager_id for one in found.entries) == ["m1", "m2"]
+        assert sorted(entry.manager_id for entry in found.entries) == ["m1", "m2"]
         await swarm.managers.servers["m2"].stop(None)
         found = await control(channel).ListAuditEntries(query)
-    assert [one.manager_id for one in found.entries] == ["m1"]
+    assert [entry.manager_id for entry in found.entries] == ["m1"]
     assert "manager m2: its entries are missing" in found.warnings[0]
 
 
@@ -87,10 +92,10 @@ async def test_an_account_can_neither_read_the_log_nor_hide_from_it(swarm):
     [account] = swarm.store.view.accounts
     for who in (f"account:{account.id}", "worker:w1"):
         async with swarm.managers.channel("m2", who) as channel:
-            with pytest.raises(PermissionDenied), errors_from_the_wire():
+            with pytest.raises(PermissionDenied), convert_grpc_errors():
                 await AuditStub(channel).ReadAuditLog(AuditQuery())
     denied = (await swarm.admin.audit_entries(AuditQuery(outcome=AUDIT_OUTCOME_DENIED))).entries
-    assert [(one.user, one.source) for one in denied] == [
+    assert [(entry.user, entry.source) for entry in denied] == [
         (ED, "127.0.0.1"),
         (ED, "127.0.0.1"),
         ("system:node:w1", "127.0.0.1"),

@@ -13,9 +13,9 @@ from swarmpy.errors import PermissionDenied, Unavailable, WrongState
 from swarmpy.manager.api.auth import Accounts, Tokens
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.auth.credential_check import require_valid
-from swarmpy.manager.auth.join import Enrollment, JoinServer, sign
-from swarmpy.manager.certs.ca_rotation import CaRotationDuty
-from swarmpy.manager.certs.host_certificates import HostCertificates
+from swarmpy.manager.auth.join import Enrollment, JoinServer, sign_node_certificate
+from swarmpy.manager.certs.ca_rotation import CaRotator
+from swarmpy.manager.certs.host_certificates import HostCertificateIssuer
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.dispatcher_pb2 import RenewCertificateRequest, ReportCaRequest
@@ -37,20 +37,20 @@ from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.trust import issuer_of
 from swarmpy.testing import builders
 from tests.daemon.test_renewal import listening
-from tests.manager.one_manager import leading_seat, put, worker
+from tests.manager.one_manager import leader_context, put, worker
 from tests.manager.test_join import NoTransport
 from tests.manager.test_rejoin import expired
 
 
 @pytest.fixture
 async def ctx():
-    made = await leading_seat()
-    await put(made.store, nodes=[builders.node("w1")], accounts=[Account(id="ci")])
-    async with made.store.update() as tx:
+    leader = await leader_context()
+    await put(leader.store, nodes=[builders.node("w1")], accounts=[Account(id="ci")])
+    async with leader.store.update() as tx:
         for node_id in ("m1", "w1"):
             with tx.nodes.edit(node_id) as node:
                 node.description.protocols.extend(to_wire(SUPPORTED))
-    return made
+    return leader
 
 
 async def rotate(ctx, *, pause=False):
@@ -71,7 +71,7 @@ async def report(ctx, *node_ids):
 
 
 async def phase_after_a_new_leader(ctx):
-    running = asyncio.create_task(CaRotationDuty(ctx).run())
+    running = asyncio.create_task(CaRotator(ctx).run())
     await ctx.clock.advance(30)
     running.cancel()
     await asyncio.wait([running])
@@ -81,7 +81,7 @@ async def phase_after_a_new_leader(ctx):
 def identity_now(ctx, node_id="m1", role=NODE_ROLE_MANAGER):
     key_pem, csr_pem = new_key_and_csr()
     roots = trusted_roots(ctx.store.view.cluster)
-    return NodeIdentity.read(sign(ctx, csr_pem, node_id, role), key_pem, roots)
+    return NodeIdentity.read(sign_node_certificate(ctx, csr_pem, node_id, role), key_pem, roots)
 
 
 @contextlib.asynccontextmanager
@@ -100,9 +100,9 @@ async def new_token(ctx):
 async def test_each_phase_waits_for_every_node_and_any_leader_continues(ctx):
     view, old = ctx.store.view, identity_now(ctx)
     await new_token(ctx)
-    shown = await rotate(ctx)
-    assert not shown.ca_rotation.new_key_pem
-    assert (await rotate(ctx)).ca_rotation == shown.ca_rotation
+    started = await rotate(ctx)
+    assert not started.ca_rotation.new_key_pem
+    assert (await rotate(ctx)).ca_rotation == started.ca_rotation
     for phase in (CA_ROTATION_PHASE_TRUST, CA_ROTATION_PHASE_ISSUE, CA_ROTATION_PHASE_RETIRE):
         assert await phase_after_a_new_leader(ctx) == phase
         await report(ctx, "m1")
@@ -111,7 +111,7 @@ async def test_each_phase_waits_for_every_node_and_any_leader_continues(ctx):
         assert len(view.join_tokens) == (phase == CA_ROTATION_PHASE_TRUST)
         await report(ctx, "w1")
     assert not await phase_after_a_new_leader(ctx)
-    assert trusted_roots(view.cluster) == shown.ca_rotation.new_certificate_pem
+    assert trusted_roots(view.cluster) == started.ca_rotation.new_certificate_pem
     assert not (await Clusters(ctx).get_cluster(api.GetClusterRequest())).HasField("ca_rotation")
     peer = peer_of_certificate(read_certificate(old.certificate_pem))
     renewal = RenewCertificateRequest(csr_pem=new_key_and_csr()[1])
@@ -124,14 +124,14 @@ async def test_a_credential_issued_during_the_pause_outlasts_the_rotation(ctx):
     await report(ctx, "m1", "w1")
     assert await phase_after_a_new_leader(ctx) == CA_ROTATION_PHASE_TRUST
     request = api.CertifyAccountRequest(account="ci", csr_pem=new_key_and_csr()[1])
-    answer = await Accounts(ctx).certify_account(request)
-    assert answer.ca_certificate_pem.count(b"BEGIN") == 2
+    response = await Accounts(ctx).certify_account(request)
+    assert response.ca_certificate_pem.count(b"BEGIN") == 2
     await rotate(ctx)
     assert await phase_after_a_new_leader(ctx) == CA_ROTATION_PHASE_ISSUE
     with pytest.raises(WrongState, match="can no longer be paused"):
         await rotate(ctx, pause=True)
     await next_phase(ctx)
-    peer = peer_of_certificate(read_certificate(answer.certificate_pem))
+    peer = peer_of_certificate(read_certificate(response.certificate_pem))
     require_valid(ctx.store.view, peer.certificate)
 
 
@@ -183,7 +183,7 @@ async def test_a_manager_never_signs_itself_back_to_the_old_ca(ctx):
     assert issuer_of(after.certificate_pem) == ctx.store.view.cluster.ca_rotation.new_name
     assert after.ca_certificate_pem == before.ca_certificate_pem
     with pytest.raises(WrongState, match="older than"):
-        sign_from_state((await leading_seat()).store.view, after, ctx.clock.now())
+        sign_from_state((await leader_context()).store.view, after, ctx.clock.now())
 
 
 async def test_ingress_certificates_follow_the_new_ca(ctx):
@@ -191,6 +191,6 @@ async def test_ingress_certificates_follow_the_new_ca(ctx):
     await put(ctx.store, routes=[Route(id="r", spec=spec)])
     rotation = (await rotate(ctx)).ca_rotation
     for issuer in (rotation.old_name, rotation.new_name):
-        await HostCertificates(ctx).look()
+        await HostCertificateIssuer(ctx).run_once()
         assert [issuer_of(row.chain_pem) for row in ctx.store.view.certificates] == [issuer]
         await next_phase(ctx)

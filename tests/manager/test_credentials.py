@@ -17,7 +17,7 @@ from swarmpy.pb.objects_pb2 import Account, Credential
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.rpc.peer import peer_of_certificate
 from swarmpy.security.certificates import new_key_and_csr, read_certificate
-from tests.manager.one_manager import leading_seat, manager_peer, put
+from tests.manager.one_manager import leader_context, manager_peer, put
 
 
 async def set_protocols(ctx, protocols):
@@ -29,10 +29,12 @@ async def set_protocols(ctx, protocols):
 
 @pytest.fixture
 async def ctx():
-    made = await leading_seat()
-    await put(made.store, accounts=[Account(id=name, spec={"name": name}) for name in ("ci", "qa")])
-    await set_protocols(made, to_wire(SUPPORTED))
-    return made
+    leader = await leader_context()
+    await put(
+        leader.store, accounts=[Account(id=name, spec={"name": name}) for name in ("ci", "qa")]
+    )
+    await set_protocols(leader, to_wire(SUPPORTED))
+    return leader
 
 
 def peer_of(pem):
@@ -49,8 +51,10 @@ async def revoke(ctx, **fields):
 
 
 async def listed(ctx):
-    answer = await Accounts(ctx).list_credentials(api.ListCredentialsRequest())
-    return {one.credential.id: bool(one.credential.revoked_at_ms) for one in answer.credentials}
+    response = await Accounts(ctx).list_credentials(api.ListCredentialsRequest())
+    return {
+        entry.credential.id: bool(entry.credential.revoked_at_ms) for entry in response.credentials
+    }
 
 
 async def test_only_the_revoked_credential_is_refused_and_records_expire(ctx):
@@ -65,7 +69,7 @@ async def test_only_the_revoked_credential_is_refused_and_records_expire(ctx):
     await ctx.clock.advance(3601)
     assert await listed(ctx) == {}
     third = await issue(ctx)
-    assert [one.id for one in ctx.store.view.accounts.get("ci").credentials] == [third.serial]
+    assert [entry.id for entry in ctx.store.view.accounts.get("ci").credentials] == [third.serial]
     with pytest.raises(PermissionDenied, match="has expired"):  # on a connection that stayed open
         await while_valid(ctx, first, None, None)
 
@@ -80,30 +84,30 @@ async def test_a_credential_without_a_record_works_until_it_is_revoked(ctx, by_f
         ttl_s=60,
         now_s=ctx.clock.now(),
     )
-    shown = peer_of(pem).certificate
-    require_valid(ctx.store.view, shown)
-    by_serial = {"id": "serial=" + shown.serial.lstrip("0").upper(), "account": "ci"}
+    certificate = peer_of(pem).certificate
+    require_valid(ctx.store.view, certificate)
+    by_serial = {"id": "serial=" + certificate.serial.lstrip("0").upper(), "account": "ci"}
     await revoke(ctx, **({"certificate_pem": pem} if by_file else by_serial))
     with pytest.raises(PermissionDenied):
-        require_valid(ctx.store.view, shown)
+        require_valid(ctx.store.view, certificate)
 
 
 async def test_an_invalid_request_revokes_nothing(ctx):
-    shown = await issue(ctx)
+    certificate = await issue(ctx)
     for fields, error in [
         ({}, InvalidInput),
         ({"id": "xyz"}, InvalidInput),
         ({"id": "f" * 40}, NotFound),
         ({"id": "ffff", "account": "ci"}, NotFound),
-        ({"id": shown.serial, "account": "qa"}, InvalidInput),
+        ({"id": certificate.serial, "account": "qa"}, InvalidInput),
         ({"certificate_pem": b"nonsense"}, InvalidInput),
     ]:
         with pytest.raises(error):
             await revoke(ctx, **fields)
     await set_protocols(ctx, [])
     with pytest.raises(WrongState, match=r"older version.*m1"):
-        await revoke(ctx, id=shown.serial)
-    assert await listed(ctx) == {shown.serial: False}
+        await revoke(ctx, id=certificate.serial)
+    assert await listed(ctx) == {certificate.serial: False}
 
 
 async def test_an_older_follower_does_not_bypass_a_revocation(ctx):

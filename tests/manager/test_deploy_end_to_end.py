@@ -6,7 +6,7 @@ import asyncio
 
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.leader import LOOPS, Lead
+from swarmpy.manager.leader import CONTROLLERS, LeaderState
 from swarmpy.pb.control_pb2 import DeployStackRequest, RemoveStackRequest, ScaleServiceRequest
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -18,7 +18,7 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing import builders
 from tests.manager.fake_agent import FakeAgent, Swarm
-from tests.manager.one_manager import leading_seat, put
+from tests.manager.one_manager import leader_context, put
 from tests.manager.stopped_clock import settle
 
 STACK = StackSpec(
@@ -29,7 +29,7 @@ STACK = StackSpec(
 )
 
 
-class Obedient:
+class InstantAgent:
     """An agent that immediately reports every task as being in its desired state."""
 
     def __init__(self, agent: FakeAgent) -> None:
@@ -38,12 +38,12 @@ class Obedient:
         self._sequence = 0
         self.routes: set[str] = set()
 
-    def obey(self) -> None:
-        for message in self._agent.heard[self._read :]:
-            self._take(message)
-        self._read = len(self._agent.heard)
+    def process(self) -> None:
+        for message in self._agent.received[self._read :]:
+            self._handle(message)
+        self._read = len(self._agent.received)
 
-    def _take(self, message: ManagerMessage) -> None:
+    def _handle(self, message: ManagerMessage) -> None:
         for item in (*message.assignments.items, *message.diff.changed):
             if item.HasField("task"):
                 stops = item.task.desired_state > TASK_STATE_RUNNING
@@ -56,37 +56,37 @@ class Obedient:
         self._agent.report(task_id, state, self._sequence)
 
 
-async def until_quiet(swarm: Swarm, agents: list[Obedient]) -> None:
+async def converge(swarm: Swarm, agents: list[InstantAgent]) -> None:
     for _ in range(20):
         await swarm.clock.advance(0.1)
         await asyncio.sleep(0.002)  # controller requeues use the event loop's time
         for agent in agents:
-            agent.obey()
+            agent.process()
         await settle()
 
 
 async def test_a_stack_is_deployed_scaled_and_fully_removed() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     nodes = ["w1", "w2"]
-    await put(seat.store, nodes=[builders.node(node) for node in nodes])
-    swarm = Swarm(seat, Lead(seat, LOOPS))
-    view = seat.store.view
+    await put(ctx.store, nodes=[builders.node(node) for node in nodes])
+    swarm = Swarm(ctx, LeaderState(ctx, CONTROLLERS))
+    view = ctx.store.view
     try:
-        agents = [Obedient(await swarm.connect(node, cpus=4)) for node in nodes]
-        await Stacks(seat).deploy_stack(DeployStackRequest(spec=STACK))
-        await until_quiet(swarm, agents)
+        agents = [InstantAgent(await swarm.connect(node, cpus=4)) for node in nodes]
+        await Stacks(ctx).deploy_stack(DeployStackRequest(spec=STACK))
+        await converge(swarm, agents)
         running = [task for task in view.tasks if task.status.state == TASK_STATE_RUNNING]
         assert sorted(task.node_id for task in running) == ["w1", "w1", "w2", "w2"]
         (service,) = view.services
         assert all(agent.routes == {service.id} for agent in agents)
 
-        await Services(seat).scale_service(ScaleServiceRequest(service="shop_web", replicas=1))
-        await until_quiet(swarm, agents)
+        await Services(ctx).scale_service(ScaleServiceRequest(service="shop_web", replicas=1))
+        await converge(swarm, agents)
         live = [task for task in view.tasks if task.status.state == TASK_STATE_RUNNING]
         assert len(live) == 1
 
-        await Stacks(seat).remove_stack(RemoveStackRequest(stack="shop"))
-        await until_quiet(swarm, agents)
+        await Stacks(ctx).remove_stack(RemoveStackRequest(stack="shop"))
+        await converge(swarm, agents)
         assert (len(view.tasks), len(view.services), len(view.stacks)) == (0, 0, 0)
     finally:
         await swarm.close()

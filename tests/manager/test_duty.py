@@ -9,18 +9,18 @@ import pytest
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import InvalidInput, SwarmPyError, Unavailable
-from swarmpy.manager.controllers.base import repeat
+from swarmpy.manager.controllers.base import run_periodically
 
 
 async def test_a_failed_step_is_retried() -> None:
-    hindered: Iterator[SwarmPyError] = iter([Unavailable("no leader"), InvalidInput("no key")])
+    errors: Iterator[SwarmPyError] = iter([Unavailable("no leader"), InvalidInput("no key")])
 
-    async def look() -> None:
-        for error in hindered:
+    async def step() -> None:
+        for error in errors:
             raise error
         raise AssertionError("a bug stops the task")
 
     with pytest.raises(AssertionError, match="a bug"):
         async with asyncio.timeout(5):
-            await repeat(look, SystemClock(), 0.0, "step_failed")
-    assert not list(hindered)
+            await run_periodically(step, SystemClock(), 0.0, "step_failed")
+    assert not list(errors)

@@ -6,12 +6,12 @@ from google.protobuf import descriptor_pb2, descriptor_pool
 
 from swarmpy.manager.auth.admission import TABLES
 from swarmpy.manager.auth.exempt import ADMINISTRATORS_ONLY, EXEMPT
-from swarmpy.manager.auth.rbac import NEEDS
+from swarmpy.manager.auth.rbac import REQUIRED_PERMISSIONS
 from swarmpy.manager.auth.rules import COVERED, RULES
 from swarmpy.manager.server import Method
 from swarmpy.pb import control_pb2
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from tests.tidy.test_tree import ROOT
 
 EXEMPTED = [
@@ -28,7 +28,8 @@ def writable_fields(pool=control_pb2.DESCRIPTOR.pool):
     pending = [
         method.input_type
         for method in pool.FindServiceByName("swarmpy.v1.Control").methods
-        if method.name in NEEDS and not Method(method.name, None, False, False, None).only_reads
+        if method.name in REQUIRED_PERMISSIONS
+        and not Method(method.name, None, False, False, None).is_read_only
     ]
     found = set()
     while pending:
@@ -85,6 +86,6 @@ def test_no_handler_opens_a_transaction_that_skips_admission():
     skipping = [
         path.name
         for path in handlers
-        if f"{Editor.__name__}(" in path.read_text() or "store.update(" in path.read_text()
+        if f"{Transaction.__name__}(" in path.read_text() or "store.update(" in path.read_text()
     ]
     assert skipping == [], "use ctx.write or ctx.dry_run"

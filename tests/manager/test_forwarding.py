@@ -28,7 +28,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.dispatcher_pb2 import AgentMessage, LogChunk
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.testing import builders
 from tests.manager.one_manager import AUTHORITY, hello
 from tests.manager.two_managers import control, dispatcher, two_managers
@@ -47,10 +47,10 @@ async def test_a_follower_forwards_a_write_to_the_leader() -> None:
 async def test_the_leaders_errors_are_relayed_unchanged() -> None:
     async with two_managers() as managers, managers.channel("m2") as channel:
         calls = control(channel)
-        with pytest.raises(NotFound, match="missing") as error, errors_from_the_wire():
+        with pytest.raises(NotFound, match="missing") as error, convert_grpc_errors():
             await calls.GetService(GetServiceRequest(service="missing"))
         assert error.value.remedy
-        with pytest.raises(InvalidInput), errors_from_the_wire():
+        with pytest.raises(InvalidInput), convert_grpc_errors():
             await calls.CreateService(CreateServiceRequest())
 
 
@@ -69,20 +69,20 @@ async def test_a_watch_ends_when_leadership_changes() -> None:
     async with two_managers() as managers, managers.channel("m1") as channel:
         batches = control(channel).Watch(WatchRequest())
         assert (await batches.read()).resync
-        managers.quorum.lead("m2")
-        with pytest.raises(NotLeader) as error, errors_from_the_wire():
+        managers.quorum.set_leader("m2")
+        with pytest.raises(NotLeader) as error, convert_grpc_errors():
             await batches.read()
         assert error.value.leader == managers.addresses["m2"]
 
 
 async def test_a_call_waits_for_a_leader() -> None:
     async with two_managers() as managers, managers.channel("m2") as channel:
-        managers.quorum.lead(None)
+        managers.quorum.set_leader(None)
         async with asyncio.TaskGroup() as group:
             call = group.create_task(_create(channel))
             await asyncio.sleep(0.2)
             assert not call.done()
-            managers.quorum.lead("m1")
+            managers.quorum.set_leader("m1")
 
 
 async def _create(channel: grpc.aio.Channel) -> None:
@@ -92,16 +92,16 @@ async def _create(channel: grpc.aio.Channel) -> None:
 async def test_without_a_leader_a_call_times_out_and_counts_reachable_managers() -> None:
     settings = ManagerSettings(leader_wait_s=0.2)
     async with two_managers(settings) as managers, managers.channel("m2") as channel:
-        managers.quorum.lead(None)
+        managers.quorum.set_leader(None)
         managers.quorum.unreachable = {"m1"}
-        with pytest.raises(NoLeader, match="1 of 2 managers are reachable"), errors_from_the_wire():
+        with pytest.raises(NoLeader, match="1 of 2 managers are reachable"), convert_grpc_errors():
             await control(channel).ListNodes(ListNodesRequest())
 
 
 async def test_a_call_that_was_forwarded_is_never_forwarded_again() -> None:
     async with two_managers() as managers, managers.channel("m2") as channel:
         marked = (("swarmpy-forwarded-by", "m1"),)
-        with pytest.raises(NotLeader) as error, errors_from_the_wire():
+        with pytest.raises(NotLeader) as error, convert_grpc_errors():
             await control(channel).ListNodes(ListNodesRequest(), metadata=marked)
         assert error.value.leader == managers.addresses["m1"]
 
@@ -114,7 +114,7 @@ async def test_a_call_finds_the_new_leader_when_the_old_one_is_gone() -> None:
 
         async def elect() -> None:
             await asyncio.sleep(0.3)
-            managers.quorum.lead("m2")
+            managers.quorum.set_leader("m2")
 
         async with asyncio.TaskGroup() as group:
             group.create_task(elect())
@@ -125,7 +125,7 @@ async def test_a_call_finds_the_new_leader_when_the_old_one_is_gone() -> None:
 async def test_an_unknown_outcome_is_relayed_by_the_follower() -> None:
     async with two_managers() as managers, managers.channel("m2") as channel:
         managers.quorum.failing = True
-        with pytest.raises(OutcomeUnknown), errors_from_the_wire():
+        with pytest.raises(OutcomeUnknown), convert_grpc_errors():
             await control(channel).CreateService(CREATE)
 
 
@@ -133,9 +133,9 @@ async def test_a_pending_write_is_not_retried_when_leadership_is_lost() -> None:
     async with two_managers() as managers, managers.channel("m1") as channel:
         managers.quorum.proposing = asyncio.Event()
         async with asyncio.TaskGroup() as group:
-            call = group.create_task(_create_in_doubt(channel))
+            call = group.create_task(_create_with_unknown_outcome(channel))
             await asyncio.sleep(0.1)
-            managers.quorum.lead("m2")
+            managers.quorum.set_leader("m2")
             await asyncio.sleep(0.1)
             assert not call.done(), "only the Raft log can tell the outcome"
             managers.quorum.proposing.set()
@@ -145,17 +145,17 @@ async def test_a_pending_write_is_not_retried_when_leadership_is_lost() -> None:
 async def test_a_follower_that_stops_does_not_report_a_forwarded_write_as_done() -> None:
     async with two_managers() as managers, managers.channel("m2") as channel:
         managers.quorum.proposing = asyncio.Event()
-        gate = managers.managers["m2"]._gate
+        forwarder = managers.managers["m2"]._forwarder
         async with asyncio.TaskGroup() as group:
-            group.create_task(_create_in_doubt(channel))
+            group.create_task(_create_with_unknown_outcome(channel))
             while not managers.stores["m1"].is_writing:
                 await asyncio.sleep(0.01)
-            await gate.close()
+            await forwarder.close()
         managers.quorum.proposing.set()
 
 
-async def _create_in_doubt(channel: grpc.aio.Channel) -> None:
-    with pytest.raises(OutcomeUnknown), errors_from_the_wire():
+async def _create_with_unknown_outcome(channel: grpc.aio.Channel) -> None:
+    with pytest.raises(OutcomeUnknown), convert_grpc_errors():
         await control(channel).CreateService(CREATE)
 
 
@@ -166,7 +166,7 @@ async def _create_in_doubt(channel: grpc.aio.Channel) -> None:
 async def test_a_non_manager_is_denied_before_forwarding(at: str, who: str) -> None:
     async with two_managers() as managers, managers.channel(at, who) as channel:
         request = CreateTokenRequest(role=NODE_ROLE_WORKER)
-        with pytest.raises(PermissionDenied) as error, errors_from_the_wire():
+        with pytest.raises(PermissionDenied) as error, convert_grpc_errors():
             await control(channel).CreateToken(request)
         assert "promote" in error.value.remedy
         assert len(managers.stores["m1"].view.join_tokens) == 0
@@ -180,22 +180,22 @@ async def test_an_agent_opens_a_session_with_the_leader() -> None:
         assert welcome.welcome.node_id == "w1"
         assert assignments.HasField("assignments")
         await session.done_writing()
-        await to_its_end(session)
+        await read_to_eof(session)
         assert await session.code() == grpc.StatusCode.OK
 
 
 @pytest.mark.parametrize("at", ["follower", "deposed leader"])
 async def test_a_session_ends_with_the_leaders_address(at: str) -> None:
     async with two_managers() as managers:
-        asked, leader = ("m2", "m1") if at == "follower" else ("m1", "m2")
-        async with managers.channel(asked) as channel:
+        target, leader = ("m2", "m1") if at == "follower" else ("m1", "m2")
+        async with managers.channel(target) as channel:
             session = dispatcher(channel).Session(metadata=(("who", "worker:w1"),))
             if at == "deposed leader":
                 await session.write(AgentMessage(hello=hello("w1")))
                 await session.read()
-                managers.quorum.lead("m2")
-            with pytest.raises(NotLeader) as error, errors_from_the_wire():
-                await to_its_end(session)
+                managers.quorum.set_leader("m2")
+            with pytest.raises(NotLeader) as error, convert_grpc_errors():
+                await read_to_eof(session)
             assert error.value.leader == managers.addresses[leader]
 
 
@@ -203,7 +203,7 @@ async def test_unrequested_logs_are_rejected_immediately() -> None:
     async with two_managers() as managers, managers.channel("m1") as channel:
         publish = dispatcher(channel).PublishLogs(metadata=(("who", "worker:w1"),))
         await publish.write(LogChunk(request_id="unknown"))
-        with pytest.raises(NotFound), errors_from_the_wire():
+        with pytest.raises(NotFound), convert_grpc_errors():
             await publish
 
 
@@ -225,15 +225,15 @@ async def test_forwarded_calls_end_when_their_leader_is_deposed_and_unreachable(
     async with two_managers() as managers, managers.channel("m2") as channel:
         managers.quorum.proposing = asyncio.Event()  # m1 never responds
         async with asyncio.timeout(20), asyncio.TaskGroup() as group:
-            call = group.create_task(_create_in_doubt(channel))
+            call = group.create_task(_create_with_unknown_outcome(channel))
             await asyncio.sleep(0.3)
-            managers.quorum.lead("m2")
+            managers.quorum.set_leader("m2")
             await asyncio.sleep(1.5)
             assert not call.done(), "a deposed leader that is still reachable reports the outcome"
             managers.quorum.unreachable = {"m1"}
         assert len(managers.stores["m2"].view.services) == 0, "the write was not repeated"
 
 
-async def to_its_end(call: Any) -> None:
+async def read_to_eof(call: Any) -> None:
     while await call.read() is not grpc.aio.EOF:  # type: ignore[attr-defined]
         pass

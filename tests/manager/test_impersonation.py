@@ -9,7 +9,7 @@ from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, attached
 from tests.manager.tenants import stack, tenants
 
-ED, NOBODY = "system:serviceaccount:a:ed", "system:serviceaccount:a:unknown"
+ED, UNKNOWN_USER = "system:serviceaccount:a:ed", "system:serviceaccount:a:unknown"
 SECRETS = AccessQuestion(verb="get", resource="secrets", namespace="a")
 
 
@@ -26,9 +26,9 @@ async def set_leader_versions(swarm, protocols):
 
 @pytest.fixture
 async def swarm():
-    async with tenants() as made:
-        await set_leader_versions(made, to_wire(SUPPORTED))
-        yield made
+    async with tenants() as fixture:
+        await set_leader_versions(fixture, to_wire(SUPPORTED))
+        yield fixture
 
 
 async def allow_impersonating(swarm, resource, *names):
@@ -40,9 +40,9 @@ async def allow_impersonating(swarm, resource, *names):
 
 
 async def test_an_administrator_gets_only_the_permissions_of_the_impersonated_user(swarm):
-    with acting_as(NOBODY):
+    with acting_as(UNKNOWN_USER):
         assert not (await swarm.admin.check_access(SECRETS)).allowed
-        with pytest.raises(PermissionDenied, match=f"{NOBODY} may not create configmaps"):
+        with pytest.raises(PermissionDenied, match=f"{UNKNOWN_USER} may not create configmaps"):
             await swarm.admin.apply_objects(stack(configs=[{"name": "a_x"}]))
     with acting_as(ED):
         await swarm.admin.apply_objects(stack(configs=[{"name": "a_x"}]))
@@ -59,7 +59,7 @@ async def test_an_account_needs_the_permission_for_the_user_and_for_each_group(s
     await allow_impersonating(swarm, "users", "alice")
     with acting_as("alice"):
         assert (await swarm.ed.check_access()).user == "alice"
-    for other in (["bob"], [NOBODY], ["alice", "system:masters"]):
+    for other in (["bob"], [UNKNOWN_USER], ["alice", "system:masters"]):
         with acting_as(*other), pytest.raises(PermissionDenied, match="may not impersonate"):
             await swarm.ed.check_access()
     await allow_impersonating(swarm, "groups")
@@ -70,7 +70,7 @@ async def test_an_account_needs_the_permission_for_the_user_and_for_each_group(s
 async def test_checking_another_accounts_access_counts_as_impersonation(swarm):
     await swarm.admin.apply_objects(stack("b", accounts=[{"name": "b_other"}]))
     assert (await swarm.ed.check_access(SECRETS, account=ED)).allowed
-    for other in ("system:serviceaccount:b:other", NOBODY):
+    for other in ("system:serviceaccount:b:other", UNKNOWN_USER):
         with pytest.raises(PermissionDenied, match="may not impersonate"):
             await swarm.ed.check_access(SECRETS, account=other)
 
@@ -83,7 +83,7 @@ async def test_rules_are_listed_for_one_namespace(swarm):
 
 async def test_a_follower_does_not_forward_to_a_leader_that_would_ignore_it(swarm):
     await set_leader_versions(swarm, [])
-    with acting_as(NOBODY), pytest.raises(WrongState, match="older version"):
+    with acting_as(UNKNOWN_USER), pytest.raises(WrongState, match="older version"):
         await swarm.admin.scale("b_web", 0)
 
 

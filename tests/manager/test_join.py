@@ -12,8 +12,8 @@ import pytest
 from swarmpy.errors import InvalidInput, PermissionDenied, TokenRefused, Unavailable, WrongState
 from swarmpy.interfaces import RpcServer
 from swarmpy.manager.api.auth import Tokens
-from swarmpy.manager.auth.join import FAILURES_ALLOWED, Enrollment, JoinServer
-from swarmpy.manager.context import Seat
+from swarmpy.manager.auth.join import MAX_FAILURES, Enrollment, JoinServer
+from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.control_pb2 import CreateTokenRequest
@@ -26,7 +26,7 @@ from swarmpy.security.certificates import new_key_and_csr, read_certificate, sub
 from swarmpy.security.tokens import Token, parse
 from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
-from tests.manager.one_manager import AUTHORITY, leading_seat, manager_peer, put, worker
+from tests.manager.one_manager import AUTHORITY, leader_context, manager_peer, put, worker
 from tests.manager.stopped_clock import StoppedClock
 
 _, CSR_PEM = new_key_and_csr()
@@ -45,10 +45,10 @@ class NoTransport:
 
 
 @dataclass
-class Joining:
+class JoinFixture:
     """A leader and a join token, with helpers to use it."""
 
-    seat: Seat
+    ctx: ManagerContext
     clock: StoppedClock
     token: Token
 
@@ -57,67 +57,69 @@ class Joining:
             token_id=self.token.token_id,
             secret=self.token.secret,
             csr_pem=CSR_PEM,
-            now_ms=self.seat.now_ms,
+            now_ms=self.ctx.now_ms,
         )
         request.MergeFrom(JoinRequest(**changes))  # type: ignore[arg-type]
         return request
 
     async def join(self, **changes: object) -> JoinResponse:
-        return await Enrollment(self.seat).admit(self.request(**changes))
+        return await Enrollment(self.ctx).admit(self.request(**changes))
 
     def uses_left(self) -> int:
-        return self.seat.store.view.join_tokens.get(self.token.token_id).uses_left
+        return self.ctx.store.view.join_tokens.get(self.token.token_id).uses_left
 
 
-async def joining(role: NodeRole.ValueType = NODE_ROLE_WORKER, uses: int = 1) -> Joining:
+async def new_join_fixture(
+    role: NodeRole.ValueType = NODE_ROLE_WORKER, uses: int = 1
+) -> JoinFixture:
     clock = StoppedClock()
-    seat = await leading_seat(clock)
-    made = await Tokens(seat).create_token(CreateTokenRequest(role=role, uses=uses))
-    return Joining(seat, clock, parse(made.secret))
+    ctx = await leader_context(clock)
+    created = await Tokens(ctx).create_token(CreateTokenRequest(role=role, uses=uses))
+    return JoinFixture(ctx, clock, parse(created.secret))
 
 
 async def test_a_valid_token_creates_a_node_and_returns_a_certificate() -> None:
-    one = await joining()
-    response = await one.join()
+    fixture = await new_join_fixture()
+    response = await fixture.join()
     subject = subject_of(read_certificate(response.certificate_pem))
     assert (subject.node_id, subject.cluster_id) == (response.node_id, "c1")
     assert subject.role == response.role == NODE_ROLE_WORKER
     assert list(response.api_addresses) == ["m1:2378"]
     assert not response.members, "only managers need to know the quorum"
-    node = one.seat.store.view.nodes.get(response.node_id)
+    node = fixture.ctx.store.view.nodes.get(response.node_id)
     assert (node.status.state, node.spec.role) == (NODE_STATE_UNKNOWN, NODE_ROLE_WORKER)
-    assert one.uses_left() == 0
+    assert fixture.uses_left() == 0
 
 
 async def test_a_manager_token_returns_a_manager_certificate_and_the_quorum_members() -> None:
-    one = await joining(NODE_ROLE_MANAGER)
-    response = await one.join()
+    fixture = await new_join_fixture(NODE_ROLE_MANAGER)
+    response = await fixture.join()
     assert subject_of(read_certificate(response.certificate_pem)).role == NODE_ROLE_MANAGER
     assert [(m.node_id, m.raft_address) for m in response.members] == [("m1", "m1:2377")]
 
 
 async def test_a_token_is_limited_to_its_number_of_uses() -> None:
-    one = await joining(uses=2)
-    first, second = await one.join(), await one.join()
+    fixture = await new_join_fixture(uses=2)
+    first, second = await fixture.join(), await fixture.join()
     assert first.node_id != second.node_id
     with pytest.raises(TokenRefused, match="used up"):
-        await one.join()
+        await fixture.join()
 
 
 async def test_concurrent_joins_cannot_share_the_last_use() -> None:
-    one = await joining()
-    results = await asyncio.gather(*(one.join() for _ in range(5)), return_exceptions=True)
+    fixture = await new_join_fixture()
+    results = await asyncio.gather(*(fixture.join() for _ in range(5)), return_exceptions=True)
     assert sum(isinstance(result, JoinResponse) for result in results) == 1
-    assert len(one.seat.store.view.nodes) == 2
+    assert len(fixture.ctx.store.view.nodes) == 2
 
 
 async def test_an_expired_token_is_refused() -> None:
-    one = await joining()
-    await one.clock.advance(3601)
+    fixture = await new_join_fixture()
+    await fixture.clock.advance(3601)
     with pytest.raises(TokenRefused, match="expired") as refused:
-        await one.join()
+        await fixture.join()
     assert "swarmpy token create" in refused.value.remedy
-    assert one.uses_left() == 1
+    assert fixture.uses_left() == 1
 
 
 @pytest.mark.parametrize(
@@ -126,38 +128,40 @@ async def test_an_expired_token_is_refused() -> None:
 async def test_a_wrong_secret_and_an_unknown_token_give_the_same_error(
     changes: dict[str, object],
 ) -> None:
-    one = await joining()
+    fixture = await new_join_fixture()
     with pytest.raises(TokenRefused, match="unknown or was revoked"):
-        await one.join(**changes)
-    assert one.uses_left() == 1
+        await fixture.join(**changes)
+    assert fixture.uses_left() == 1
 
 
 @pytest.mark.parametrize(("skew_s", "refused"), [(59, False), (61, True), (-61, True)])
 async def test_a_node_with_too_much_clock_skew_is_rejected(skew_s: int, refused: bool) -> None:
-    one = await joining()
-    now_ms = one.seat.now_ms + skew_s * 1000
+    fixture = await new_join_fixture()
+    now_ms = fixture.ctx.now_ms + skew_s * 1000
     if not refused:
-        await one.join(now_ms=now_ms)
+        await fixture.join(now_ms=now_ms)
         return
     with pytest.raises(WrongState, match="clock") as error:
-        await one.join(now_ms=now_ms)
+        await fixture.join(now_ms=now_ms)
     assert "NTP" in error.value.remedy
-    assert one.uses_left() == 1
+    assert fixture.uses_left() == 1
 
 
 async def test_an_invalid_csr_does_not_consume_the_token() -> None:
-    one = await joining()
+    fixture = await new_join_fixture()
     with pytest.raises(InvalidInput):
-        await one.join(csr_pem=b"not a request")
-    assert one.uses_left() == 1
+        await fixture.join(csr_pem=b"not a request")
+    assert fixture.uses_left() == 1
 
 
 # --- on the cluster port
 
 
-async def served(seat: Seat, *requests: JoinRequest) -> tuple[JoinOffer, list[JoinResponse]]:
+async def join_over_sockets(
+    ctx: ManagerContext, *requests: JoinRequest
+) -> tuple[JoinOffer, list[JoinResponse]]:
     """Join over real sockets, one connection per request. Return the offer and the responses."""
-    server = JoinServer(seat, NoTransport())
+    server = JoinServer(ctx, NoTransport())
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -168,50 +172,50 @@ async def served(seat: Seat, *requests: JoinRequest) -> tuple[JoinOffer, list[Jo
 
     listener = await asyncio.start_server(handle, "127.0.0.1", 0)
     port = listener.sockets[0].getsockname()[1]
-    offer, answers = JoinOffer(), []
+    offer, responses = JoinOffer(), []
     async with listener:
         for request in requests:
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
             offer = await read_frame(reader, JoinOffer)
             await write_frame(writer, request)
-            answers.append(await read_frame(reader, JoinResponse))
+            responses.append(await read_frame(reader, JoinResponse))
             writer.close()
             await writer.wait_closed()
-    return offer, answers
+    return offer, responses
 
 
 async def test_the_server_sends_its_ca_before_it_receives_a_secret() -> None:
-    one = await joining()
-    offer, (answer,) = await served(one.seat, one.request())
+    fixture = await new_join_fixture()
+    offer, (response,) = await join_over_sockets(fixture.ctx, fixture.request())
     assert offer.ca_certificate_pem == AUTHORITY.ca_certificate_pem
-    assert not answer.error
-    assert answer.node_id in one.seat.store.view.nodes
+    assert not response.error
+    assert response.node_id in fixture.ctx.store.view.nodes
 
 
 async def test_a_rejection_includes_the_error_class_and_a_remedy() -> None:
-    one = await joining()
-    _, (answer,) = await served(one.seat, one.request(secret=bytes(16)))
-    assert answer.error_class == "TokenRefused"
-    assert answer.remedy
+    fixture = await new_join_fixture()
+    _, (response,) = await join_over_sockets(fixture.ctx, fixture.request(secret=bytes(16)))
+    assert response.error_class == "TokenRefused"
+    assert response.remedy
 
 
 async def test_a_host_with_repeated_failures_is_rate_limited() -> None:
-    one = await joining()
-    bad = one.request(secret=bytes(16))
-    _, answers = await served(one.seat, *[bad] * FAILURES_ALLOWED, one.request())
-    assert answers[-1].error_class == "PermissionDenied"
-    assert one.uses_left() == 1
+    fixture = await new_join_fixture()
+    bad = fixture.request(secret=bytes(16))
+    _, responses = await join_over_sockets(fixture.ctx, *[bad] * MAX_FAILURES, fixture.request())
+    assert responses[-1].error_class == "PermissionDenied"
+    assert fixture.uses_left() == 1
 
 
 async def test_an_idle_connection_times_out() -> None:
-    seat = await leading_seat(settings=ManagerSettings(join_timeout_s=0.05))
+    ctx = await leader_context(settings=ManagerSettings(join_timeout_s=0.05))
     reader = asyncio.StreamReader()
     listener = await asyncio.start_server(lambda r, w: w.close(), "127.0.0.1", 0)
     async with listener:
         port = listener.sockets[0].getsockname()[1]
         _, writer = await asyncio.open_connection("127.0.0.1", port)
         with pytest.raises(Unavailable):
-            await JoinServer(seat, NoTransport()).handle(reader, writer, None)
+            await JoinServer(ctx, NoTransport()).handle(reader, writer, None)
         writer.close()
         await writer.wait_closed()
 
@@ -220,11 +224,11 @@ async def test_an_idle_connection_times_out() -> None:
 
 
 async def test_a_renewed_certificate_has_the_desired_role(swarm: Swarm) -> None:
-    membership = Membership(swarm.seat, lambda: swarm.lead)
+    membership = Membership(swarm.ctx, lambda: swarm.leader_state)
     request = RenewCertificateRequest(csr_pem=CSR_PEM)
     renewed = await membership.renew_certificate(worker("w1"), request)
     assert subject_of(read_certificate(renewed.certificate_pem)).role == NODE_ROLE_WORKER
-    async with swarm.seat.store.update() as tx:
+    async with swarm.ctx.store.update() as tx:
         with tx.nodes.edit("w1") as node:
             node.spec.role = NODE_ROLE_MANAGER
     renewed = await membership.renew_certificate(worker("w1"), request)
@@ -232,7 +236,7 @@ async def test_a_renewed_certificate_has_the_desired_role(swarm: Swarm) -> None:
 
 
 async def test_a_removed_node_gets_no_certificate(swarm: Swarm) -> None:
-    membership = Membership(swarm.seat, lambda: swarm.lead)
+    membership = Membership(swarm.ctx, lambda: swarm.leader_state)
     with pytest.raises(PermissionDenied):
         await membership.renew_certificate(
             worker("stranger"), RenewCertificateRequest(csr_pem=CSR_PEM)
@@ -240,18 +244,18 @@ async def test_a_removed_node_gets_no_certificate(swarm: Swarm) -> None:
 
 
 async def test_a_new_manager_becomes_a_voter(swarm: Swarm) -> None:
-    await put(swarm.seat.store, nodes=[builders.node("m2", role=NODE_ROLE_MANAGER)])
-    membership = Membership(swarm.seat, lambda: swarm.lead)
+    await put(swarm.ctx.store, nodes=[builders.node("m2", role=NODE_ROLE_MANAGER)])
+    membership = Membership(swarm.ctx, lambda: swarm.leader_state)
     status = ManagerStatus(raft_address="m2:2377", api_address="m2:2378")
     for _ in range(2):
         await membership.join_quorum(manager_peer("m2"), JoinQuorumRequest(manager=status))
-    assert swarm.seat.consensus.members()["m2"] == "m2:2377"
-    assert swarm.seat.store.view.nodes.get("m2").manager == status
-    assert swarm.seat.api_addresses() == ["m1:2378", "m2:2378"]
+    assert swarm.ctx.consensus.members()["m2"] == "m2:2377"
+    assert swarm.ctx.store.view.nodes.get("m2").manager == status
+    assert swarm.ctx.api_addresses() == ["m1:2378", "m2:2378"]
 
 
 async def test_a_worker_cannot_join_the_quorum_or_forward_joins(swarm: Swarm) -> None:
-    membership = Membership(swarm.seat, lambda: swarm.lead)
+    membership = Membership(swarm.ctx, lambda: swarm.leader_state)
     status = ManagerStatus(raft_address="w1:2377", api_address="w1:2378")
     with pytest.raises(PermissionDenied):
         await membership.join_quorum(worker("w1"), JoinQuorumRequest(manager=status))

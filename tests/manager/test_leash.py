@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from swarmpy.errors import NotFound, NotLeader, WrongState
-from swarmpy.manager.cancel_scope import Leash, Leashes, until_first_ends
+from swarmpy.manager.cancel_scope import CancelScope, CancelScopeGroup, run_until_first_done
 from tests.manager.stopped_clock import settle
 
 
@@ -16,33 +16,33 @@ async def forever() -> None:
 
 
 async def test_cancel_aborts_the_block_with_the_first_error() -> None:
-    leash = Leash()
+    scope = CancelScope()
 
     async def hold() -> None:
-        async with leash.held():
+        async with scope.enter():
             await forever()
 
     task = asyncio.create_task(hold())
     await settle()
-    leash.pull(NotLeader.ask("m2"))
-    leash.pull(WrongState("too late"))
+    scope.cancel(NotLeader.ask("m2"))
+    scope.cancel(WrongState("too late"))
     with pytest.raises(NotLeader):
         await task
 
 
 async def test_an_already_cancelled_scope_raises_on_entry() -> None:
-    leash = Leash()
-    leash.pull(NotFound("gone"))
+    scope = CancelScope()
+    scope.cancel(NotFound("gone"))
     with pytest.raises(NotFound):
-        async with leash.held():
+        async with scope.enter():
             pytest.fail("the block must not run")
 
 
 async def test_task_cancellation_propagates() -> None:
-    leash = Leash()
+    scope = CancelScope()
 
     async def hold() -> None:
-        async with leash.held():
+        async with scope.enter():
             await forever()
 
     task = asyncio.create_task(hold())
@@ -54,20 +54,20 @@ async def test_task_cancellation_propagates() -> None:
 
 async def test_a_timeout_inside_the_block_propagates() -> None:
     with pytest.raises(TimeoutError):
-        async with Leash().held():
+        async with CancelScope().enter():
             raise TimeoutError
 
 
 async def test_a_group_cancels_current_and_later_scopes() -> None:
-    leashes = Leashes()
+    scopes = CancelScopeGroup()
 
     async def hold() -> None:
-        async with leashes.held():
+        async with scopes.enter():
             await forever()
 
     tasks = [asyncio.create_task(hold()) for _ in range(3)]
     await settle()
-    leashes.pull(NotLeader.ask(""))
+    scopes.cancel(NotLeader.ask(""))
     results = await asyncio.gather(*tasks, hold(), return_exceptions=True)
     assert all(isinstance(result, NotLeader) for result in results)
 
@@ -81,7 +81,7 @@ async def test_the_first_coroutine_to_finish_cancels_the_others() -> None:
         finally:
             cancelled.set()
 
-    await until_first_ends(asyncio.sleep(0), other())
+    await run_until_first_done(asyncio.sleep(0), other())
     assert cancelled.is_set()
 
 
@@ -90,7 +90,7 @@ async def test_the_first_error_is_raised_unwrapped() -> None:
         raise NotFound("gone")
 
     with pytest.raises(NotFound):
-        await until_first_ends(fail(), forever())
+        await run_until_first_done(fail(), forever())
 
 
 async def test_a_bug_is_not_hidden() -> None:
@@ -98,4 +98,4 @@ async def test_a_bug_is_not_hidden() -> None:
         raise ZeroDivisionError
 
     with pytest.raises(ExceptionGroup):
-        await until_first_ends(crash(), forever())
+        await run_until_first_done(crash(), forever())

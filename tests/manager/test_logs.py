@@ -30,7 +30,7 @@ class Publisher:
     request_id: str = ""
     chunks: asyncio.Queue[LogChunk | None] = field(default_factory=asyncio.Queue)
 
-    def begin(self) -> asyncio.Task[None]:
+    def start(self) -> asyncio.Task[None]:
         self.request_id = self.agent.last("logs").id
         self.chunks.put_nowait(LogChunk(request_id=self.request_id))
         return self.swarm.run(self._publish())
@@ -44,7 +44,7 @@ class Publisher:
 
     async def _publish(self) -> None:
         try:
-            await self.swarm.lead.logs.publish(self.agent.peer, self._chunks())
+            await self.swarm.leader_state.logs.publish(self.agent.peer, self._chunks())
         except NotFound:
             return
 
@@ -59,7 +59,7 @@ class Reader:
     def __init__(self, swarm: Swarm, target: str = "web", *, follow: bool = False) -> None:
         self.sent = Sent()
         request = LogsRequest(target=target, options=LogOptions(follow=follow, tail=-1))
-        logs = Logs(swarm.seat, lambda: swarm.lead)
+        logs = Logs(swarm.ctx, lambda: swarm.leader_state)
         self.call = swarm.run(logs.logs(request, self.sent))
 
     def lines(self) -> list[tuple[str, str, str]]:
@@ -77,7 +77,7 @@ class Reader:
 async def web(swarm: Swarm) -> Swarm:
     """Two running tasks, one on each node."""
     await put(
-        swarm.seat.store,
+        swarm.ctx.store,
         services=[WEB],
         tasks=[
             builders.task("t1", of=WEB, slot=1, on="w1", state=TASK_STATE_RUNNING),
@@ -94,7 +94,7 @@ async def test_logs_of_all_nodes_are_merged_and_the_call_ends(web: Swarm) -> Non
     for agent, task_id in zip(agents, ["t1", "t2"], strict=True):
         assert list(agent.last("logs").task_ids) == [task_id]
         publisher = Publisher(web, agent)
-        publisher.begin()
+        publisher.start()
         publisher.line(task_id, "hello")
         publisher.end()
     await settle()
@@ -107,7 +107,7 @@ async def test_a_disconnected_node_causes_only_a_warning(web: Swarm) -> None:
     publisher = Publisher(web, await web.connect("w1"))
     reader = Reader(web)
     await settle()
-    publisher.begin()
+    publisher.start()
     publisher.line("t1", "still here")
     publisher.end()
     await settle()
@@ -122,14 +122,14 @@ async def test_a_node_that_is_unresponsive_for_5_s_causes_a_warning(web: Swarm) 
     silent = await web.connect("w2")
     reader = Reader(web)
     await settle()
-    publisher.begin()
+    publisher.start()
     publisher.end()
     await web.clock.advance(4.9)
     assert not reader.call.done()
     await web.clock.advance(1.2)
     assert reader.call.done()
     assert "no response for 5 s" in reader.warnings()[0]
-    late = Publisher(web, silent).begin()
+    late = Publisher(web, silent).start()
     await settle()
     assert late.done(), "the client is no longer reading"
 
@@ -138,11 +138,11 @@ async def test_an_interrupted_stream_causes_a_warning(web: Swarm) -> None:
     agents = [await web.connect("w1"), await web.connect("w2")]
     reader = Reader(web)
     await settle()
-    broken, whole = (Publisher(web, agent) for agent in agents)
-    call = broken.begin()
-    whole.begin()
+    broken, intact = (Publisher(web, agent) for agent in agents)
+    call = broken.start()
+    intact.start()
     broken.line("t1", "half")
-    whole.end()
+    intact.end()
     await settle()
     call.cancel()
     await settle()
@@ -157,24 +157,24 @@ async def test_following_includes_tasks_that_start_later(web: Swarm) -> None:
     await settle()
     for agent in agents.values():
         publisher = Publisher(web, agent)
-        publisher.begin()
+        publisher.start()
         publisher.end()
     await web.clock.advance(10)
     assert not reader.call.done()
     for agent in agents.values():
-        agent.beat(web.seat.now_ms)
+        agent.heartbeat(web.ctx.now_ms)
     await put(
-        web.seat.store,
+        web.ctx.store,
         tasks=[builders.task("t3", of=WEB, slot=1, on="w1", state=TASK_STATE_RUNNING)],
     )
     await settle()
     later = Publisher(web, agents["w1"])
     assert list(agents["w1"].last("logs").task_ids) == ["t3"]
-    later.begin()
+    later.start()
     later.line("t3", "new")
     await settle()
     assert reader.lines() == [("t3", "w1", "new")]
-    async with web.seat.store.update() as tx:
+    async with web.ctx.store.update() as tx:
         tx.services.delete("s1")
     later.end()
     await settle()
@@ -185,7 +185,7 @@ async def test_following_an_idle_node_causes_no_warning(web: Swarm) -> None:
     publisher = Publisher(web, await web.connect("w1"))
     reader = Reader(web, "t1", follow=True)
     await settle()
-    publisher.begin()
+    publisher.start()
     await web.clock.advance(30)
     publisher.line("t1", "after a while")
     publisher.end()
@@ -196,13 +196,13 @@ async def test_following_an_idle_node_causes_no_warning(web: Swarm) -> None:
 
 
 async def test_only_the_requested_node_may_publish(web: Swarm) -> None:
-    asked = await web.connect("w1")
+    requested = await web.connect("w1")
     reader = Reader(web, "t1")
     await settle()
-    publisher = Publisher(web, asked)
+    publisher = Publisher(web, requested)
     publisher.agent = FakeAgent(worker("w2"))
-    publisher.agent.heard = asked.heard
-    call = publisher.begin()
+    publisher.agent.received = requested.received
+    call = publisher.start()
     publisher.line("t1", "forged")
     await settle()
     assert call.done()
@@ -214,7 +214,7 @@ async def test_lines_of_unrequested_tasks_are_dropped(web: Swarm) -> None:
     publisher = Publisher(web, await web.connect("w1"))
     reader = Reader(web, "t1")
     await settle()
-    publisher.begin()
+    publisher.start()
     publisher.line("t2", "not mine")
     publisher.line("t1", "mine")
     publisher.end()
@@ -226,7 +226,7 @@ async def test_agents_stop_sending_when_the_client_disconnects(web: Swarm) -> No
     publisher = Publisher(web, await web.connect("w1"))
     reader = Reader(web, "t1", follow=True)
     await settle()
-    call = publisher.begin()
+    call = publisher.start()
     await settle()
     reader.call.cancel()
     await settle()
@@ -236,7 +236,7 @@ async def test_agents_stop_sending_when_the_client_disconnects(web: Swarm) -> No
 async def test_a_slow_client_applies_backpressure_to_the_agent(web: Swarm) -> None:
     publisher = Publisher(web, await web.connect("w1"))
     may_read = asyncio.Event()
-    logs = Logs(web.seat, lambda: web.lead)
+    logs = Logs(web.ctx, lambda: web.leader_state)
 
     async def read_slowly(_message: object) -> None:
         await may_read.wait()
@@ -245,7 +245,7 @@ async def test_a_slow_client_applies_backpressure_to_the_agent(web: Swarm) -> No
         logs.logs(LogsRequest(target="t1", options=LogOptions(follow=True)), read_slowly)
     )
     await settle()
-    publisher.begin()
+    publisher.start()
     for number in range(500):
         publisher.line("t1", str(number))
     await settle(2000)
@@ -261,25 +261,29 @@ async def test_a_slow_client_applies_backpressure_to_the_agent(web: Swarm) -> No
 async def advance(swarm: Swarm, agents: list[FakeAgent], seconds: int) -> None:
     for _ in range(seconds):
         for agent in agents:
-            agent.beat(swarm.seat.now_ms)
+            agent.heartbeat(swarm.ctx.now_ms)
         await swarm.clock.advance(1)
 
 
 async def test_a_later_task_is_requested_once_it_has_started_and_from_its_first_line(swarm):
-    await put(swarm.seat.store, services=[WEB])
+    await put(swarm.ctx.store, services=[WEB])
     agent = await swarm.connect("w1")
     request = LogsRequest(target="web", options=LogOptions(follow=True, tail=0))
-    swarm.run(Logs(swarm.seat, lambda: swarm.lead).logs(request, Sent()))
+    swarm.run(Logs(swarm.ctx, lambda: swarm.leader_state).logs(request, Sent()))
     later = builders.task("t1", of=WEB, slot=1, on="w1", state=TASK_STATE_ACCEPTED)
-    await put(swarm.seat.store, tasks=[later])
+    await put(swarm.ctx.store, tasks=[later])
     await settle()
     assert "logs" not in agent.kinds()
-    async with swarm.seat.store.update() as tx:
+    async with swarm.ctx.store.update() as tx:
         with tx.tasks.edit("t1") as task:
             task.status.state = TASK_STATE_COMPLETE
     await settle()
-    asked = agent.last("logs")
-    assert (list(asked.task_ids), asked.options.tail, asked.options.since_ms) == (["t1"], -1, 0)
+    requested = agent.last("logs")
+    assert (list(requested.task_ids), requested.options.tail, requested.options.since_ms) == (
+        ["t1"],
+        -1,
+        0,
+    )
 
 
 async def test_following_resumes_without_duplicates_when_a_node_reconnects(web):
@@ -287,16 +291,16 @@ async def test_following_resumes_without_duplicates_when_a_node_reconnects(web):
     reader = Reader(web, "t1", follow=True)
     await settle()
     first = Publisher(web, agent)
-    call = first.begin()
+    call = first.start()
     first.line("t1", "one")
     await settle()
     call.cancel()
-    agent.hang_up()
+    agent.disconnect()
     await web.clock.advance(2)
     agent = await web.connect("w1")
     await advance(web, [agent], 2)
     second = Publisher(web, agent)
-    second.begin()
+    second.start()
     second.line("t1", "one")
     second.line("t1", "two")
     second.end()
@@ -314,15 +318,15 @@ async def test_following_a_task_of_a_node_that_is_down_ends_with_one_warning(web
 
 
 async def test_tasks_that_start_one_by_one_share_a_few_requests(swarm):
-    await put(swarm.seat.store, services=[WEB])
+    await put(swarm.ctx.store, services=[WEB])
     agent = await swarm.connect("w1")
     Reader(swarm, follow=True)
     requests = []
     for number in range(100):
         task = builders.task(f"t{number}", of=WEB, slot=number, on="w1", state=TASK_STATE_RUNNING)
-        await put(swarm.seat.store, tasks=[task])
+        await put(swarm.ctx.store, tasks=[task])
         await settle()
-        requests.append((agent.last("logs").task_ids, Publisher(swarm, agent).begin()))
+        requests.append((agent.last("logs").task_ids, Publisher(swarm, agent).start()))
         await settle()
     still_open = [task_ids for task_ids, call in requests if not call.done()]
     assert len(still_open) <= 8

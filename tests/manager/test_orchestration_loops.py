@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from swarmpy.core.model.task import is_live
-from swarmpy.manager.controllers.registry import ORCHESTRATION_LOOPS
+from swarmpy.manager.controllers.registry import ORCHESTRATION_CONTROLLERS
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
     AVAILABILITY_DRAIN,
@@ -21,8 +21,8 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing.builders import service_spec, task_spec
 from swarmpy.testing.virtual_loop import run
-from tests.core.orchestrator.test_orchestration import assert_in_order
-from tests.core.toy_world import ToyClock, ToyWorld
+from tests.core.orchestrator.test_orchestration import assert_converged
+from tests.core.toy_world import ToyClock, ToyCluster
 
 
 class LoopClock(ToyClock):
@@ -41,7 +41,7 @@ class LoopClock(ToyClock):
 
 
 @dataclass
-class RacingWorld(ToyWorld):
+class RacingCluster(ToyCluster):
     """A toy cluster whose controllers run as on a leader, over a log with random latency."""
 
     clock: ToyClock = field(default_factory=LoopClock)
@@ -53,12 +53,15 @@ class RacingWorld(ToyWorld):
 
         self.store.connect(propose)
         async with asyncio.TaskGroup() as group:
-            loops = [loop(self.store, self.clock, self.ids) for loop in ORCHESTRATION_LOOPS]
-            running = [group.create_task(loop.run()) for loop in loops]
+            controllers = [
+                controller(self.store, self.clock, self.ids)
+                for controller in ORCHESTRATION_CONTROLLERS
+            ]
+            running = [group.create_task(controller.run()) for controller in controllers]
             running.append(group.create_task(self._agents()))
             await script
-            for one in running:
-                one.cancel()
+            for running_task in running:
+                running_task.cancel()
 
     async def _agents(self) -> None:
         while True:
@@ -67,42 +70,42 @@ class RacingWorld(ToyWorld):
 
 
 async def race(rng: random.Random) -> None:
-    world = RacingWorld()
+    cluster = RacingCluster()
     spec = service_spec("web", replicas=4, task=task_spec("web:1"))
     spec.update.parallelism = 2
     spec.update.failure_action = FAILURE_ACTION_CONTINUE
 
-    def shake() -> None:
+    def random_change() -> None:
         match rng.choice(["kill", "scale", "update", "crash", "drain"]):
-            case "kill" if running := world.running():
-                world.kill(rng.choice(running))
+            case "kill" if running := cluster.running():
+                cluster.kill(rng.choice(running))
             case "scale":
                 spec.replicated.replicas = rng.randint(0, 6)
-                world.deploy(spec)
+                cluster.deploy(spec)
             case "update":
                 spec.task.containers[0].image = f"web:{rng.randint(1, 3)}"
                 spec.update.order = rng.choice([UPDATE_ORDER_STOP_FIRST, UPDATE_ORDER_START_FIRST])
-                world.deploy(spec)
+                cluster.deploy(spec)
             case "crash":
-                world.crash("n1")
+                cluster.crash("n1")
             case "drain":
-                with world.node("n2") as row:
+                with cluster.node("n2") as row:
                     row.spec.availability = AVAILABILITY_DRAIN
             case _:
-                world.revive("n1")
-                with world.node("n2") as row:
+                cluster.revive("n1")
+                with cluster.node("n2") as row:
                     row.spec.availability = AVAILABILITY_ACTIVE
 
     async def script() -> None:
-        world.deploy(spec)
+        cluster.deploy(spec)
         for _ in range(12):
             await asyncio.sleep(rng.choice([0.002, 0.02, 0.3, 2.0]))
-            shake()
+            random_change()
         await asyncio.sleep(120)
 
-    await world.run_for(rng, script())
-    assert_in_order(world, spec.replicated.replicas)
-    assert set(world.images()) <= {spec.task.containers[0].image}
+    await cluster.run_for(rng, script())
+    assert_converged(cluster, spec.replicated.replicas)
+    assert set(cluster.images()) <= {spec.task.containers[0].image}
 
 
 @pytest.mark.parametrize("seed", range(25))
@@ -110,26 +113,26 @@ def test_the_service_converges_in_any_commit_order(seed: int) -> None:
     run(race, seed)
 
 
-async def come_and_go(rng: random.Random) -> None:
-    world = RacingWorld()
+async def create_and_remove(rng: random.Random) -> None:
+    cluster = RacingCluster()
     spec = service_spec("web", replicas=4, task=task_spec("web:1"))
 
     async def script() -> None:
         for _ in range(10):
-            if world.view.services.find("s1") is None:
-                world.deploy(spec)
+            if cluster.view.services.find("s1") is None:
+                cluster.deploy(spec)
             await asyncio.sleep(rng.choice([0, 0.003, 0.02, 0.2]))
-            if world.view.services.find("s1") is not None:
-                world.remove()
+            if cluster.view.services.find("s1") is not None:
+                cluster.remove()
             await asyncio.sleep(rng.choice([0.003, 0.1, 1]))
         await asyncio.sleep(10)
 
-    await world.run_for(rng, script())
-    assert not list(world.view.services)
-    assert not [task for task in world.view.tasks if is_live(task)]
-    assert not list(world.view.tasks)
+    await cluster.run_for(rng, script())
+    assert not list(cluster.view.services)
+    assert not [task for task in cluster.view.tasks if is_live(task)]
+    assert not list(cluster.view.tasks)
 
 
 @pytest.mark.parametrize("seed", range(10))
 def test_repeated_creation_and_removal_leaves_no_tasks(seed: int) -> None:
-    run(come_and_go, seed)
+    run(create_and_remove, seed)

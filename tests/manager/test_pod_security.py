@@ -22,8 +22,8 @@ BIND = {"name": "a_root", "options": {"type": "none", "o": "bind", "device": "/"
 
 @pytest.fixture
 async def swarm():
-    async with tenants() as made:
-        yield made
+    async with tenants() as fixture:
+        yield fixture
 
 
 async def warnings_of(call):
@@ -142,8 +142,8 @@ async def test_an_account_cannot_label_its_way_around_the_default(swarm):
     await swarm.admin.update_cluster(ClusterSpec(default_pod_security="baseline"))
     with pytest.raises(PermissionDenied, match="weaken"):
         await swarm.ed.apply_objects(namespace("new", {ENFORCE_LABEL: "privileged"}))
-    answer = await swarm.ed.apply_objects(namespace("new", {ENFORCE_LABEL: "restricted"}))
-    assert answer.changes[0].action == "created"
+    response = await swarm.ed.apply_objects(namespace("new", {ENFORCE_LABEL: "restricted"}))
+    assert response.changes[0].action == "created"
 
 
 async def test_labels_that_are_not_implemented_are_refused_or_warned_about(swarm):

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.errors import WrongState
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.quorum import QuorumDuty, survives
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.quorum import QuorumReconciler, keeps_quorum
 from swarmpy.pb.control_pb2 import RemoveNodeRequest, UpdateNodeRequest
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
@@ -16,24 +16,24 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing import builders
 from tests.manager.fake_quorum import FakeQuorum
-from tests.manager.one_manager import leading_seat, new_store, nodes_of, put
+from tests.manager.one_manager import leader_context, new_store, nodes_api, put
 
 
-async def of_managers(count: int) -> tuple[Seat, FakeQuorum]:
+async def with_managers(count: int) -> tuple[ManagerContext, FakeQuorum]:
     quorum = FakeQuorum()
-    seat = await leading_seat(quorum=quorum)
+    ctx = await leader_context(quorum=quorum)
     for number in range(2, count + 1):
         node = builders.node(f"m{number}", role=NODE_ROLE_MANAGER)
         node.manager.raft_address = f"m{number}:2377"
         node.manager.api_address = f"m{number}:2378"
-        await put(seat.store, nodes=[node])
-        quorum.member(node.id, new_store(seat.clock))
-    return seat, quorum
+        await put(ctx.store, nodes=[node])
+        quorum.member(node.id, new_store(ctx.clock))
+    return ctx, quorum
 
 
-async def demote(seat: Seat, node_id: str) -> None:
+async def demote(ctx: ManagerContext, node_id: str) -> None:
     request = UpdateNodeRequest(node=node_id, role=NODE_ROLE_WORKER)
-    await nodes_of(seat).update_node(request)
+    await nodes_api(ctx).update_node(request)
 
 
 @pytest.mark.parametrize(
@@ -51,75 +51,75 @@ async def demote(seat: Seat, node_id: str) -> None:
 def test_quorum_is_kept_while_a_majority_of_the_rest_is_reachable(
     members: str, reachable: str, removed: str, expected: bool
 ) -> None:
-    assert survives(members, reachable, removed) == expected
+    assert keeps_quorum(members, reachable, removed) == expected
 
 
 async def test_a_demoted_manager_leaves_the_quorum_first() -> None:
-    seat, quorum = await of_managers(3)
-    await demote(seat, "m3")
+    ctx, quorum = await with_managers(3)
+    await demote(ctx, "m3")
     assert "m3" in quorum.addresses
-    await QuorumDuty(seat).look()
+    await QuorumReconciler(ctx).run_once()
     assert "m3" not in quorum.addresses
-    node = seat.store.view.nodes.get("m3")
+    node = ctx.store.view.nodes.get("m3")
     assert not node.HasField("manager")
     assert node.role == NODE_ROLE_MANAGER, "until it has another certificate"
 
 
 async def test_a_demoted_leader_transfers_leadership_before_it_is_removed() -> None:
-    seat, quorum = await of_managers(3)
-    await demote(seat, "m1")
-    await QuorumDuty(seat).look()
+    ctx, quorum = await with_managers(3)
+    await demote(ctx, "m1")
+    await QuorumReconciler(ctx).run_once()
     assert quorum.leader_id == "m2"
     assert "m1" in quorum.addresses
 
 
 async def test_the_last_manager_cannot_be_demoted() -> None:
-    seat, _ = await of_managers(1)
+    ctx, _ = await with_managers(1)
     with pytest.raises(WrongState, match="last manager") as refused:
-        await demote(seat, "m1")
+        await demote(ctx, "m1")
     assert "promote" in refused.value.remedy
 
 
 async def test_a_demotion_that_would_lose_the_quorum_is_refused() -> None:
-    seat, quorum = await of_managers(3)
+    ctx, quorum = await with_managers(3)
     quorum.unreachable = {"m3"}
     with pytest.raises(WrongState, match="1 of 2 managers are reachable"):
-        await demote(seat, "m2")
-    await demote(seat, "m3")
+        await demote(ctx, "m2")
+    await demote(ctx, "m3")
 
 
 async def test_pending_demotions_are_counted() -> None:
-    seat, quorum = await of_managers(3)
-    await demote(seat, "m2")
-    await demote(seat, "m3")
+    ctx, quorum = await with_managers(3)
+    await demote(ctx, "m2")
+    await demote(ctx, "m3")
     with pytest.raises(WrongState):
-        await demote(seat, "m1")
+        await demote(ctx, "m1")
     for _ in range(2):
-        await QuorumDuty(seat).look()
+        await QuorumReconciler(ctx).run_once()
     assert set(quorum.addresses) == {"m1"}
 
 
 async def test_a_member_is_not_removed_if_the_rest_would_have_no_quorum() -> None:
-    seat, quorum = await of_managers(3)
-    await demote(seat, "m2")
+    ctx, quorum = await with_managers(3)
+    await demote(ctx, "m2")
     quorum.unreachable = {"m3"}
-    await QuorumDuty(seat).look()
+    await QuorumReconciler(ctx).run_once()
     assert "m2" in quorum.addresses
     quorum.unreachable = set()
-    await QuorumDuty(seat).look()
+    await QuorumReconciler(ctx).run_once()
     assert "m2" not in quorum.addresses
 
 
 async def test_a_manager_is_demoted_before_it_is_removed() -> None:
-    seat, _ = await of_managers(3)
+    ctx, _ = await with_managers(3)
     request = RemoveNodeRequest(node="m3", force=True)
     with pytest.raises(WrongState, match="manager") as refused:
-        await nodes_of(seat).remove_node(request)
+        await nodes_api(ctx).remove_node(request)
     assert "demote" in refused.value.remedy
-    await demote(seat, "m3")
-    await QuorumDuty(seat).look()
-    await nodes_of(seat).remove_node(request)
-    assert "m3" not in seat.store.view.nodes
+    await demote(ctx, "m3")
+    await QuorumReconciler(ctx).run_once()
+    await nodes_api(ctx).remove_node(request)
+    assert "m3" not in ctx.store.view.nodes
 
 
 @pytest.mark.parametrize(
@@ -134,14 +134,14 @@ async def test_a_manager_is_demoted_before_it_is_removed() -> None:
 async def test_a_node_is_removed_when_it_is_down_or_by_force(
     state: int, force: bool, is_removed: bool
 ) -> None:
-    seat, _ = await of_managers(1)
-    await put(seat.store, nodes=[builders.node("w1", state=state)])  # type: ignore[arg-type]
+    ctx, _ = await with_managers(1)
+    await put(ctx.store, nodes=[builders.node("w1", state=state)])  # type: ignore[arg-type]
     request = RemoveNodeRequest(node="w1", force=force)
     if is_removed:
-        await nodes_of(seat).remove_node(request)
-        assert "w1" not in seat.store.view.nodes
-        assert seat.store.view.events.by("object_id", "w1")[-1].reason == "NodeRemoved"
-        assert list(seat.store.view.cluster.removed_node_ids) == ["w1"]
+        await nodes_api(ctx).remove_node(request)
+        assert "w1" not in ctx.store.view.nodes
+        assert ctx.store.view.events.by("object_id", "w1")[-1].reason == "NodeRemoved"
+        assert list(ctx.store.view.cluster.removed_node_ids) == ["w1"]
     else:
         with pytest.raises(WrongState, match="not down"):
-            await nodes_of(seat).remove_node(request)
+            await nodes_api(ctx).remove_node(request)

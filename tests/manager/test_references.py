@@ -18,9 +18,9 @@ LATER = {"optional": True, "on_change": FILE_CHANGE_LIVE}
 
 @pytest.fixture
 async def swarm():
-    async with tenants() as made:
-        await made.admin.apply_objects(stack("priv", networks=[{"name": "priv_default"}]))
-        yield made
+    async with tenants() as fixture:
+        await fixture.admin.apply_objects(stack("priv", networks=[{"name": "priv_default"}]))
+        yield fixture
 
 
 def service(name="a_x", *, task=None, spec=None, **container):
@@ -175,8 +175,8 @@ async def test_references_within_the_same_namespace_are_allowed(swarm):
         route("a.test", path="/more", name="second"),
         route("*.a.test", name="wild"),
     ):
-        answer = await swarm.ed.apply_objects(request)
-        assert {change.action for change in answer.changes} == {"created"}
+        response = await swarm.ed.apply_objects(request)
+        assert {change.action for change in response.changes} == {"created"}
     with pytest.raises(NotFound, match="secret 'a_db_typo' not found"):
         await swarm.ed.apply_objects(workload(**secret(name="a_db_typo")))
 
@@ -259,7 +259,7 @@ async def test_one_of_two_concurrent_claims_is_denied(swarm):
     await swarm.bind("edit", "priv")
     claims = (swarm.ed.apply_objects(route("new.test", of=of)) for of in ("a", "priv"))
     results = await asyncio.gather(*claims, return_exceptions=True)
-    assert sum(isinstance(one, PermissionDenied) for one in results) == 1
+    assert sum(isinstance(result, PermissionDenied) for result in results) == 1
 
 
 async def test_names_under_the_prefix_of_another_namespace_are_refused(swarm):

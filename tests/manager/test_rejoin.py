@@ -9,7 +9,7 @@ from swarmpy.daemon.keys.self_signing import sign_from_state
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, TokenRefused, WrongState
 from swarmpy.manager.api.auth import Tokens
 from swarmpy.manager.api.cluster import Clusters
-from swarmpy.manager.auth.join import FAILURES_ALLOWED, Enrollment
+from swarmpy.manager.auth.join import MAX_FAILURES, Enrollment
 from swarmpy.pb.control_pb2 import CreateTokenRequest, UpdateClusterRequest
 from swarmpy.pb.join_pb2 import JoinRequest
 from swarmpy.pb.specs_pb2 import ClusterSpec
@@ -19,9 +19,9 @@ from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.possession import sign_request
 from swarmpy.security.tokens import parse
 from swarmpy.testing import builders
-from tests.manager.one_manager import AUTHORITY, leading_seat, put
+from tests.manager.one_manager import AUTHORITY, leader_context, put
 from tests.manager.stopped_clock import EPOCH_S
-from tests.manager.test_join import served
+from tests.manager.test_join import join_over_sockets
 
 DAY_S = 86400
 _, CSR_PEM = new_key_and_csr()
@@ -48,14 +48,14 @@ def request(identity, token=None):
 
 
 async def swarm_with_workers():
-    seat = await leading_seat()
-    await put(seat.store, nodes=[builders.node("w1"), builders.node("w2")])
-    return seat
+    ctx = await leader_context()
+    await put(ctx.store, nodes=[builders.node("w1"), builders.node("w2")])
+    return ctx
 
 
-async def token_for(seat, node=""):
+async def token_for(ctx, node=""):
     wanted = CreateTokenRequest(role=NODE_ROLE_WORKER, node=node)
-    return parse((await Tokens(seat).create_token(wanted)).secret)
+    return parse((await Tokens(ctx).create_token(wanted)).secret)
 
 
 @pytest.mark.parametrize(
@@ -70,11 +70,11 @@ async def token_for(seat, node=""):
     ],
 )
 async def test_a_member_renews_within_the_grace_period(grace_days, late_days, renewed):
-    seat = await swarm_with_workers()
+    ctx = await swarm_with_workers()
     if grace_days is not None:
         settings = ClusterSpec(node_certificate_grace_s=grace_days * DAY_S)
-        await Clusters(seat).update_cluster(UpdateClusterRequest(settings=settings))
-    renewal = Enrollment(seat).admit(request(expired(days=late_days)))
+        await Clusters(ctx).update_cluster(UpdateClusterRequest(settings=settings))
+    renewal = Enrollment(ctx).admit(request(expired(days=late_days)))
     if renewed:
         certificate = read_certificate((await renewal).certificate_pem)
         assert subject_of(certificate).node_id == "w1"
@@ -83,7 +83,7 @@ async def test_a_member_renews_within_the_grace_period(grace_days, late_days, re
         with pytest.raises(PermissionDenied, match="grace period") as refused:
             await renewal
         assert "swarmpy token create --node w1" in refused.value.remedy
-    assert len(seat.store.view.nodes) == 3
+    assert len(ctx.store.view.nodes) == 3
 
 
 @pytest.mark.parametrize("grace_s", [-1, float("nan"), 1e12])
@@ -93,8 +93,8 @@ def test_an_impossible_grace_period_is_refused(grace_s):
 
 
 async def test_the_role_comes_from_the_store():
-    seat = await swarm_with_workers()
-    response = await Enrollment(seat).admit(request(expired(role=NODE_ROLE_MANAGER)))
+    ctx = await swarm_with_workers()
+    response = await Enrollment(ctx).admit(request(expired(role=NODE_ROLE_MANAGER)))
     assert subject_of(read_certificate(response.certificate_pem)).role == NODE_ROLE_WORKER
 
 
@@ -129,41 +129,41 @@ async def test_the_certificate_alone_proves_nothing(change):
 
 
 async def test_a_node_token_restores_its_node_once():
-    seat = await swarm_with_workers()
-    late = request(expired(days=400), await token_for(seat, "w1"))
-    assert (await Enrollment(seat).admit(late)).node_id == "w1"
-    assert len(seat.store.view.nodes) == 3
+    ctx = await swarm_with_workers()
+    late = request(expired(days=400), await token_for(ctx, "w1"))
+    assert (await Enrollment(ctx).admit(late)).node_id == "w1"
+    assert len(ctx.store.view.nodes) == 3
     with pytest.raises(TokenRefused, match="used up"):
-        await Enrollment(seat).admit(late)
+        await Enrollment(ctx).admit(late)
 
 
 async def test_join_and_rejoin_tokens_are_not_interchangeable():
-    seat = await swarm_with_workers()
-    of_node, ordinary = await token_for(seat, "w1"), await token_for(seat)
+    ctx = await swarm_with_workers()
+    of_node, ordinary = await token_for(ctx, "w1"), await token_for(ctx)
     new_node = request(expired(), of_node)
     new_node.ClearField("expired_certificate_pem")
     for wrong in (new_node, request(expired("w2"), of_node), request(expired(), ordinary)):
         with pytest.raises(TokenRefused, match="existing"):
-            await Enrollment(seat).admit(wrong)
-    assert [token.uses_left for token in seat.store.view.join_tokens] == [1, 1]
+            await Enrollment(ctx).admit(wrong)
+    assert [token.uses_left for token in ctx.store.view.join_tokens] == [1, 1]
 
 
 async def test_a_node_token_does_not_restore_a_removed_node():
-    seat = await swarm_with_workers()
-    token = await token_for(seat, "w1")
-    await seat.write(lambda tx: tx.nodes.delete("w1"))
+    ctx = await swarm_with_workers()
+    token = await token_for(ctx, "w1")
+    await ctx.write(lambda tx: tx.nodes.delete("w1"))
     with pytest.raises(PermissionDenied, match="no longer a member"):
-        await Enrollment(seat).admit(request(expired(), token))
+        await Enrollment(ctx).admit(request(expired(), token))
     with pytest.raises(NotFound):
-        await token_for(seat, "w1")
+        await token_for(ctx, "w1")
 
 
 async def test_refused_renewals_do_not_lock_out_the_rejoin():
-    seat, late = await swarm_with_workers(), expired(days=400)
-    refused = [request(late)] * (FAILURES_ALLOWED + 1)
-    _, answers = await served(seat, *refused, request(late, await token_for(seat, "w1")))
-    assert all("grace period" in answer.error for answer in answers[:-1])
-    assert answers[-1].node_id == "w1"
+    ctx, late = await swarm_with_workers(), expired(days=400)
+    refused = [request(late)] * (MAX_FAILURES + 1)
+    _, responses = await join_over_sockets(ctx, *refused, request(late, await token_for(ctx, "w1")))
+    assert all("grace period" in reply.error for reply in responses[:-1])
+    assert responses[-1].node_id == "w1"
 
 
 async def test_only_a_node_stored_as_a_manager_signs_its_own_certificate():

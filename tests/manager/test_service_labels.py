@@ -6,18 +6,18 @@ import random
 
 import pytest
 
-from swarmpy.core.container.projected_files import expanded
+from swarmpy.core.container.projected_files import expand_task
 from swarmpy.core.container.template import values_of
 from swarmpy.core.model.actions import CreateTask
 from swarmpy.core.orchestrator.task_factory import new_task
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.ids import IdSource
-from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.objects_pb2 import NodeDescription, Service, Stack
 from swarmpy.store.store import Store
-from swarmpy.store.transaction import Editor
-from tests.manager.hand_clock import HandClock
+from swarmpy.store.transaction import Transaction
+from tests.manager.hand_clock import ManualClock
 
 COMPOSE = """
 services:
@@ -35,14 +35,14 @@ def first_task(tmp_path, value):
     spec = load_stack([path], name="my_shop", environment={}).spec
     validate_stack(spec)
     ids = IdSource(random.Random(1))
-    store = Store(HandClock(), ids)
+    store = Store(ManualClock(), ids)
     service = Service(id="s1", spec=spec.services[0], stack_id="k1")
-    tx = Editor(store.view)
+    tx = Transaction(store.view)
     tx.stacks.create(Stack(id="k1", name=spec.name))
     tx.services.create(service)
     store.apply(1, tx.entry(ids.new_id(), 0))
-    tx = Editor(store.view)
-    perform(tx, [CreateTask(new_task(service, slot=1))], ids, 0)
+    tx = Transaction(store.view)
+    apply_actions(tx, [CreateTask(new_task(service, slot=1))], ids, 0)
     store.apply(2, tx.entry(ids.new_id(), 0))
     [task] = store.view.tasks
     return task
@@ -59,7 +59,7 @@ def first_task(tmp_path, value):
 )
 def test_templates_read_service_labels(tmp_path, template, expected):
     task = first_task(tmp_path, template)
-    task = expanded(task, lambda _kind, _reference: None, values_of(task, NodeDescription()))
+    task = expand_task(task, lambda _kind, _reference: None, values_of(task, NodeDescription()))
     assert task.spec.containers[0].environment["H"] == expected
 
 

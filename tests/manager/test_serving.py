@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
-from swarmpy.manager.server import Caller, whole_stream
+from swarmpy.manager.server import ResponseWriter, complete_stream
 from tests.manager.stopped_clock import settle
 
 
@@ -16,22 +16,22 @@ class SlowContext:
     """A gRPC context whose writes block until the test releases them."""
 
     def __init__(self) -> None:
-        self.may_go = asyncio.Event()
-        self.taken: list[bytes] = []
+        self.released = asyncio.Event()
+        self.written: list[bytes] = []
 
     async def write(self, data: bytes) -> None:
-        await self.may_go.wait()
-        self.taken.append(data)
+        await self.released.wait()
+        self.written.append(data)
 
 
 async def test_a_call_does_not_end_in_the_middle_of_a_message() -> None:
     context: Any = SlowContext()
-    sending = asyncio.create_task(Caller(context).send(b"one"))
+    sending = asyncio.create_task(ResponseWriter(context).send(b"one"))
     await settle()
     sending.cancel()
     await settle()
     assert not sending.done(), "gRPC could not send the final status"
-    context.may_go.set()
+    context.released.set()
     with pytest.raises(asyncio.CancelledError):
         await sending
     assert context.taken == [b"one"]
@@ -43,7 +43,7 @@ async def test_a_request_stream_that_is_cancelled_does_not_look_finished():
     async def behaviour(requests, context):
         finished = False
         try:
-            async for _ in whole_stream(requests, context):
+            async for _ in complete_stream(requests, context):
                 started.set()
             finished = True
         finally:

@@ -9,21 +9,21 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.errors import AlreadyExists, OutcomeUnknown
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import ConfigSpec
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from tests.manager.fake_quorum import FakeQuorum
-from tests.manager.one_manager import leading_seat
+from tests.manager.one_manager import leader_context
 
-Decide = Callable[[Editor], None]
+Decide = Callable[[Transaction], None]
 NUMBERS = itertools.count()
 
 
 def create(name: str) -> Decide:
     """Create a config, or raise AlreadyExists."""
 
-    def decide(tx: Editor) -> None:
+    def decide(tx: Transaction) -> None:
         if tx.view.configs.by("name", name):
             raise AlreadyExists(f"there is a config {name!r}")
         tx.configs.create(Config(id=f"config{next(NUMBERS)}", spec=ConfigSpec(name=name)))
@@ -32,7 +32,7 @@ def create(name: str) -> Decide:
 
 
 def rename(old: str, new: str) -> Decide:
-    def decide(tx: Editor) -> None:
+    def decide(tx: Transaction) -> None:
         with tx.configs.edit(tx.view.configs.resolve(old).id) as config:
             config.spec.name = new
 
@@ -48,32 +48,37 @@ def count() -> Decide:
     return lambda tx: create(f"{len(tx.view.configs)} and one")(tx)
 
 
-async def new_seat() -> tuple[Seat, FakeQuorum]:
+async def new_context() -> tuple[ManagerContext, FakeQuorum]:
     quorum = FakeQuorum()
-    return await leading_seat(quorum=quorum), quorum
+    return await leader_context(quorum=quorum), quorum
 
 
-async def ask(seat: Seat, quorum: FakeQuorum, *decisions: Decide) -> tuple[int, list[str]]:
+async def write_concurrently(
+    ctx: ManagerContext, quorum: FakeQuorum, *decisions: Decide
+) -> tuple[int, list[str]]:
     """Start all writes at once. Return how many were proposed together, and each outcome."""
     proposed = quorum.proposals
     quorum.proposing = asyncio.Event()
-    writes = [asyncio.create_task(seat.write(decide)) for decide in decisions]
+    writes = [asyncio.create_task(ctx.write(decide)) for decide in decisions]
     for _ in range(10):
         await asyncio.sleep(0)
     together = quorum.proposals - proposed
     quorum.proposing.set()
-    ends = await asyncio.gather(*writes, return_exceptions=True)
-    return together, [type(end).__name__ for end in ends]
+    outcomes = await asyncio.gather(*writes, return_exceptions=True)
+    return together, [type(result).__name__ for result in outcomes]
 
 
-def names(seat: Seat) -> list[str]:
-    return sorted(config.spec.name for config in seat.store.view.configs)
+def names(ctx: ManagerContext) -> list[str]:
+    return sorted(config.spec.name for config in ctx.store.view.configs)
 
 
 async def test_independent_writes_are_proposed_together() -> None:
-    seat, quorum = await new_seat()
-    assert await ask(seat, quorum, create("a"), create("b"), create("c")) == (3, ["NoneType"] * 3)
-    assert names(seat) == ["a", "b", "c"]
+    ctx, quorum = await new_context()
+    assert await write_concurrently(ctx, quorum, create("a"), create("b"), create("c")) == (
+        3,
+        ["NoneType"] * 3,
+    )
+    assert names(ctx) == ["a", "b", "c"]
 
 
 @pytest.mark.parametrize(
@@ -90,19 +95,19 @@ async def test_independent_writes_are_proposed_together() -> None:
 async def test_a_write_waits_for_a_pending_write_to_what_it_reads(
     first: Decide, second: Decide, left: list[str]
 ) -> None:
-    seat, quorum = await new_seat()
-    await seat.write(create("a"))
-    together, _ = await ask(seat, quorum, first, second)
-    assert (together, names(seat)) == (1, left)
+    ctx, quorum = await new_context()
+    await ctx.write(create("a"))
+    together, _ = await write_concurrently(ctx, quorum, first, second)
+    assert (together, names(ctx)) == (1, left)
 
 
 async def test_a_failed_write_does_not_block_later_writes() -> None:
-    seat, quorum = await new_seat()
+    ctx, quorum = await new_context()
     quorum.failing = True
     with pytest.raises(OutcomeUnknown):
-        await seat.write(create("a"))
+        await ctx.write(create("a"))
     quorum.failing = False
-    await seat.write(create("a"))
+    await ctx.write(create("a"))
 
 
 NAMES = st.sampled_from("abc")
@@ -117,11 +122,15 @@ DECISIONS = st.one_of(
 @given(decisions=st.lists(DECISIONS, max_size=8))
 def test_concurrent_writes_are_serializable(decisions: list[Decide]) -> None:
     async def outcome(*, together: bool) -> tuple[list[str], list[str]]:
-        seat, quorum = await new_seat()
+        ctx, quorum = await new_context()
         if together:
-            _, ends = await ask(seat, quorum, *decisions)
+            _, outcomes = await write_concurrently(ctx, quorum, *decisions)
         else:
-            ends = [end for one in decisions for end in (await ask(seat, quorum, one))[1]]
-        return names(seat), ends
+            outcomes = [
+                result
+                for decision in decisions
+                for result in (await write_concurrently(ctx, quorum, decision))[1]
+            ]
+        return names(ctx), outcomes
 
     assert asyncio.run(outcome(together=True)) == asyncio.run(outcome(together=False))

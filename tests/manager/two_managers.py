@@ -25,7 +25,7 @@ from swarmpy.pb.dispatcher_pb2 import Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.objects_pb2 import ManagerStatus, Node
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
-from swarmpy.rpc.error_interceptor import ErrorsOnTheWire
+from swarmpy.rpc.error_interceptor import ErrorInterceptor
 from swarmpy.rpc.peer import LOCAL, Peer, account_peer
 from swarmpy.store.store import Store
 from swarmpy.testing import builders
@@ -45,34 +45,36 @@ class Loopback:
     identity_version = 0
 
     def channel(self, address: str) -> grpc.aio.Channel:
-        return grpc.aio.insecure_channel(address, interceptors=_says(f"manager:{self._node_id}"))
+        return grpc.aio.insecure_channel(
+            address, interceptors=_identity_interceptors(f"manager:{self._node_id}")
+        )
 
     async def serve(self, address: str, register: Callable[[Any], None]) -> RpcServer:
         raise AssertionError("the tests start their own servers")
 
 
-class _Says(grpc.aio.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]
-    def __init__(self, who: str) -> None:
-        self._who = who
+class _IdentityInterceptor(grpc.aio.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]
+    def __init__(self, identity: str) -> None:
+        self._identity = identity
 
     async def intercept_unary_unary(self, continuation: Any, details: Any, request: Any) -> Any:
-        return await continuation(_marked(details, self._who), request)
+        return await continuation(_with_identity(details, self._identity), request)
 
 
-class _SaysStreaming(grpc.aio.UnaryStreamClientInterceptor):  # type: ignore[type-arg]
-    def __init__(self, who: str) -> None:
-        self._who = who
+class _StreamIdentityInterceptor(grpc.aio.UnaryStreamClientInterceptor):  # type: ignore[type-arg]
+    def __init__(self, identity: str) -> None:
+        self._identity = identity
 
     async def intercept_unary_stream(self, continuation: Any, details: Any, request: Any) -> Any:
-        return await continuation(_marked(details, self._who), request)
+        return await continuation(_with_identity(details, self._identity), request)
 
 
-def _says(who: str) -> list[Any]:
-    return [_Says(who), _SaysStreaming(who)]
+def _identity_interceptors(identity: str) -> list[Any]:
+    return [_IdentityInterceptor(identity), _StreamIdentityInterceptor(identity)]
 
 
-def _marked(details: Any, who: str) -> Any:
-    metadata = grpc.aio.Metadata(*(details.metadata or ()), ("who", who))
+def _with_identity(details: Any, identity: str) -> Any:
+    metadata = grpc.aio.Metadata(*(details.metadata or ()), ("who", identity))
     return details._replace(metadata=metadata)
 
 
@@ -85,13 +87,13 @@ def dispatcher(channel: grpc.aio.Channel) -> Any:
     return DispatcherStub(channel)
 
 
-def _who_calls(context: Context) -> Peer:
+def _identify_peer(context: Context) -> Peer:
     """Read the caller from metadata: "manager:m2", "worker:w1" or "account:a1". Default: local."""
     metadata: Any = context.invocation_metadata() or ()
-    said = dict(metadata).get("who", "")
-    if not said:
+    identity_header = dict(metadata).get("who", "")
+    if not identity_header:
         return LOCAL
-    kind, _, node_id = str(said).partition(":")
+    kind, _, node_id = str(identity_header).partition(":")
     if kind == "account":
         return account_peer(node_id, "c1")
     return Peer(node_id, NODE_ROLE_MANAGER if kind == "manager" else NODE_ROLE_WORKER, "c1")
@@ -101,7 +103,9 @@ class Managers:
     """Managers m1 and m2, with m1 as the leader."""
 
     def __init__(self, audit_dir: Path | None = None) -> None:
-        self.audit_logs = {one: AuditLog(audit_dir / one) for one in ("m1", "m2") if audit_dir}
+        self.audit_logs = {
+            node_id: AuditLog(audit_dir / node_id) for node_id in ("m1", "m2") if audit_dir
+        }
         self.quorum = FakeQuorum()
         self.stores: dict[str, Store] = {}
         self.addresses: dict[str, str] = {}
@@ -122,11 +126,11 @@ class Managers:
             rng=rng,
             neighbours=FakeNeighbours(FakeGossip(SystemClock()), node_id, f"{node_id}:7947"),
             settings=settings,
-            loops=(),
-            who_calls=_who_calls,
+            controllers=(),
+            identify_peer=_identify_peer,
             audit=self.audit_logs.get(node_id),
         )
-        server = grpc.aio.server(interceptors=[ErrorsOnTheWire()])
+        server = grpc.aio.server(interceptors=[ErrorInterceptor()])
         manager.register(server)
         port = server.add_insecure_port("127.0.0.1:0")
         await server.start()
@@ -136,16 +140,18 @@ class Managers:
     def status(self, node_id: str) -> ManagerStatus:
         return ManagerStatus(raft_address=f"{node_id}:2377", api_address=self.addresses[node_id])
 
-    def row(self, node_id: str) -> Node:
+    def node(self, node_id: str) -> Node:
         node = builders.node(node_id, role=NODE_ROLE_MANAGER)
         node.manager.CopyFrom(self.status(node_id))
         return node
 
     @asynccontextmanager
-    async def channel(self, node_id: str, who: str = "") -> AsyncIterator[grpc.aio.Channel]:
-        said = _says(who) if who else []
-        async with grpc.aio.insecure_channel(self.addresses[node_id], interceptors=said) as one:
-            yield one
+    async def channel(self, node_id: str, identity: str = "") -> AsyncIterator[grpc.aio.Channel]:
+        interceptors = _identity_interceptors(identity) if identity else []
+        async with grpc.aio.insecure_channel(
+            self.addresses[node_id], interceptors=interceptors
+        ) as opened:
+            yield opened
 
 
 @asynccontextmanager
@@ -159,7 +165,7 @@ async def two_managers(
         for node_id in ("m1", "m2"):
             await managers.start(node_id, settings)
             stack.push_async_callback(managers.servers[node_id].stop, None)
-        managers.quorum.lead("m1")
+        managers.quorum.set_leader("m1")
         first = Hello(address="m1", manager=managers.status("m1"))
         await bootstrap_cluster(
             managers.stores["m1"],
@@ -170,7 +176,7 @@ async def two_managers(
             gossip_key=GOSSIP_KEY,
             now_ms=time.time_ns() // 1_000_000,
         )
-        await put(managers.stores["m1"], nodes=[managers.row("m2"), builders.node("w1")])
+        await put(managers.stores["m1"], nodes=[managers.node("m2"), builders.node("w1")])
         running = [asyncio.create_task(manager.run()) for manager in managers.managers.values()]
         try:
             yield managers

@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any
 
-from tests.http_server import answering
+from tests.http_server import serve_http
 
 VERSION = "1.41"
 PROGRAM = shutil.which("docker")
@@ -64,7 +64,7 @@ def services_of_docker(file: Path, stack: str, environment: dict[str, str]) -> l
     """Return the services that `docker stack deploy` creates, in the format of the engine's API."""
     assert PROGRAM is not None
     created: dict[str, list[dict[str, Any]]] = {}
-    with answering(type("Engine", (_Engine,), {"created": created})) as address:
+    with serve_http(type("Engine", (_Engine,), {"created": created})) as address:
         done = subprocess.run(
             [PROGRAM, "stack", "deploy", "--resolve-image=never", "-c", str(file), stack],
             env={"PATH": os.environ["PATH"], "DOCKER_HOST": f"tcp://{address}"} | environment,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.container.images import use
+from swarmpy.core.container.images import replace_image
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.runtime.docker.build import build_argv
@@ -78,6 +78,6 @@ def test_a_build_secret_without_content_is_rejected(tmp_path: Path, declared: st
 
 def test_containers_use_the_built_image(tmp_path: Path) -> None:
     spec = load(tmp_path).spec
-    use(spec, "shop-web", "shop-web:1234")
+    replace_image(spec, "shop-web", "shop-web:1234")
     images = [one.task.containers[0].image for one in spec.services]
     assert images == ["shop-web:1234", "registry.example/worker:1"]

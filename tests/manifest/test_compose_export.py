@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy.core.stack.spec_diff import differences
-from swarmpy.manifest.export.stack import written_stack
+from swarmpy.manifest.export.stack import export_stack_file
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.specs_pb2 import StackSpec
 from tests.manifest import test_compose, test_compose_host, test_compose_placement
@@ -60,7 +60,7 @@ def read(tmp_path: Path, text: str) -> StackSpec:
 )
 def test_an_export_loads_to_the_same_spec(tmp_path: Path, text: str) -> None:
     before = read(tmp_path, text)
-    exported, missing = written_stack(before)
+    exported, missing = export_stack_file(before)
     for secret in before.secrets:
         (tmp_path / secret.name.removeprefix("shop_")).write_bytes(secret.data)
     after = read(tmp_path, exported)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy.errors import InvalidManifest
-from swarmpy.manifest.export.stack import written_stack
+from swarmpy.manifest.export.stack import export_stack_file
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.pb.specs_pb2 import ContainerSpec
 
@@ -51,7 +51,7 @@ def test_a_decimal_mode_that_looks_octal_causes_a_warning(
 def test_mode_0_survives_an_export(tmp_path: Path) -> None:
     keys, configs = "configs: [{source: page, mode: 0}]", "configs: {page: {content: a}}"
     path = tmp_path / "exported.yaml"
-    path.write_text(written_stack(load(tmp_path, keys, configs).spec)[0])
+    path.write_text(export_stack_file(load(tmp_path, keys, configs).spec)[0])
     assert container(load_stack([path], name="shop", environment={})).configs[0].no_permissions
 
 

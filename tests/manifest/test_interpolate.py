@@ -4,14 +4,16 @@ from hypothesis import strategies as st
 
 from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.problems import Problems
-from swarmpy.manifest.tree import Place, Scalar
+from swarmpy.manifest.tree import Scalar, SourcePosition
 
 ENVIRONMENT = {"A": "apple", "EMPTY": "", "B": "b"}
 
 
 def replaced(text: str) -> tuple[str, list[str]]:
     problems = Problems()
-    value = interpolate(Scalar(Place("f", 1, 1), text, plain=True), ENVIRONMENT, problems, "p")
+    value = interpolate(
+        Scalar(SourcePosition("f", 1, 1), text, plain=True), ENVIRONMENT, problems, "p"
+    )
     assert isinstance(value, Scalar)
     return value.text, [line for _, line in problems._errors]
 
@@ -19,7 +21,7 @@ def replaced(text: str) -> tuple[str, list[str]]:
 def test_an_unset_variable_causes_a_warning() -> None:
     problems = Problems()
     text = "${SET} ${NONE} $NONE2 ${NONE3-} ${NONE4:+x}"
-    interpolate(Scalar(Place("f", 1, 1), text, plain=False), {"SET": ""}, problems, "p")
+    interpolate(Scalar(SourcePosition("f", 1, 1), text, plain=False), {"SET": ""}, problems, "p")
     assert [warning.split()[3] for warning in problems.warnings] == ["NONE", "NONE2"]
 
 

@@ -66,7 +66,7 @@ def test_kubernetes_strings_round_trip(notation, header):
             text = header + "---\n".join(dump(one, notation, values) for one in objects)
         else:
             text = "".join(dump(one, notation, values) for one in objects)
-        [stack] = load_objects([("it", text)]).asked.stacks.values()
+        [stack] = load_objects([("it", text)]).builder.stacks.values()
         [container] = stack.services[0].task.containers
         environment = {name: render(text, {}, {}) for name, text in container.environment.items()}
         assert environment == named, seed

@@ -8,16 +8,18 @@ from swarmpy.core.routes.matcher import Matcher, Rule
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.traefik.rule import read_rule
 
-Asked = tuple[str, str, str, str, str]
+SampleRequest = tuple[str, str, str, str, str]
 
 
-def get(url: str, method: str = "GET", headers: str = "", client: str = "192.0.2.1") -> Asked:
+def get(
+    url: str, method: str = "GET", headers: str = "", client: str = "192.0.2.1"
+) -> SampleRequest:
     host, slash, path = url.partition("/")
     return host, slash + path, method, headers, client
 
 
-def wants(rule: str, asked: Asked) -> bool:
-    host, path, method, headers, client = asked
+def rule_matches(rule: str, request: SampleRequest) -> bool:
+    host, path, method, headers, client = request
     found = Matcher([[*map(Rule, read_rule(rule))]]).find(
         host.encode(), path.encode(), method.encode(), headers.encode(), client
     )
@@ -67,10 +69,10 @@ def wants(rule: str, asked: Asked) -> bool:
     ids=lambda value: value if isinstance(value, str) else "",
 )
 def test_rule_matches_the_same_requests_as_in_traefik(
-    rule: str, yes: list[Asked], no: list[Asked]
+    rule: str, yes: list[SampleRequest], no: list[SampleRequest]
 ) -> None:
-    assert [asked for asked in yes if not wants(rule, asked)] == []
-    assert [asked for asked in no if wants(rule, asked)] == []
+    assert [request for request in yes if not rule_matches(rule, request)] == []
+    assert [request for request in no if rule_matches(rule, request)] == []
 
 
 @pytest.mark.parametrize(

@@ -5,24 +5,24 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.errors import InvalidManifest
-from swarmpy.manifest.tree import Fields, Items, Scalar
+from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode
 from swarmpy.manifest.yaml_tree import read_yaml
 
 
 def test_every_value_has_a_line_and_column() -> None:
     tree = read_yaml("a:\n  b: [one, two]\n", "f.yaml")
-    assert isinstance(tree, Fields)
+    assert isinstance(tree, MappingNode)
     inner = tree.entries["a"].value
-    assert isinstance(inner, Fields)
-    assert str(inner.entries["b"].key_place) == "f.yaml:2:3"
+    assert isinstance(inner, MappingNode)
+    assert str(inner.entries["b"].key_position) == "f.yaml:2:3"
     items = inner.entries["b"].value
-    assert isinstance(items, Items)
+    assert isinstance(items, SequenceNode)
     assert [str(item.place) for item in items] == ["f.yaml:2:7", "f.yaml:2:12"]
 
 
 def test_quotes_make_text() -> None:
     tree = read_yaml('plain: 1\nquoted: "1"\ntagged: !!str 1\n', "f")
-    assert isinstance(tree, Fields)
+    assert isinstance(tree, MappingNode)
     plain = {
         key: entry.value.plain
         for key, entry in tree.entries.items()
@@ -33,9 +33,9 @@ def test_quotes_make_text() -> None:
 
 def test_merge_keys_fill_in_what_is_missing() -> None:
     tree = read_yaml("x: &x {a: 1, b: 2}\ny:\n  <<: *x\n  b: 3\n", "f")
-    assert isinstance(tree, Fields)
+    assert isinstance(tree, MappingNode)
     merged = tree.entries["y"].value
-    assert isinstance(merged, Fields)
+    assert isinstance(merged, MappingNode)
     found = {k: e.value.text for k, e in merged.entries.items() if isinstance(e.value, Scalar)}
     assert found == {"a": "1", "b": "3"}
 

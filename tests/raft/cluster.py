@@ -13,7 +13,7 @@ from typing import Any
 from swarmpy.errors import SwarmPyError
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk
@@ -29,11 +29,11 @@ NOTHING_AHEAD = replace(SMALL, log_ahead_bytes=0)
 """Log files end where their last record does: on a full disk there is no room in them."""
 
 
-def make_sealing(rng: random.Random, cluster_id: str = "swarm1") -> Sealing:
-    return Sealing(cluster_id, DataKeys.create(rng), rng)
+def make_encryption(rng: random.Random, cluster_id: str = "swarm1") -> Encryption:
+    return Encryption(cluster_id, DataKeys.create(rng), rng)
 
 
-class Words:
+class RecordingStateMachine:
     """A state machine that remembers what it was told, in order."""
 
     def __init__(self) -> None:
@@ -63,8 +63,8 @@ class Manager:
         self.cluster = cluster
         self.address = f"{name}:4242"
         self.disk = FaultyDisk(cluster.rng, cluster.clock, sync_s=0.002)
-        self.sealing = make_sealing(cluster.rng)
-        self.machine = Words()
+        self.encryption = make_encryption(cluster.rng)
+        self.machine = RecordingStateMachine()
         self.failure: BaseException | None = None
         self.node: RaftNode
         self.network: MemoryPeerNetwork
@@ -79,7 +79,7 @@ class Manager:
         return self.is_up and self.node.leadership.is_self
 
     async def start(self, bootstrap: dict[str, str] | None = None) -> None:
-        self.machine = Words()
+        self.machine = RecordingStateMachine()
         self.network = MemoryPeerNetwork(self.cluster.network, self.name, self.address)
         self.node = RaftNode(
             self.name,
@@ -89,7 +89,7 @@ class Manager:
             DIRECTORY,
             self.cluster.clock,
             random.Random(self.cluster.rng.random()),
-            self.sealing,
+            self.encryption,
             self.cluster.settings,
         )
         await self.node.start(bootstrap)

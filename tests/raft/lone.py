@@ -22,13 +22,13 @@ from swarmpy.raft.storage.log import RaftLog
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.virtual_loop import run
-from tests.raft.cluster import DIRECTORY, SMALL, Words, make_sealing
+from tests.raft.cluster import DIRECTORY, SMALL, RecordingStateMachine, make_encryption
 
 MEMBERS = {name: f"{name}:4242" for name in "abc"}
 """The member under test is b."""
 
 
-class Wiretap:
+class RecordingNetwork:
     """Implements `interfaces.PeerNetwork`: every peer is linked, and whatever is said is kept."""
 
     def __init__(self) -> None:
@@ -58,16 +58,16 @@ class Wiretap:
         pass
 
 
-class Lone:
+class ScriptedMember:
     """Member b of a, b and c, or the only one."""
 
     def __init__(self, seed: int = 1) -> None:
         rng = random.Random(seed)
         self.clock = VirtualClock(asyncio.get_running_loop())
         self.disk = FaultyDisk(rng, self.clock, sync_s=0.002)
-        self.sealing = make_sealing(rng)
-        self.network: Wiretap
-        self.machine = Words()
+        self.encryption = make_encryption(rng)
+        self.network: RecordingNetwork
+        self.machine = RecordingStateMachine()
         self.node: RaftNode
         self.running: asyncio.Task[None]
 
@@ -79,7 +79,7 @@ class Lone:
         self, members: Mapping[str, str] = MEMBERS, log_class: type[RaftLog] = RaftLog
     ) -> None:
         """Start on what is on the disk; `log_class` may have a protection switched off."""
-        self.network = Wiretap()
+        self.network = RecordingNetwork()
         rng = random.Random(1)
         self.node = RaftNode(
             "b",
@@ -89,7 +89,7 @@ class Lone:
             DIRECTORY,
             self.clock,
             rng,
-            self.sealing,
+            self.encryption,
             SMALL,
         )
         self.node._log.__class__ = log_class
@@ -108,7 +108,7 @@ class Lone:
         await self.stop()
         self.disk.switch_on()
 
-    async def hear(self, peer: str, term: int, **body: Any) -> None:
+    async def receive(self, peer: str, term: int, **body: Any) -> None:
         """Hear one frame, and give the member time to answer."""
         self.network.on_frames(peer, [RaftFrame(term=term, **body).SerializeToString()])
         await asyncio.sleep(0.01)
@@ -123,15 +123,15 @@ class Lone:
         append = RaftAppend(
             prev_index=prev[0], prev_term=prev[1], commit_index=commit_index, runs=[sent]
         )
-        await self.hear("a", term, append=append)
+        await self.receive("a", term, append=append)
 
     async def hear_candidate(self, peer: str, term: int) -> None:
         request = RaftVoteRequest(last_index=100, last_term=term - 1)
-        await self.hear(peer, term, vote_request=request)
+        await self.receive(peer, term, vote_request=request)
 
     async def hear_ack(self, peer: str, term: int, match_index: int) -> None:
         reply = RaftAppendReply(success=True, match_index=match_index)
-        await self.hear(peer, term, append_reply=reply)
+        await self.receive(peer, term, append_reply=reply)
 
     async def lead(self) -> int:
         """Let a vote for this member until it leads; return the term."""
@@ -140,12 +140,12 @@ class Lone:
             await asyncio.sleep(0.05)
         round_number = requests[-1].pre_vote_request.round
         reply = RaftPreVoteReply(round=round_number, granted=True)
-        await self.hear("a", requests[-1].term - 1, pre_vote_reply=reply)
+        await self.receive("a", requests[-1].term - 1, pre_vote_reply=reply)
         term = int(self._said("vote_request", asked)[-1].term)
-        await self.hear("a", term, vote_reply=RaftVoteReply())
+        await self.receive("a", term, vote_reply=RaftVoteReply())
         return term
 
-    def said(self, kind: str) -> list[tuple[str, RaftFrame]]:
+    def sent(self, kind: str) -> list[tuple[str, RaftFrame]]:
         return [(peer, f) for peer, f in self.network.sent if f.WhichOneof("body") == kind]
 
     def _said(self, kind: str, since: int) -> list[RaftFrame]:
@@ -153,11 +153,13 @@ class Lone:
         return [frame for frame in frames if frame.WhichOneof("body") == kind]
 
 
-def alone(scenario: Callable[[Lone], Coroutine[Any, Any, None]], *, seed: int = 1) -> None:
+def alone(
+    scenario: Callable[[ScriptedMember], Coroutine[Any, Any, None]], *, seed: int = 1
+) -> None:
     """Run a scenario with one member in virtual time."""
 
     async def main(_rng: random.Random) -> None:
-        lone = Lone(seed)
+        lone = ScriptedMember(seed)
         try:
             await scenario(lone)
         finally:

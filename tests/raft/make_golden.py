@@ -20,7 +20,7 @@ from swarmpy.pb.raft_pb2 import RaftBallot, RaftEntry, RaftRecord, RaftSnapshotH
 from swarmpy.raft.storage.commands import Voter, encode_members, membership
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.raft.storage.log import RaftLog
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore
@@ -39,8 +39,8 @@ ENTRIES = [
 """What the log holds in the end."""
 
 
-def golden_sealing() -> Sealing:
-    return Sealing(CLUSTER_ID, KEYS, random.Random(7))
+def golden_sealing() -> Encryption:
+    return Encryption(CLUSTER_ID, KEYS, random.Random(7))
 
 
 class OldFile:
@@ -100,22 +100,22 @@ def version_1() -> dict[str, bytes]:
 
 
 def write_version_3(directory: Path) -> None:
-    sealing = golden_sealing()
-    log = RaftLog(Segments(LocalDisk(), directory / "log", 400, sealing))
+    encryption = golden_sealing()
+    log = RaftLog(Segments(LocalDisk(), directory / "log", 400, encryption))
     log.recover()
     log.append(*ENTRIES[0])
     log.sync_now()
-    log.set_ballot(2, "b")
+    log.set_hard_state(2, "b")
     for number in range(3, 8):
         log.append(b"\x00word %d" % number, number, 2)
     log.sync_now()
-    log.tidy()
-    log.cut_from(7)
-    log.set_ballot(3, None)
+    log.rotate_and_prune()
+    log.truncate_from(7)
+    log.set_hard_state(3, None)
     log.append(*ENTRIES[-1])
     log.sync_now()
     log.close()
-    store = SnapshotStore(LocalDisk(), directory / "snapshots", SystemClock(), 8, sealing)
+    store = SnapshotStore(LocalDisk(), directory / "snapshots", SystemClock(), 8, encryption)
     store.recover()
     asyncio.run(store.save(Snapshot(5, 2, MEMBERS, [STATE]), log.file_number))
 

@@ -21,9 +21,9 @@ import google_crc32c
 from swarmpy.raft.storage.commands import NO_OP_COMMAND
 from swarmpy.raft.storage.file_header import read_header
 from swarmpy.raft.storage.log import RaftLog
-from swarmpy.raft.storage.records import HEAD_BYTES, Record, whole_records
+from swarmpy.raft.storage.records import HEAD_BYTES, Record, intact_records
 from swarmpy.raft.storage.recovery import recover
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore
@@ -42,8 +42,8 @@ KEYS = DataKeys({1: bytes(range(32))})
 WORD_BYTES = 40
 
 
-def sealing_of(cluster_id: str = "swarm1", keys: DataKeys = KEYS, seed: int = 1) -> Sealing:
-    return Sealing(cluster_id, keys, random.Random(seed))
+def sealing_of(cluster_id: str = "swarm1", keys: DataKeys = KEYS, seed: int = 1) -> Encryption:
+    return Encryption(cluster_id, keys, random.Random(seed))
 
 
 def word(index: int) -> str:
@@ -92,7 +92,7 @@ class ManagerFiles:
     def records(self, path: Path) -> list[Record]:
         header = read_header(self.files[path], path, sealing_of())
         assert header is not None
-        return list(whole_records(self.files[path], len(header.data)))
+        return list(intact_records(self.files[path], len(header.data)))
 
     # --- what happens
 
@@ -156,16 +156,16 @@ class Start:
     files: dict[Path, bytes]
 
 
-def start(files: dict[Path, bytes], sealing: Sealing | None = None) -> Start:
+def start(files: dict[Path, bytes], encryption: Encryption | None = None) -> Start:
     """Start on these files as RaftNode does. Raises StorageCorrupt."""
     disk, clock = make_disk()
     for directory in (LOG, SNAPSHOTS):
         disk.make_dir(directory)
     for path, data in files.items():
         disk.replace(path, data)
-    sealing = sealing or sealing_of(seed=2)
-    log = RaftLog(Segments(disk, LOG, 600, sealing))
-    snapshot = recover(log, SnapshotStore(disk, SNAPSHOTS, clock, 300, sealing), keep=5)
+    encryption = encryption or sealing_of(seed=2)
+    log = RaftLog(Segments(disk, LOG, 600, encryption))
+    snapshot = recover(log, SnapshotStore(disk, SNAPSHOTS, clock, 300, encryption), keep=5)
     words = b"".join(snapshot.state).decode().split("\n") if snapshot else []
     begins = snapshot.index + 1 if snapshot else 2
     for command, index, _ in log.entries:
@@ -182,16 +182,16 @@ def _made(
     return asyncio.run(_make(sealing_of(cluster_id, DataKeys(dict(keys))), ahead_bytes))
 
 
-async def _make(sealing: Sealing, ahead_bytes: int) -> dict[Path, bytes]:
+async def _make(encryption: Encryption, ahead_bytes: int) -> dict[Path, bytes]:
     disk, _ = make_disk()
-    log = RaftLog(Segments(disk, LOG, 600, sealing, ahead_bytes))
+    log = RaftLog(Segments(disk, LOG, 600, encryption, ahead_bytes))
     log.recover()
     for index in range(2, DURABLE + 1):
         log.append(b"\x00" + word(index).encode(), index, 1)
         log.sync_now()
-        log.tidy()
+        log.rotate_and_prune()
         if index == SNAPSHOT_INDEX:
-            store = SnapshotStore(disk, SNAPSHOTS, _Now(), 300, sealing)
+            store = SnapshotStore(disk, SNAPSHOTS, _Now(), 300, encryption)
             store.recover()
             state = [state_up_to(index)]
             await store.save(Snapshot(index, 1, MEMBERS, state), log.file_number)
@@ -212,9 +212,9 @@ class _Now:
     async def sleep(self, seconds: float) -> None: ...
 
 
-def whole(sealing: Sealing | None = None) -> ManagerFiles:
-    sealing = sealing or sealing_of()
-    made = _made(sealing.cluster_id, tuple(sealing.keys.keys.items()))
+def whole(encryption: Encryption | None = None) -> ManagerFiles:
+    encryption = encryption or sealing_of()
+    made = _made(encryption.cluster_id, tuple(encryption.keys.keys.items()))
     return ManagerFiles(dict(made))
 
 
@@ -256,9 +256,9 @@ def upgraded() -> ManagerFiles:
         disk.make_dir(directory)
     for path, data in old().files.items():
         disk.replace(path, data)
-    sealing = sealing_of(seed=3)
-    log = RaftLog(Segments(disk, LOG, 600, sealing))
-    recover(log, SnapshotStore(disk, SNAPSHOTS, clock, 300, sealing), keep=5)
+    encryption = sealing_of(seed=3)
+    log = RaftLog(Segments(disk, LOG, 600, encryption))
+    recover(log, SnapshotStore(disk, SNAPSHOTS, clock, 300, encryption), keep=5)
     log.append(b"\x00" + word(DURABLE + 1).encode(), DURABLE + 1, 1)
     log.sync_now()
     log.close()

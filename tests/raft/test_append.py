@@ -8,14 +8,14 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.raft.append import Append, where_to_go_on, without_truncation
+from swarmpy.raft.append import Append, next_index_hint, without_truncation
 from swarmpy.raft.storage.commands import Entry
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.virtual_loop import VirtualLoop
-from tests.raft.cluster import make_sealing
+from tests.raft.cluster import make_encryption
 
 
 def make_log(terms: list[int]) -> RaftLog:
@@ -23,7 +23,7 @@ def make_log(terms: list[int]) -> RaftLog:
     loop = VirtualLoop()
     loop.close()
     disk = FaultyDisk(random.Random(1), VirtualClock(loop))
-    log = RaftLog(Segments(disk, Path("/log"), 1 << 20, make_sealing(random.Random(1))))
+    log = RaftLog(Segments(disk, Path("/log"), 1 << 20, make_encryption(random.Random(1))))
     log.recover()
     for term in terms:
         log.append(b"\x00", log.last_index + 1, term)
@@ -87,6 +87,6 @@ def test_entries_that_a_snapshot_holds_are_skipped() -> None:
 def test_a_rejection_skips_a_whole_term_but_nothing_committed() -> None:
     log = make_log([1, 1, 3, 3, 3])
     wrong = Append(6, 4, [], 0)
-    assert where_to_go_on(log, wrong, commit_index=1) == 4
-    assert where_to_go_on(log, wrong, commit_index=4) == 5
-    assert where_to_go_on(log, Append(60, 4, [], 0), commit_index=1) == log.last_index + 1
+    assert next_index_hint(log, wrong, commit_index=1) == 4
+    assert next_index_hint(log, wrong, commit_index=4) == 5
+    assert next_index_hint(log, Append(60, 4, [], 0), commit_index=1) == log.last_index + 1

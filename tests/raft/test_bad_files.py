@@ -17,8 +17,8 @@ from hypothesis import strategies as st
 
 from swarmpy.errors import StorageCorrupt
 from swarmpy.raft.storage.file_header import read_header
-from swarmpy.raft.storage.records import HEAD_BYTES, Kind, frame
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.records import HEAD_BYTES, RecordKind, encode_record
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.security.data_keys import DataKeys
 from tests.raft.make_golden import version_1
 from tests.raft.manager_files import (
@@ -56,7 +56,7 @@ class Case:
     """The file that a refusal names."""
     up_to: int = ALL
     made: Callable[[], ManagerFiles] = trimmed
-    sealing: Sealing = field(default_factory=sealing_of)
+    encryption: Encryption = field(default_factory=sealing_of)
 
 
 def first(files: ManagerFiles) -> Path:
@@ -114,12 +114,12 @@ def durable_behind(files: ManagerFiles, offset: int) -> bytes:
     """Return a sound record for a place, written when all before it was durable."""
     header = read_header(files.files[files.last], files.last, sealing_of())
     assert header is not None
-    return frame(header.seal, Kind.BATCH, 99, b"", offset, offset)
+    return encode_record(header.cipher, RecordKind.BATCH, 99, b"", offset, offset)
 
 
 def chunk_made_the_end(files: ManagerFiles) -> None:
     def change(data: bytearray) -> None:
-        data[792] = Kind.END
+        data[792] = RecordKind.END
 
     files.forge(files.snapshot, 789, change)
     files.truncate(files.snapshot, 1015)
@@ -160,7 +160,7 @@ HEADERS = [
         lambda _f: None,
         "{name} was encrypted with a data key 1 that differs",
         snapshot,
-        sealing=sealing_of(keys=OTHER_KEYS),
+        encryption=sealing_of(keys=OTHER_KEYS),
     ),
     Case(
         "one file of another manager",
@@ -172,7 +172,7 @@ HEADERS = [
         lambda f: f.files.update({f.last: whole(sealing_of(keys=NEWER_KEYS)).files[f.last]}),
         "{name} was encrypted with data key 2, which this manager does not have",
     ),
-    Case("older key still there", lambda _f: None, sealing=sealing_of(keys=NEWER_KEYS)),
+    Case("older key still there", lambda _f: None, encryption=sealing_of(keys=NEWER_KEYS)),
 ]
 
 RECORDS = [
@@ -202,7 +202,9 @@ RECORDS = [
     ),
     Case(
         "record forged to be of another kind",
-        lambda f: f.forge(f.last, SECOND, lambda data: data.__setitem__(SECOND + 3, Kind.END)),
+        lambda f: f.forge(
+            f.last, SECOND, lambda data: data.__setitem__(SECOND + 3, RecordKind.END)
+        ),
         f"{TAMPERED}{SECOND}",
     ),
     Case(
@@ -505,13 +507,13 @@ def test_bad_files_are_repaired_or_refused_with_the_reason(case: Case) -> None:
     if case.says:
         says = case.says.replace("{name}", str(case.names(files)))
         with pytest.raises(StorageCorrupt, match=re.escape(says)) as refusal:
-            start(files.files, case.sealing)
+            start(files.files, case.encryption)
         assert str(case.names(files)) in refusal.value.message
         assert refusal.value.remedy
         return
-    came_up = start(files.files, case.sealing)
+    came_up = start(files.files, case.encryption)
     assert came_up.words == words_up_to(case.up_to)
-    assert start(came_up.files, case.sealing).words == came_up.words
+    assert start(came_up.files, case.encryption).words == came_up.words
 
 
 def test_the_table_is_long_enough() -> None:

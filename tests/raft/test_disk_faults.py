@@ -9,8 +9,8 @@ import pytest
 
 from swarmpy.errors import StorageCorrupt, StorageFull
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.storage.records import Kind, frame
-from swarmpy.raft.storage.sealing import FileSeal
+from swarmpy.raft.storage.records import RecordKind, encode_record
+from swarmpy.raft.storage.sealing import FileCipher
 from tests.raft.cluster import DIRECTORY, NOTHING_AHEAD, SMALL, Cluster, Manager, simulate
 
 
@@ -151,8 +151,8 @@ def test_a_torn_tail_is_cut_and_what_was_acknowledged_is_there(kind: str) -> Non
         manager = await _filled(cluster, 30)
         last = _files(manager, "log")[-1]
         data = manager.disk.read(last)
-        never_synced = frame(
-            FileSeal(bytes(32), bytes(16)), Kind.BATCH, 99, bytes(200), len(data), len(data)
+        never_synced = encode_record(
+            FileCipher(bytes(32), bytes(16)), RecordKind.BATCH, 99, bytes(200), len(data), len(data)
         )
         tail = {
             "a record cut short": never_synced[:-20],

@@ -9,7 +9,7 @@ import pytest
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.raft.storage.log import FIRST, RaftLog
+from swarmpy.raft.storage.log import FIRST_ENTRY, RaftLog
 from swarmpy.raft.storage.recovery import recover
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
@@ -25,9 +25,9 @@ def contents(directory: Path) -> dict[str, bytes]:
 
 
 def opened(directory: Path) -> tuple[RaftLog, SnapshotStore]:
-    sealing = golden_sealing()
-    log = RaftLog(Segments(LocalDisk(), directory / "log", 1 << 20, sealing))
-    return log, SnapshotStore(LocalDisk(), directory / "snapshots", SystemClock(), 8, sealing)
+    encryption = golden_sealing()
+    log = RaftLog(Segments(LocalDisk(), directory / "log", 1 << 20, encryption))
+    return log, SnapshotStore(LocalDisk(), directory / "snapshots", SystemClock(), 8, encryption)
 
 
 @pytest.fixture(params=VERSIONS)
@@ -44,7 +44,7 @@ def test_golden_files_are_what_make_golden_makes(tmp_path: Path) -> None:
 def test_a_golden_log_is_read_exactly(directory: Path) -> None:
     log, _ = opened(directory)
     log.recover()
-    assert log.entries == [FIRST, *ENTRIES]
+    assert log.entries == [FIRST_ENTRY, *ENTRIES]
     assert (log.term, log.voted_for, log.members) == (3, None, MEMBERS)
     assert log.durable_index == 7
 
@@ -78,4 +78,4 @@ async def test_what_is_written_next_is_new_and_read_with_the_old(directory: Path
     snapshot = recover(again, store, keep=10)
     assert snapshot is not None
     assert (snapshot.index, *snapshot.state) == (8, b"newer")
-    assert again.entries == [FIRST, *ENTRIES, (b"\x00word 8", 8, 3)]
+    assert again.entries == [FIRST_ENTRY, *ENTRIES, (b"\x00word 8", 8, 3)]

@@ -15,23 +15,23 @@ from swarmpy.raft.storage.commands import Voter, membership
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.records import (
     HEAD_BYTES,
-    Kind,
-    frame,
+    RecordKind,
+    encode_record,
+    intact_records,
     is_torn,
     padding_bytes,
     was_durable,
-    whole_records,
 )
-from swarmpy.raft.storage.sealing import TAG_BYTES, FileSeal
+from swarmpy.raft.storage.sealing import TAG_BYTES, FileCipher
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.virtual_loop import VirtualLoop
-from tests.raft.cluster import make_sealing
+from tests.raft.cluster import make_encryption
 
 DIRECTORY = Path("/log")
-SEALING = make_sealing(random.Random(1))
-SEAL = FileSeal(bytes(32), bytes(16))
+SEALING = make_encryption(random.Random(1))
+SEAL = FileCipher(bytes(32), bytes(16))
 
 
 def make_disk(seed: int = 1) -> FaultyDisk:
@@ -65,7 +65,7 @@ def test_what_was_synced_is_read_back_with_hard_state_and_members() -> None:
     log = opened(disk)
     log.append(membership({"a": Voter("x:1", 7), "b": Voter("y:2", 7)}), 2, 1)
     append(log, "one", "two")
-    log.set_ballot(7, "b")
+    log.set_hard_state(7, "b")
     again = opened(disk)
     assert words(again)[1:] == ["one", "two"]
     assert (again.term, again.voted_for) == (7, "b")
@@ -79,7 +79,7 @@ def test_a_cut_takes_back_entries_members_and_durability() -> None:
     append(log, "one", "two")
     log.append(membership({"a": Voter("x:1", 7)}), 4, 1)
     log.sync_now()
-    log.cut_from(3)
+    log.truncate_from(3)
     assert (log.last_index, log.durable_index, log.members) == (2, 2, {})
     append(log, "other", term=2)
     log.sync_now()
@@ -120,16 +120,16 @@ def test_a_crash_at_any_byte_leaves_a_beginning_with_all_that_was_synced(
 def test_files_follow_each_other_and_old_ones_go() -> None:
     disk = make_disk()
     log = opened(disk, segment_bytes=500)
-    log.set_ballot(3, "me")
+    log.set_hard_state(3, "me")
     for number in range(100):
         append(log, f"word {number}", term=3)
         log.sync_now()
-        log.tidy()
+        log.rotate_and_prune()
     assert len(disk.list_dir(DIRECTORY)) > 5
     assert words(opened(disk, 500)) == [f"word {number}" for number in range(100)]
-    log.rest_on(95, {"a": Voter("x:1", 7)})
-    log.forget_below(90)
-    log.tidy()
+    log.set_snapshot_base(95, {"a": Voter("x:1", 7)})
+    log.compact(90)
+    log.rotate_and_prune()
     assert len(disk.list_dir(DIRECTORY)) <= 3
     again = opened(disk, 500)
     assert again.last_index == 101
@@ -159,7 +159,7 @@ def test_a_write_that_finds_no_space_can_be_taken_back() -> None:
     with pytest.raises(OSError, match="space") as full:
         log.write_out()
     assert full.value.errno == errno.ENOSPC
-    log.take_back_from(3)
+    log.discard_unwritten_from(3)
     disk.free()
     append(log, "instead")
     log.sync_now()
@@ -180,11 +180,11 @@ def test_damage_before_what_was_synced_later_is_refused(fraction: float) -> None
 
 
 def record(payload: bytes, offset: int, durable_bytes: int) -> bytes:
-    return frame(SEAL, Kind.BATCH, offset, payload, offset, durable_bytes)
+    return encode_record(SEAL, RecordKind.BATCH, offset, payload, offset, durable_bytes)
 
 
 def ends(data: bytes) -> list[int]:
-    return [whole.end for whole in whole_records(data, 0)]
+    return [whole.end for whole in intact_records(data, 0)]
 
 
 def test_a_torn_group_is_no_damage_though_a_later_part_of_it_is_whole() -> None:
@@ -210,15 +210,15 @@ def test_a_log_whose_oldest_file_begins_with_entries_that_were_cut_is_read() -> 
     log = opened(disk, segment_bytes=60)
     append(log, "kept", "kept too")
     log.sync_now()
-    log.tidy()
+    log.rotate_and_prune()
     append(log, "cut")
     log.sync_now()
-    log.cut_from(4)
+    log.truncate_from(4)
     append(log, "other", "last", term=2)
     log.sync_now()
-    log.rest_on(4, {})
-    log.forget_below(4)
-    log.tidy()
+    log.set_snapshot_base(4, {})
+    log.compact(4)
+    log.rotate_and_prune()
     again = opened(disk)
     assert again.first_index == 4
     assert words(again) == ["last"]
@@ -230,10 +230,10 @@ def test_the_file_in_which_a_log_begins_again_stays_as_long_as_it_is_needed() ->
     append(log, "one", "two", "three", "four", "five")
     log.restart_at(90, 3, {})
     log.sync_now()
-    log.tidy()
+    log.rotate_and_prune()
     append(log, "new", term=3)
     log.sync_now()
-    log.tidy()
+    log.rotate_and_prune()
     again = opened(disk)
     assert (again.first_index, again.term_at(90)) == (90, 3)
     assert words(again) == ["new"]
@@ -251,7 +251,7 @@ def test_unwritten_sectors_are_a_torn_tail_and_a_flipped_bit_is_damage(
 ) -> None:
     start = before + padding_bytes(before)
     body = size + padding_bytes(start + HEAD_BYTES + size + TAG_BYTES)
-    record = frame(SEAL, Kind.BATCH, 7, bytes(body), start, start)
+    record = encode_record(SEAL, RecordKind.BATCH, 7, bytes(body), start, start)
     data = bytes(b"d" * start) + record + bytes(ahead_bytes)
     at = bit % (len(record) * 8)
     flipped = bytearray(data)

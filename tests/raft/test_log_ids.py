@@ -129,5 +129,5 @@ def test_a_frame_carries_its_senders_log_whatever_else_it_says() -> None:
         sent.append(frame)
         return True
 
-    LogIds("a", log).marking(send)("b", RaftFrame(term=3, ping=RaftPing()).SerializeToString())
+    LogIds("a", log).with_log_id(send)("b", RaftFrame(term=3, ping=RaftPing()).SerializeToString())
     assert RaftFrame.FromString(sent[0]) == RaftFrame(term=3, ping=RaftPing(), log_id=log.log_id)

@@ -13,7 +13,7 @@ from swarmpy.raft.append import Append
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.transport.frames import encode_append
 from tests.raft.cluster import DIRECTORY, Cluster, Manager, simulate
-from tests.raft.lone import Lone, alone
+from tests.raft.lone import ScriptedMember, alone
 
 LINGERING = RaftSettings(linger_s=0.03)
 
@@ -353,14 +353,14 @@ def test_each_write_has_one_end_while_leadership_is_transferred() -> None:
 
 
 def test_appends_that_come_together_are_synced_and_acknowledged_as_one() -> None:
-    async def scenario(lone: Lone) -> None:
+    async def scenario(lone: ScriptedMember) -> None:
         await lone.start()
         await lone.hear_append((2, 0), range(3, 4), term=1)
-        synced, acknowledged = lone.disk.synced, len(lone.said("append_reply"))
+        synced, acknowledged = lone.disk.synced, len(lone.sent("append_reply"))
         appends = [encode_append(1, Append(i - 1, 1, [(b"\x00", i, 1)], 0)) for i in (4, 5, 6)]
         lone.network.on_frames("a", appends)
         await asyncio.sleep(0.01)
-        replies = [frame.append_reply for _, frame in lone.said("append_reply")[acknowledged:]]
+        replies = [frame.append_reply for _, frame in lone.sent("append_reply")[acknowledged:]]
         assert [reply.match_index for reply in replies] == [6]
         assert lone.disk.synced == synced + 1
 

@@ -8,13 +8,20 @@ import pytest
 
 from swarmpy.errors import StorageCorrupt
 from swarmpy.raft.storage.commands import Voter, addresses_of
-from swarmpy.raft.storage.offline import Offline
+from swarmpy.raft.storage.offline import OfflineStorage
 from swarmpy.raft.storage.snapshot_file import Snapshot
-from tests.raft.cluster import DIRECTORY, Cluster, Manager, Words, make_sealing, simulate
+from tests.raft.cluster import (
+    DIRECTORY,
+    Cluster,
+    Manager,
+    RecordingStateMachine,
+    make_encryption,
+    simulate,
+)
 
 
-def offline(manager: Manager) -> Offline:
-    return Offline(manager.disk, DIRECTORY, manager.cluster.clock, manager.sealing)
+def offline(manager: Manager) -> OfflineStorage:
+    return OfflineStorage(manager.disk, DIRECTORY, manager.cluster.clock, manager.encryption)
 
 
 def contents(manager: Manager) -> dict[Path, bytes]:
@@ -39,7 +46,7 @@ def test_reading_shows_everything_and_changes_nothing(count: int) -> None:
         file = leader.disk.append_to(torn)
         file.append(b"half a rec")
         file.close()
-        before, read = contents(leader), Words()
+        before, read = contents(leader), RecordingStateMachine()
         term, members = offline(leader).read_into(read)
         assert read.words == leader.machine.words
         assert (term, addresses_of(members)) == (1, {"a": "a:4242"})
@@ -54,9 +61,9 @@ def test_reading_with_other_keys_is_refused() -> None:
         await write(await cluster.leader(), 3)
         manager = cluster["a"]
         await manager.stop()
-        manager.sealing = make_sealing(cluster.rng)
+        manager.encryption = make_encryption(cluster.rng)
         with pytest.raises(StorageCorrupt):
-            offline(manager).read_into(Words())
+            offline(manager).read_into(RecordingStateMachine())
 
     simulate(scenario)
 
@@ -70,7 +77,7 @@ def test_one_of_three_forces_a_new_cluster_with_all_that_it_had() -> None:
         await cluster.crash_all()
         survivor = cluster["a"]
         before = list(survivor.machine.words)
-        offline(survivor).go_on_alone("a", survivor.address, b"alone")
+        offline(survivor).force_new_cluster("a", survivor.address, b"alone")
         await survivor.start()
         await cluster.until(lambda: survivor.is_leader, 5)
         assert survivor.machine.words == [*before, "alone"]
@@ -91,7 +98,7 @@ def test_members_that_come_back_do_not_disturb_who_went_on_alone() -> None:
         await cluster.settle()
         await cluster.crash_all()
         survivor = cluster["a"]
-        offline(survivor).go_on_alone("a", survivor.address, b"alone")
+        offline(survivor).force_new_cluster("a", survivor.address, b"alone")
         for manager in cluster.managers.values():
             await manager.start()
         await cluster.until(lambda: survivor.is_leader, 5)
@@ -111,7 +118,7 @@ def test_a_log_begins_after_a_snapshot_that_was_put_there() -> None:
     async def scenario(cluster: Cluster) -> None:
         manager = cluster.add("z")
         snapshot = Snapshot(40, 7, {"z": Voter(manager.address)}, [b"39\nold", b"\nwords"])
-        await offline(manager).begin_with(snapshot)
+        await offline(manager).init_from_snapshot(snapshot)
         await manager.start()
         await cluster.until(lambda: manager.is_leader, 5)
         assert manager.machine.words == ["old", "words"]
@@ -130,16 +137,16 @@ def test_a_newer_data_key_encrypts_the_next_file() -> None:
         await cluster.start("a")
         leader = await cluster.leader()
         await write(leader, 3)
-        old, old_keys = contents(leader), leader.sealing.keys
-        leader.sealing.keys = old_keys.with_new_key(cluster.rng)
+        old, old_keys = contents(leader), leader.encryption.keys
+        leader.encryption.keys = old_keys.with_new_key(cluster.rng)
         await write(leader, 3)
         await leader.stop()
         assert contents(leader).keys() > old.keys(), "a new file was begun"
-        read = Words()
+        read = RecordingStateMachine()
         offline(leader).read_into(read)
         assert read.words == ["a0", "a1", "a2"] * 2
-        leader.sealing.keys = old_keys
+        leader.encryption.keys = old_keys
         with pytest.raises(StorageCorrupt, match="data key 2"):
-            offline(leader).read_into(Words())
+            offline(leader).read_into(RecordingStateMachine())
 
     simulate(scenario)

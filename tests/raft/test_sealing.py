@@ -12,15 +12,15 @@ from hypothesis import strategies as st
 
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.file_header import make_header, read_header
-from swarmpy.raft.storage.records import Kind, frame, whole_records
-from swarmpy.raft.storage.sealing import FileSeal
+from swarmpy.raft.storage.records import RecordKind, encode_record, intact_records
+from swarmpy.raft.storage.sealing import FileCipher
 from swarmpy.testing.faulty_disk import FaultyDisk
 from tests.raft.cluster import (
     DIRECTORY,
     NOTHING_AHEAD,
     Cluster,
     Manager,
-    make_sealing,
+    make_encryption,
     simulate,
 )
 
@@ -82,7 +82,8 @@ def test_the_search_for_the_canary_finds_it_where_it_is() -> None:
 def test_a_key_that_is_replaced_encrypts_the_next_files_and_the_old_ones_stay_readable() -> None:
     def keys_used(manager: Manager) -> set[int]:
         headers = [
-            read_header(data, path, manager.sealing) for path, data in files(manager.disk).items()
+            read_header(data, path, manager.encryption)
+            for path, data in files(manager.disk).items()
         ]
         return {header.content.data_key_id for header in headers if header is not None}
 
@@ -90,7 +91,7 @@ def test_a_key_that_is_replaced_encrypts_the_next_files_and_the_old_ones_stay_re
         await cluster.start("a")
         manager = await cluster.leader()
         await manager.node.propose(b"before")
-        manager.sealing.keys = manager.sealing.keys.with_new_key(cluster.rng)
+        manager.encryption.keys = manager.encryption.keys.with_new_key(cluster.rng)
         for number in range(30):
             await manager.node.propose(str(number).encode())
         assert keys_used(manager) == {1, 2}
@@ -137,9 +138,9 @@ def test_a_write_that_failed_does_not_lend_its_nonce_to_the_next() -> None:
         manager.disk.free()
         await manager.node.propose(b"three")
         ((path, data),) = files(manager.disk).items()
-        header = read_header(data, path, manager.sealing)
+        header = read_header(data, path, manager.encryption)
         assert header is not None
-        numbers = [record.number for record in whole_records(data, len(header.data))]
+        numbers = [record.number for record in intact_records(data, len(header.data))]
         assert numbers == sorted(set(numbers))
         assert numbers[-1] - numbers[-2] == 4
 
@@ -155,18 +156,18 @@ def test_a_write_that_failed_does_not_lend_its_nonce_to_the_next() -> None:
 def test_a_part_opens_only_as_what_it_was_sealed_as(
     number: int, other: int, place: bytes, other_place: bytes
 ) -> None:
-    seal = FileSeal(bytes(32), bytes(16))
-    sealed = seal.seal(number, place, b"plain")
+    seal = FileCipher(bytes(32), bytes(16))
+    sealed = seal.encrypt(number, place, b"plain")
     same = (number, place) == (other, other_place)
-    assert seal.open(other, other_place, sealed) == (b"plain" if same else None)
-    assert FileSeal(bytes(32), b"other salt").open(number, place, sealed) is None
-    assert FileSeal(b"other key".ljust(32), bytes(16)).open(number, place, sealed) is None
+    assert seal.decrypt(other, other_place, sealed) == (b"plain" if same else None)
+    assert FileCipher(bytes(32), b"other salt").decrypt(number, place, sealed) is None
+    assert FileCipher(b"other key".ljust(32), bytes(16)).decrypt(number, place, sealed) is None
 
 
 def test_equal_records_of_two_files_have_nothing_in_common() -> None:
-    sealing = make_sealing(random.Random(3))
-    one, other = (make_header(sealing, PATH.name) for _ in range(2))
-    first = frame(one.seal, Kind.BATCH, 0, b"the same", 99)
-    second = frame(other.seal, Kind.BATCH, 0, b"the same", 99)
+    encryption = make_encryption(random.Random(3))
+    one, other = (make_header(encryption, PATH.name) for _ in range(2))
+    first = encode_record(one.cipher, RecordKind.BATCH, 0, b"the same", 99)
+    second = encode_record(other.cipher, RecordKind.BATCH, 0, b"the same", 99)
     assert one.data != other.data
     assert first[32:] != second[32:]

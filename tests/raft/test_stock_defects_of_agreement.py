@@ -10,7 +10,7 @@ import pytest
 
 from swarmpy.errors import SwarmPyError, Unavailable
 from tests.raft.cluster import SMALL, Cluster, simulate
-from tests.raft.lone import Lone, alone
+from tests.raft.lone import ScriptedMember, alone
 from tests.raft.stock import REQUEST_DENIED, SUCCESS, Stock, dumps, stock_append
 
 
@@ -24,10 +24,10 @@ class TestAnAppendThatComesAgainTakesNothingBack:
         assert stock.log("F")[-1] == 5
 
     def test_here_all_of_them_stay(self) -> None:
-        async def scenario(lone: Lone) -> None:
+        async def scenario(lone: ScriptedMember) -> None:
             await lone.start()
             await lone.hear_append((2, 0), range(3, 10), term=1)
-            assert lone.said("append_reply")[-1][1].append_reply.match_index == 9
+            assert lone.sent("append_reply")[-1][1].append_reply.match_index == 9
             await lone.hear_append((2, 0), range(3, 6), term=1)
             await lone.hear_append((3, 1), range(4, 4), term=1)
             assert lone.log.last_index == lone.log.durable_index == 9
@@ -50,7 +50,7 @@ class TestAnAcknowledgementCountsInItsOwnTermOnly:
         assert stock.log("F")[-1] == 2
 
     def test_here_it_does_not_count(self) -> None:
-        async def scenario(lone: Lone) -> None:
+        async def scenario(lone: ScriptedMember) -> None:
             await lone.start()
             term = await lone.lead()
             await lone.hear_ack("a", term - 1, lone.log.last_index)
@@ -76,7 +76,7 @@ class TestAManagerThatResumesDeposesNobody:
             await cluster.settle()
             term = leader.node.leadership.term
             resumed = next(m for m in cluster.managers.values() if m is not leader)
-            resumed.node._member.core.hold_election_at(cluster.clock.monotonic() - 5)
+            resumed.node._member.core.set_election_deadline(cluster.clock.monotonic() - 5)
             await asyncio.sleep(5)
             assert leader.is_leader
             assert resumed.node.leadership.term == leader.node.leadership.term == term

@@ -24,8 +24,8 @@ from swarmpy.testing.memory_network import MemoryNetwork
 from swarmpy.testing.memory_peers import MemoryPeerNetwork
 from swarmpy.testing.raft_sim.quorum import Quorum
 from swarmpy.testing.virtual_loop import run
-from tests.raft.cluster import Cluster, Words, simulate
-from tests.raft.lone import Lone, alone
+from tests.raft.cluster import Cluster, RecordingStateMachine, simulate
+from tests.raft.lone import ScriptedMember, alone
 from tests.raft.stock import SUCCESS, Stock, stock_append
 
 
@@ -99,7 +99,7 @@ class TestEveryWriteEndsThoughASnapshotGoesOverIt:
         simulate(scenario)
 
 
-class Picky(Words):
+class Picky(RecordingStateMachine):
     """Breaks its promise never to raise."""
 
     def __init__(self) -> None:
@@ -128,7 +128,7 @@ class TestAnEntryThatCannotBeAppliedIsNotTriedForEver:
         assert later == []
 
     def test_here_the_process_ends_with_the_bug(self) -> None:
-        async def scenario(lone: Lone) -> None:
+        async def scenario(lone: ScriptedMember) -> None:
             lone.machine = machine = Picky()
             await lone.start({"b": "b:4242"})
             while not lone.node.leadership.is_self:
@@ -224,7 +224,7 @@ class TestNothingFromThePortIsUnpickled:
 
     @pytest.mark.parametrize("data", [PICKLED, zlib.compress(PICKLED)], ids=["plain", "packed"])
     def test_here_it_is_dropped(self, data: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
-        async def scenario(lone: Lone) -> None:
+        async def scenario(lone: ScriptedMember) -> None:
             await lone.start()
             lone.network.on_frames("stranger", [data])
             await asyncio.sleep(0.1)
@@ -252,7 +252,7 @@ class TestAFrameHasALimit:
             loop = asyncio.get_running_loop()
             transport, _ = await loop.create_connection(asyncio.Protocol, sock=ours)
             with pytest.raises(InvalidInput, match="longer than"):
-                await PeerLink("peer", transport, preferred=True).live(lambda *_: None)
+                await PeerLink("peer", transport, preferred=True).run(lambda *_: None)
 
 
 class TestOneLinkToAPeerIsLive:

@@ -19,7 +19,7 @@ from swarmpy.errors import OutcomeUnknown, StorageCorrupt
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.testing.faulty_disk import FaultyDisk
 from tests.raft.cluster import DIRECTORY, Cluster, simulate
-from tests.raft.lone import Lone, alone
+from tests.raft.lone import ScriptedMember, alone
 from tests.raft.stock import SUCCESS, Stock
 
 pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning")
@@ -47,9 +47,9 @@ def files(disk: FaultyDisk, kind: str) -> list[Path]:
 class UnsyncedVotes(RaftLog):
     """A log that writes its ballots, as stock does, and does not sync them."""
 
-    def set_ballot(self, term: int, voted_for: str | None) -> None:
+    def set_hard_state(self, term: int, voted_for: str | None) -> None:
         self.sync_now = self.write_out  # type: ignore[method-assign,assignment]
-        super().set_ballot(term, voted_for)
+        super().set_hard_state(term, voted_for)
         del self.sync_now
 
 
@@ -70,15 +70,15 @@ class TestAVoteIsDurableBeforeItIsGiven:
         ids=["here nobody votes twice in a term", "without the sync somebody does"],
     )
     def test_over_a_power_cut(self, log_class: type[RaftLog], most: int) -> None:
-        async def scenario(lone: Lone) -> None:
+        async def scenario(lone: ScriptedMember) -> None:
             lone.disk.sync_s = 1.0
             await lone.start(log_class=log_class)
             await lone.hear_candidate("a", term=5)
-            given = [peer for peer, _ in lone.said("vote_reply")]
+            given = [peer for peer, _ in lone.sent("vote_reply")]
             await lone.crash()
             await lone.start()
             await lone.hear_candidate("c", term=5)
-            given += [peer for peer, _ in lone.said("vote_reply")]
+            given += [peer for peer, _ in lone.sent("vote_reply")]
             votes.append(len(given))
 
         votes: list[int] = []

@@ -13,7 +13,7 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NodeRole
 from swarmpy.raft.transport import tls_network
 from swarmpy.raft.transport.peer_link import LENGTH, QUEUE_MAX_BYTES
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
-from swarmpy.rpc.dial import hang_up
+from swarmpy.rpc.dial import close_connection
 from swarmpy.rpc.stream_pair import streams_of
 from tests.raft.loopback import LoopbackPort
 
@@ -71,7 +71,7 @@ def introduce(*all_ends: End) -> None:
 
 @pytest.fixture(autouse=True)
 def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tls_network, "PATIENCE_S", 0.1)
+    monkeypatch.setattr(tls_network, "FALLBACK_DIAL_S", 0.1)
     monkeypatch.setattr(tls_network, "REDIAL_S", 0.02)
 
 
@@ -112,7 +112,7 @@ async def test_two_that_dial_each_other_at_once_keep_one_link() -> None:
         await until(lambda: a.is_linked and b.is_linked)
         reader, writer = streams_of(await a.port.dial(b.address, PROTOCOL, "b"))
         assert await reader.read() == b""
-        await hang_up(writer)
+        await close_connection(writer)
         assert a.network.send("b", b"still here")
         await until(lambda: b.frames == [("a", b"still here")])
 
@@ -143,7 +143,7 @@ async def test_a_worker_is_refused() -> None:
         worker = End("w", NODE_ROLE_WORKER)
         reader, writer = streams_of(await worker.port.dial(a.address, PROTOCOL, "a"))
         assert await reader.read() == b""
-        await hang_up(writer)
+        await close_connection(writer)
         assert a.links == []
 
 
@@ -152,7 +152,7 @@ async def test_an_endless_frame_ends_the_link() -> None:
         reader, writer = streams_of(await End("b").port.dial(a.address, PROTOCOL, "a"))
         writer.write(LENGTH.pack(0xFFFFFFFF))
         assert await reader.read() == b""
-        await hang_up(writer)
+        await close_connection(writer)
         assert a.links == [("b", True), ("b", False)]
 
 
@@ -166,4 +166,4 @@ async def test_what_a_peer_does_not_read_does_not_pile_up() -> None:
             sent += 1
             assert sent <= QUEUE_MAX_BYTES // len(frame) + 8
         assert await reader.readexactly(4) == LENGTH.pack(len(frame))
-        await hang_up(writer)
+        await close_connection(writer)

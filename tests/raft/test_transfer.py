@@ -10,7 +10,7 @@ import pytest
 from swarmpy.pb.raft_pb2 import RaftSnapshotChunk, RaftSnapshotHeader
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.snapshot_file import StoredSnapshot
-from swarmpy.raft.transfer import Incoming, Outgoing
+from swarmpy.raft.transfer import IncomingSnapshot, OutgoingSnapshot
 from tests.raft.cluster import Cluster, Manager, simulate
 
 STATE = bytes(range(250))
@@ -25,12 +25,12 @@ def stored(state: bytes = STATE, *, index: int = 7, stored_in: int = 64) -> Stor
     return StoredSnapshot(header, starts, lambda n: state[n * stored_in :][:stored_in], 1)
 
 
-def carry(outgoing: Outgoing, incoming: Incoming, pieces: int = 1000) -> int:
+def carry(outgoing: OutgoingSnapshot, incoming: IncomingSnapshot, pieces: int = 1000) -> int:
     """Return how many pieces went over, at most so many."""
     went = 0
-    while not outgoing.is_over and went < pieces:
+    while not outgoing.is_complete and went < pieces:
         outgoing.sent_at = 0.0
-        outgoing.asked_for(incoming.take(outgoing.chunk()))
+        outgoing.seek(incoming.add_chunk(outgoing.chunk()))
         went += 1
     return went
 
@@ -38,23 +38,23 @@ def carry(outgoing: Outgoing, incoming: Incoming, pieces: int = 1000) -> int:
 @pytest.mark.parametrize("stored_in", [1, 64, 999])
 @pytest.mark.parametrize("piece", [1, 10, 64, 100, 999])
 def test_every_byte_arrives_whatever_the_chunks(piece: int, stored_in: int) -> None:
-    incoming = Incoming(1000)
-    carry(Outgoing(stored(stored_in=stored_in), piece), incoming)
+    incoming = IncomingSnapshot(1000)
+    carry(OutgoingSnapshot(stored(stored_in=stored_in), piece), incoming)
     snapshot = incoming.finish()
     assert snapshot is not None
     assert (snapshot.index, snapshot.term, b"".join(snapshot.state)) == (7, 2, STATE)
 
 
 def test_an_empty_state_arrives_too() -> None:
-    incoming = Incoming(1000)
-    assert carry(Outgoing(stored(b""), 10), incoming) == 1
+    incoming = IncomingSnapshot(1000)
+    assert carry(OutgoingSnapshot(stored(b""), 10), incoming) == 1
     assert incoming.finish() is not None
 
 
 def test_another_sender_of_the_same_snapshot_resumes_where_the_first_was() -> None:
-    incoming = Incoming(1000)
-    carry(Outgoing(stored(stored_in=250), 50), incoming, pieces=3)
-    assert carry(Outgoing(stored(stored_in=100), 50), incoming) == 3
+    incoming = IncomingSnapshot(1000)
+    carry(OutgoingSnapshot(stored(stored_in=250), 50), incoming, pieces=3)
+    assert carry(OutgoingSnapshot(stored(stored_in=100), 50), incoming) == 3
     assert incoming.finish() is not None
 
 
@@ -64,30 +64,30 @@ def test_another_sender_of_the_same_snapshot_resumes_where_the_first_was() -> No
     ids=["another checksum", "another index"],
 )
 def test_another_snapshot_begins_again(other: StoredSnapshot) -> None:
-    incoming = Incoming(1000)
-    carry(Outgoing(stored(), 50), incoming, pieces=3)
-    assert incoming.take(Outgoing(other, 50).chunk()) == 50
+    incoming = IncomingSnapshot(1000)
+    carry(OutgoingSnapshot(stored(), 50), incoming, pieces=3)
+    assert incoming.add_chunk(OutgoingSnapshot(other, 50).chunk()) == 50
 
 
 def test_a_chunk_that_comes_twice_or_too_early_is_left_aside() -> None:
-    incoming = Incoming(1000)
-    outgoing = Outgoing(stored(stored_in=100), 100)
-    assert incoming.take(outgoing.chunk()) == 100
-    assert incoming.take(outgoing.chunk()) == 100
-    outgoing.asked_for(200)
-    assert incoming.take(outgoing.chunk()) == 100
+    incoming = IncomingSnapshot(1000)
+    outgoing = OutgoingSnapshot(stored(stored_in=100), 100)
+    assert incoming.add_chunk(outgoing.chunk()) == 100
+    assert incoming.add_chunk(outgoing.chunk()) == 100
+    outgoing.seek(200)
+    assert incoming.add_chunk(outgoing.chunk()) == 100
 
 
 def test_what_is_larger_than_the_limit_or_than_it_says_is_not_gathered() -> None:
-    assert carry(Outgoing(stored(), 100), Incoming(150), pieces=9) == 9
+    assert carry(OutgoingSnapshot(stored(), 100), IncomingSnapshot(150), pieces=9) == 9
     header = RaftSnapshotHeader(index=7, state_bytes=10)
-    assert Incoming(1000).take(RaftSnapshotChunk(header=header, data=bytes(11))) == 0
+    assert IncomingSnapshot(1000).add_chunk(RaftSnapshotChunk(header=header, data=bytes(11))) == 0
 
 
 def test_a_state_that_is_not_what_its_checksum_says_is_dropped() -> None:
-    incoming = Incoming(1000)
+    incoming = IncomingSnapshot(1000)
     header = RaftSnapshotHeader(index=7, state_bytes=3, state_crc32c=1)
-    assert incoming.take(RaftSnapshotChunk(header=header, data=b"abc")) == 3
+    assert incoming.add_chunk(RaftSnapshotChunk(header=header, data=b"abc")) == 3
     assert incoming.finish() is None
     assert incoming.size == 0
 

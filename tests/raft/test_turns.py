@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from swarmpy.raft.failures import Failures
-from swarmpy.raft.node import Turns
+from swarmpy.raft.node import StepScheduler
 
 
 class Counted:
@@ -18,7 +18,7 @@ class Counted:
         self.count = 0
         self.work = work
         self.failures = Failures()
-        self.turns = Turns(self._turn, self.failures)
+        self.turns = StepScheduler(self._turn, self.failures)
 
     def _turn(self) -> None:
         self.count += 1
@@ -32,7 +32,7 @@ async def rounds(count: int = 3) -> None:
 
 async def test_many_who_can_wait_share_a_step() -> None:
     counted = Counted()
-    counted.turns.begin()
+    counted.turns.start()
     counted.turns.soon()
     counted.turns.soon()
     assert counted.count == 0
@@ -42,7 +42,7 @@ async def test_many_who_can_wait_share_a_step() -> None:
 
 async def test_who_cannot_wait_has_one_at_once() -> None:
     counted = Counted()
-    counted.turns.begin()
+    counted.turns.start()
     counted.turns.now()
     assert counted.count == 1
 
@@ -50,7 +50,7 @@ async def test_who_cannot_wait_has_one_at_once() -> None:
 async def test_a_turn_within_a_step_comes_after_it() -> None:
     counted = Counted()
     counted.work = lambda: counted.turns.now() if counted.count == 1 else None
-    counted.turns.begin()
+    counted.turns.start()
     counted.turns.now()
     assert counted.count == 1
     await rounds()
@@ -61,8 +61,8 @@ async def test_there_are_none_before_the_beginning_and_after_the_end() -> None:
     counted = Counted()
     counted.turns.now()
     counted.turns.soon()
-    counted.turns.begin()
-    counted.turns.end()
+    counted.turns.start()
+    counted.turns.stop()
     counted.turns.now()
     await rounds()
     assert counted.count == 0
@@ -73,7 +73,7 @@ async def test_a_step_that_fails_is_the_last_and_is_raised() -> None:
         raise OSError("the disk is gone")
 
     counted = Counted(fail)
-    counted.turns.begin()
+    counted.turns.start()
     counted.turns.now()
     counted.turns.now()
     assert counted.count == 1

@@ -9,7 +9,7 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
 from swarmpy.rpc import cluster_port
 from swarmpy.rpc.address import split_address
 from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
-from swarmpy.rpc.dial import hang_up, open_tls
+from swarmpy.rpc.dial import close_connection, open_tls
 from swarmpy.rpc.join_client import dial_join
 from swarmpy.rpc.peer import Peer
 from swarmpy.rpc.stream_pair import streams_of
@@ -48,7 +48,7 @@ async def ask(streams: tuple[asyncio.StreamReader, asyncio.StreamWriter]) -> str
     except OSError:
         return ""
     finally:
-        await hang_up(writer)
+        await close_connection(writer)
 
 
 async def test_a_node_is_known_by_its_certificate() -> None:
@@ -169,7 +169,7 @@ async def test_a_bug_met_by_one_connection_does_not_end_the_others() -> None:
 async def test_a_flood_of_unauthenticated_clients_leaves_room_for_nodes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(cluster_port, "STRANGERS_MAX", 2)
+    monkeypatch.setattr(cluster_port, "UNAUTHENTICATED_MAX", 2)
     async with opened(port_of(SERVER)) as address:
         known = streams_of(await port_of(node("node7")).dial(address, RAFT_PROTOCOL, "server1"))
         strangers = [await dial_join(address) for _ in range(2)]
@@ -189,15 +189,15 @@ async def test_a_client_that_connects_and_says_nothing_is_hung_up_on(
     async with opened(port_of(SERVER)) as address:
         reader, writer = await asyncio.open_connection(*split_address(address))
         assert await reader.read() == b""
-        await hang_up(writer)
+        await close_connection(writer)
 
 
 async def test_a_unauthenticated_client_may_not_stay(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cluster_port, "STRANGER_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(cluster_port, "UNAUTHENTICATED_TIMEOUT_S", 0.05)
     async with opened(port_of(SERVER)) as address:
         reader, writer, _ = await dial_join(address)
         assert await reader.read() == b""
-        await hang_up(writer)
+        await close_connection(writer)
 
 
 async def test_a_port_on_every_ipv6_address_answers_ipv4_too() -> None:
@@ -217,7 +217,7 @@ async def test_closing_the_port_closes_its_connections() -> None:
         half_open = await asyncio.open_connection(*split_address(address))
     for reader, writer in (idle, half_open):
         assert await reader.read() == b""
-        await hang_up(writer)
+        await close_connection(writer)
 
 
 async def test_a_port_that_is_taken_reports_it() -> None:

@@ -23,7 +23,7 @@ from swarmpy.errors import (
     error_classes,
 )
 from swarmpy.rpc.error_interceptor import MESSAGE_MAX_CHARS
-from swarmpy.rpc.errors_on_the_wire import DETAILS_KEY, errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import DETAILS_KEY, convert_grpc_errors
 from swarmpy.rpc.grpc_transport import serve_local
 
 Call = Callable[[Any], Awaitable[Any]]
@@ -92,7 +92,7 @@ KINDS = [unary_unary, stream_unary, unary_stream, stream_stream]
 async def test_an_error_is_the_same_on_both_sides(call: Call, tmp_path: Path) -> None:
     raised = NotLeader("this manager does not lead", remedy="ask it", fields={"leader": "m2:4243"})
     async with raising(tmp_path / "s", raised) as channel:
-        with pytest.raises(NotLeader) as caught, errors_from_the_wire():
+        with pytest.raises(NotLeader) as caught, convert_grpc_errors():
             await call(channel)
     assert (caught.value.message, caught.value.remedy) == (raised.message, raised.remedy)
     assert caught.value.leader == "m2:4243"
@@ -101,7 +101,7 @@ async def test_an_error_is_the_same_on_both_sides(call: Call, tmp_path: Path) ->
 @pytest.mark.parametrize("kind", error_classes().values(), ids=lambda kind: kind.__name__)
 async def test_every_class_crosses_the_wire(kind: type[SwarmPyError], tmp_path: Path) -> None:
     async with raising(tmp_path / "s", kind("what ßø happened", remedy="do this")) as channel:
-        with pytest.raises(kind, match="what ßø happened") as caught, errors_from_the_wire():
+        with pytest.raises(kind, match="what ßø happened") as caught, convert_grpc_errors():
             await unary_unary(channel)
     assert type(caught.value) is kind
 
@@ -109,7 +109,7 @@ async def test_every_class_crosses_the_wire(kind: type[SwarmPyError], tmp_path: 
 async def test_an_error_from_inside_a_task_group_is_still_itself(tmp_path: Path) -> None:
     nested = ExceptionGroup("outer", [ExceptionGroup("inner", [Conflict("it changed")])])
     async with raising(tmp_path / "s", nested) as channel:
-        with pytest.raises(Conflict, match="it changed"), errors_from_the_wire():
+        with pytest.raises(Conflict, match="it changed"), convert_grpc_errors():
             await unary_unary(channel)
 
 
@@ -129,7 +129,7 @@ async def test_a_bug_tells_the_caller_a_number_and_the_log_everything(
         async with raising(tmp_path / "s", bug) as channel:
             with (
                 pytest.raises(SwarmPyError, match="internal error") as caught,
-                errors_from_the_wire(),
+                convert_grpc_errors(),
             ):
                 await call(channel)
     assert "swordfish" not in caught.value.message
@@ -142,7 +142,7 @@ async def test_what_came_before_an_error_in_a_stream_arrives(tmp_path: Path) -> 
     async with raising(tmp_path / "s", NotFound("gone")) as channel:
         call = channel.unary_stream("/test.Raising/UnaryStream")(b"")
         assert await call.read() == b"one"
-        with pytest.raises(NotFound, match="gone"), errors_from_the_wire():
+        with pytest.raises(NotFound, match="gone"), convert_grpc_errors():
             await call.read()
 
 
@@ -161,7 +161,7 @@ async def test_any_grpc_tool_can_read_the_details(tmp_path: Path) -> None:
 async def test_a_very_long_message_is_cut_and_still_arrives(tmp_path: Path) -> None:
     faults = "\n".join(f"shop.yaml:{line}:1 x: ✗ wrong" for line in range(5000))
     async with raising(tmp_path / "s", InvalidManifest(faults)) as channel:
-        with pytest.raises(InvalidManifest) as caught, errors_from_the_wire():
+        with pytest.raises(InvalidManifest) as caught, convert_grpc_errors():
             await unary_unary(channel)
     assert caught.value.message.endswith("(truncated)")
     assert faults.startswith(caught.value.message[:MESSAGE_MAX_CHARS])
@@ -169,20 +169,20 @@ async def test_a_very_long_message_is_cut_and_still_arrives(tmp_path: Path) -> N
 
 async def test_no_answer_in_time_is_timed_out(tmp_path: Path) -> None:
     async with raising(tmp_path / "s", NoLeader("")) as channel:
-        with pytest.raises(TimedOut, match="request timed out"), errors_from_the_wire():
+        with pytest.raises(TimedOut, match="request timed out"), convert_grpc_errors():
             await channel.unary_unary("/test.Raising/Silent")(b"", timeout=0.05)
 
 
 async def test_a_call_that_is_unknown_there_speaks_of_versions(tmp_path: Path) -> None:
     async with raising(tmp_path / "s", NoLeader("")) as channel:
-        with pytest.raises(WrongState, match="does not support") as caught, errors_from_the_wire():
+        with pytest.raises(WrongState, match="does not support") as caught, convert_grpc_errors():
             await channel.unary_unary("/test.Raising/Newer")(b"")
     assert "same version" in caught.value.remedy
 
 
 async def test_no_daemon_behind_the_socket_says_how_to_start_one(tmp_path: Path) -> None:
     async with grpc.aio.insecure_channel(f"unix:{tmp_path}/none") as channel:
-        with pytest.raises(DaemonUnreachable) as caught, errors_from_the_wire():
+        with pytest.raises(DaemonUnreachable) as caught, convert_grpc_errors():
             await unary_unary(channel)
     assert "swarmpy init" in caught.value.remedy
 
@@ -201,7 +201,7 @@ def test_what_grpc_itself_says_has_a_class_too(
     code: grpc.StatusCode, kind: type[SwarmPyError]
 ) -> None:
     nothing = grpc.aio.Metadata()
-    with pytest.raises(kind, match="it said") as caught, errors_from_the_wire():
+    with pytest.raises(kind, match="it said") as caught, convert_grpc_errors():
         raise grpc.aio.AioRpcError(code, nothing, nothing, details="it said", debug_error_string="")
     assert type(caught.value) is kind
 
@@ -209,5 +209,5 @@ def test_what_grpc_itself_says_has_a_class_too(
 def test_a_stream_that_broke_off_in_a_write_may_be_tried_again() -> None:
     nothing = grpc.aio.Metadata()
     code, said = grpc.StatusCode.INTERNAL, "Internal error from Core"
-    with pytest.raises(Unavailable, match="closed the call"), errors_from_the_wire():
+    with pytest.raises(Unavailable, match="closed the call"), convert_grpc_errors():
         raise grpc.aio.AioRpcError(code, nothing, nothing, details=said, debug_error_string="")

@@ -18,7 +18,7 @@ from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from swarmpy.errors import InvalidInput, Unavailable, WrongState
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
 from swarmpy.rpc.address import split_address
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.rpc.grpc_channel import REQUEST_MAX_BYTES
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.peer import LOCAL, Peer, peer_of
@@ -53,7 +53,7 @@ def dial(identity: NodeIdentity, address: str) -> Any:
 
 
 async def who_am_i(channel: Any, **kwargs: Any) -> str:
-    with errors_from_the_wire():
+    with convert_grpc_errors():
         answer: bytes = await channel.unary_unary(WHO)(b"", timeout=5, **kwargs)
     return answer.decode()
 
@@ -178,7 +178,7 @@ async def test_health_and_reflection_are_served() -> None:
 
 async def test_a_request_has_a_bound() -> None:
     async with served() as address, dial(WORKER, address) as channel:
-        with pytest.raises(InvalidInput, match="larger than max"), errors_from_the_wire():
+        with pytest.raises(InvalidInput, match="larger than max"), convert_grpc_errors():
             await channel.unary_unary(WHO)(b"x" * (REQUEST_MAX_BYTES + 1), timeout=5)
 
 

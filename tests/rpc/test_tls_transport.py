@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from swarmpy.rpc.tls_transport import PAUSE_BYTES, TlsTransport, shake_hands
+from swarmpy.rpc.tls_transport import PAUSE_BYTES, TlsTransport, tls_handshake
 from swarmpy.security.names import node_name
 from swarmpy.security.tls_context import client_context, server_context
 from tests.security.certificate_makers import node
@@ -19,7 +19,7 @@ SERVER, CLIENT = node("server1"), node("client1")
 PROTOCOL = "test/1"
 
 
-class Ear(asyncio.Protocol):
+class RecordingProtocol(asyncio.Protocol):
     """What a protocol hears of its transport."""
 
     def __init__(self) -> None:
@@ -44,7 +44,7 @@ class Ear(asyncio.Protocol):
         self.error = exc
 
 
-def listen(transport: TlsTransport, ear: Ear) -> Ear:
+def listen(transport: TlsTransport, ear: RecordingProtocol) -> RecordingProtocol:
     transport.set_protocol(ear)
     transport.resume_reading()
     return ear
@@ -56,8 +56,8 @@ async def both_ends() -> AsyncIterator[tuple[TlsTransport, TlsTransport]]:
     for end in (left, right):
         end.setblocking(False)
     one, other = await asyncio.gather(
-        shake_hands(left, server_context(SERVER, [PROTOCOL]), server_side=True),
-        shake_hands(right, client_context(CLIENT, PROTOCOL), server_name=node_name("server1")),
+        tls_handshake(left, server_context(SERVER, [PROTOCOL]), server_side=True),
+        tls_handshake(right, client_context(CLIENT, PROTOCOL), server_name=node_name("server1")),
     )
     try:
         yield one, other
@@ -72,7 +72,7 @@ async def turns(count: int = 3) -> None:
         await asyncio.sleep(0)
 
 
-async def until_heard(ear: Ear, size: int) -> None:
+async def until_heard(ear: RecordingProtocol, size: int) -> None:
     async with asyncio.timeout(5):
         while len(ear.data) < size:
             await asyncio.sleep(0)
@@ -81,7 +81,7 @@ async def until_heard(ear: Ear, size: int) -> None:
 @pytest.mark.parametrize("size", [1, 16_384, 16_385, 3_000_000])
 async def test_what_is_written_arrives_whole_and_in_order(size: int) -> None:
     async with both_ends() as (one, other):
-        ear = listen(other, Ear())
+        ear = listen(other, RecordingProtocol())
         sent = bytes(range(256)) * (size // 256 + 1)
         one.write(sent[:size])
         one.write(b"and more")
@@ -93,17 +93,17 @@ async def test_what_comes_before_somebody_reads_is_kept() -> None:
     async with both_ends() as (one, other):
         one.write(b"early")
         await turns()
-        ear = listen(other, Ear())
+        ear = listen(other, RecordingProtocol())
         await until_heard(ear, 5)
 
 
 async def test_a_client_that_writes_more_than_is_read_is_asked_to_pause() -> None:
     async with both_ends() as (one, other):
-        writer = listen(one, Ear())
+        writer = listen(one, RecordingProtocol())
         while one.get_write_buffer_size() <= PAUSE_BYTES:
             one.write(bytes(PAUSE_BYTES))
         assert writer.said == ["pause"]
-        listen(other, Ear())
+        listen(other, RecordingProtocol())
         async with asyncio.timeout(5):
             while writer.said != ["pause", "go on"]:
                 await asyncio.sleep(0)
@@ -112,13 +112,13 @@ async def test_a_client_that_writes_more_than_is_read_is_asked_to_pause() -> Non
 
 async def test_closing_sends_what_waits_first() -> None:
     async with both_ends() as (one, other):
-        writer, sent = listen(one, Ear()), 0
+        writer, sent = listen(one, RecordingProtocol()), 0
         while not one.get_write_buffer_size():
             one.write(bytes(PAUSE_BYTES))
             sent += PAUSE_BYTES
         one.close()
         one.write(b"too late")
-        ear = listen(other, Ear())
+        ear = listen(other, RecordingProtocol())
         await until_heard(ear, sent)
         await one.wait_closed()
         await other.wait_closed()
@@ -129,7 +129,7 @@ async def test_closing_sends_what_waits_first() -> None:
 
 async def test_aborting_tells_both_ends_once() -> None:
     async with both_ends() as (one, other):
-        ears = [listen(transport, Ear()) for transport in (one, other)]
+        ears = [listen(transport, RecordingProtocol()) for transport in (one, other)]
         one.abort()
         one.abort()
         await other.wait_closed()
@@ -139,7 +139,7 @@ async def test_aborting_tells_both_ends_once() -> None:
 
 async def test_a_byte_that_was_changed_ends_the_connection() -> None:
     async with both_ends() as (one, other):
-        ear = listen(other, Ear())
+        ear = listen(other, RecordingProtocol())
         one.get_extra_info("socket").send(b"\x17\x03\x03\x00\x20" + bytes(32))
         await other.wait_closed()
         await turns()
@@ -147,7 +147,7 @@ async def test_a_byte_that_was_changed_ends_the_connection() -> None:
 
 
 async def test_a_protocol_that_fails_ends_the_connection() -> None:
-    class Broken(Ear):
+    class Broken(RecordingProtocol):
         def data_received(self, data: bytes) -> None:
             raise AssertionError("a bug")
 
@@ -167,5 +167,5 @@ async def test_a_client_that_hangs_up_in_a_handshake_is_reported_apart() -> None
     left.setblocking(False)
     right.close()
     with pytest.raises(OSError, match=r"closed the connection|reset|Broken pipe"):
-        await shake_hands(left, server_context(SERVER, [PROTOCOL]), server_side=True)
+        await tls_handshake(left, server_context(SERVER, [PROTOCOL]), server_side=True)
     assert left.fileno() < 0

@@ -5,13 +5,13 @@ from __future__ import annotations
 import socket
 
 from swarmpy.pb.dispatcher_pb2 import ProbeTarget
-from swarmpy.rpc.path_probe import MachineWays
+from swarmpy.rpc.path_probe import SocketPathProber
 
 
 async def test_a_port_that_is_open_takes_a_moment() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
-        tried = await MachineWays().try_port(ProbeTarget(address=address, purpose="api"))
+        tried = await SocketPathProber().try_port(ProbeTarget(address=address, purpose="api"))
     assert (tried.address, tried.purpose, tried.error) == (address, "api", "")
     assert 0 <= tried.stream_s < 2
 
@@ -19,15 +19,15 @@ async def test_a_port_that_is_open_takes_a_moment() -> None:
 async def test_a_port_that_is_not_reports_why() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
-    tried = await MachineWays().try_port(ProbeTarget(address=address))
+    tried = await SocketPathProber().try_port(ProbeTarget(address=address))
     assert (tried.HasField("stream_s"), tried.error) == (False, "nobody listens there")
 
 
 async def test_an_address_that_is_none_reports_it() -> None:
-    tried = await MachineWays().try_port(ProbeTarget(address="nowhere"))
+    tried = await SocketPathProber().try_port(ProbeTarget(address="nowhere"))
     assert "invalid address" in tried.error
 
 
 async def test_the_largest_packet_is_found() -> None:
-    assert await MachineWays().mtu_to("127.0.0.1") >= 1280
-    assert await MachineWays().mtu_to("no address") == 0
+    assert await SocketPathProber().mtu_to("127.0.0.1") >= 1280
+    assert await SocketPathProber().mtu_to("no address") == 0

@@ -23,7 +23,7 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.runtime.docker.config import container_name, plan_container
 from swarmpy.runtime.docker.network_config import network_body, short_name
-from swarmpy.runtime.task_files import KeptFile
+from swarmpy.runtime.task_files import HostFile
 
 
 def task(**fields: Any) -> Task:
@@ -42,24 +42,24 @@ def network(network_id: str = "net1", name: str = "shop_default", **fields: Any)
     )
 
 
-def body(of: Task, *networks: Network, files: list[KeptFile] | None = None) -> dict[str, Any]:
+def body(assigned: Task, *networks: Network, files: list[HostFile] | None = None) -> dict[str, Any]:
     known = {one.id: one for one in networks}
-    return plan_container(of, known, files or [], "n1", "10.0.0.5").body
+    return plan_container(assigned, known, files or [], "n1", "10.0.0.5").body
 
 
-def host(of: Task, *networks: Network) -> dict[str, Any]:
-    settings: dict[str, Any] = body(of, *networks)["HostConfig"]
+def host(assigned: Task, *networks: Network) -> dict[str, Any]:
+    settings: dict[str, Any] = body(assigned, *networks)["HostConfig"]
     return settings
 
 
 def test_a_minimal_task_uses_the_default_bridge_network() -> None:
-    made = body(task())
-    assert made["Image"] == "web:1"
-    assert made["Entrypoint"] is None
-    assert made["Cmd"] is None
-    assert made["HostConfig"]["NetworkMode"] == "bridge"
-    assert "Healthcheck" not in made
-    assert "NetworkingConfig" not in made
+    request = body(task())
+    assert request["Image"] == "web:1"
+    assert request["Entrypoint"] is None
+    assert request["Cmd"] is None
+    assert request["HostConfig"]["NetworkMode"] == "bridge"
+    assert "Healthcheck" not in request
+    assert "NetworkingConfig" not in request
 
 
 def test_the_engine_restart_policy_is_disabled() -> None:
@@ -67,13 +67,13 @@ def test_the_engine_restart_policy_is_disabled() -> None:
 
 
 def test_arguments_stay_a_list() -> None:
-    made = body(task(command=["/bin/app", "a b"], args=["$HOME; rm -rf /"]))
-    assert (made["Entrypoint"], made["Cmd"]) == (["/bin/app", "a b"], ["$HOME; rm -rf /"])
+    request = body(task(command=["/bin/app", "a b"], args=["$HOME; rm -rf /"]))
+    assert (request["Entrypoint"], request["Cmd"]) == (["/bin/app", "a b"], ["$HOME; rm -rf /"])
 
 
 def test_ownership_labels_cannot_be_overridden() -> None:
-    made = body(task(labels={"tier": "front", "swarmpy.node": "someone else"}))["Labels"]
-    assert made == {
+    request = body(task(labels={"tier": "front", "swarmpy.node": "someone else"}))["Labels"]
+    assert request == {
         "tier": "front",
         "swarmpy.node": "n1",
         "swarmpy.task": "t1",
@@ -104,10 +104,10 @@ def test_mesh_ports_are_ephemeral_and_host_ports_keep_their_number() -> None:
     wanted.ports.add(target=22, published=2222, mode=PUBLISH_MODE_HOST)
     wanted.ports.add(target=23, published=2323, mode=PUBLISH_MODE_HOST, address="10.0.0.6")
     wanted.ports.add(target=132, protocol=PROTOCOL_SCTP)
-    made = body(wanted)
+    request = body(wanted)
     exposed = ["80/tcp", "53/udp", "22/tcp", "23/tcp", "132/sctp"]
-    assert made["ExposedPorts"] == {port: {} for port in exposed}
-    assert made["HostConfig"]["PortBindings"] == {
+    assert request["ExposedPorts"] == {port: {} for port in exposed}
+    assert request["HostConfig"]["PortBindings"] == {
         "80/tcp": [{"HostIp": "10.0.0.5", "HostPort": ""}],
         "53/udp": [{"HostIp": "10.0.0.5", "HostPort": ""}],
         "22/tcp": [{"HostIp": "", "HostPort": "2222"}],
@@ -160,8 +160,8 @@ def test_a_bind_with_create_uses_the_legacy_format() -> None:
 
 
 def test_files_are_mounted_one_by_one_and_read_only() -> None:
-    kept = [KeptFile("/run/secrets/key", Path("/dev/shm/n1/t1/run/secrets/key"))]
-    assert body(task(), files=kept)["HostConfig"]["Mounts"] == [
+    files = [HostFile("/run/secrets/key", Path("/dev/shm/n1/t1/run/secrets/key"))]
+    assert body(task(), files=files)["HostConfig"]["Mounts"] == [
         {
             "Type": "bind",
             "Source": "/dev/shm/n1/t1/run/secrets/key",
@@ -174,8 +174,12 @@ def test_files_are_mounted_one_by_one_and_read_only() -> None:
 def test_limits() -> None:
     wanted = task()
     wanted.spec.limits.CopyFrom(Resources(nano_cpus=500_000_000, memory_bytes=1 << 20, pids=9))
-    made = host(wanted)
-    assert (made["NanoCpus"], made["Memory"], made["PidsLimit"]) == (500_000_000, 1 << 20, 9)
+    request = host(wanted)
+    assert (request["NanoCpus"], request["Memory"], request["PidsLimit"]) == (
+        500_000_000,
+        1 << 20,
+        9,
+    )
     assert "PidsLimit" not in host(task())
 
 
@@ -192,7 +196,7 @@ def test_health_checks_are_in_nanoseconds() -> None:
 
 
 def test_the_rest_of_a_container_s_spec() -> None:
-    made = body(
+    request = body(
         task(
             environment={"B": "2", "A": "1=1"},
             working_dir="/srv",
@@ -207,10 +211,10 @@ def test_the_rest_of_a_container_s_spec() -> None:
             extra_hosts=["db:10.1.1.1"],
         )
     )
-    assert made["Env"] == ["A=1=1", "B=2"]
-    assert (made["WorkingDir"], made["User"], made["Hostname"]) == ("/srv", "1:2", "box")
-    assert (made["Tty"], made["StopSignal"]) == (True, "SIGUSR1")
-    settings = made["HostConfig"]
+    assert request["Env"] == ["A=1=1", "B=2"]
+    assert (request["WorkingDir"], request["User"], request["Hostname"]) == ("/srv", "1:2", "box")
+    assert (request["Tty"], request["StopSignal"]) == (True, "SIGUSR1")
+    settings = request["HostConfig"]
     assert (settings["ReadonlyRootfs"], settings["Init"]) == (True, True)
     assert (settings["CapAdd"], settings["CapDrop"]) == (["NET_ADMIN"], ["ALL"])
     assert settings["ExtraHosts"] == ["db:10.1.1.1"]
@@ -254,11 +258,11 @@ def test_a_task_gets_its_own_address_and_names_in_each_network() -> None:
 def test_on_the_host_s_network_nothing_is_published_or_named() -> None:
     wanted = task(hostname="box")
     wanted.ports.add(target=80)
-    made = body(wanted, network(driver="host"))
-    assert made["HostConfig"]["NetworkMode"] == "host"
-    assert "PortBindings" not in made["HostConfig"]
-    assert "Hostname" not in made
-    assert made["Labels"]["swarmpy.ports"] == "80/tcp"
+    request = body(wanted, network(driver="host"))
+    assert request["HostConfig"]["NetworkMode"] == "host"
+    assert "PortBindings" not in request["HostConfig"]
+    assert "Hostname" not in request
+    assert request["Labels"]["swarmpy.ports"] == "80/tcp"
 
 
 @pytest.mark.parametrize(
@@ -277,16 +281,16 @@ def test_short_names(service: str, networks: list[str], expected: str) -> None:
 
 
 def test_a_network_is_a_bridge_whose_gateway_no_task_can_have() -> None:
-    made = network_body(network(internal=True))
-    assert made["Name"] == "swarmpy-net1"
-    assert (made["Driver"], made["Internal"]) == ("bridge", True)
-    assert made["IPAM"] == {"Config": [{"Subnet": "10.128.7.0/24", "Gateway": "10.128.7.254"}]}
+    request = network_body(network(internal=True))
+    assert request["Name"] == "swarmpy-net1"
+    assert (request["Driver"], request["Internal"]) == ("bridge", True)
+    assert request["IPAM"] == {"Config": [{"Subnet": "10.128.7.0/24", "Gateway": "10.128.7.254"}]}
 
 
 def test_an_overlay_uses_its_existing_bridge() -> None:
-    made = network_body(network(), Bridge("swb4097", 1450))
-    assert made["Driver"] == "bridge"
-    assert made["Options"] == {
+    request = network_body(network(), Bridge("swb4097", 1450))
+    assert request["Driver"] == "bridge"
+    assert request["Options"] == {
         "com.docker.network.bridge.name": "swb4097",
         "com.docker.network.driver.mtu": "1450",
     }

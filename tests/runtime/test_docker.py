@@ -67,8 +67,10 @@ def network(node_id: str) -> Network:
     )
 
 
-async def started(runtime: DockerRuntime, wanted: Task, needs: Dependencies = NOTHING) -> Container:
-    await runtime.prepare(wanted, needs)
+async def started(
+    runtime: DockerRuntime, wanted: Task, dependencies: Dependencies = NOTHING
+) -> Container:
+    await runtime.prepare(wanted, dependencies)
     return await runtime.start(wanted.id)
 
 
@@ -104,8 +106,8 @@ async def test_a_missing_image_is_pulled_once_and_reports_the_engine_error(
         )
     assert {type(one) for one in refused} == {ImageMissing}
     assert len({id(one) for one in refused}) == 1, "all tasks share one pull"
-    (said,) = {str(one) for one in refused}
-    assert said.startswith(
+    (message,) = {str(one) for one in refused}
+    assert message.startswith(
         "no image registry.invalid/no/such:1 on this node, and the pull failed: "
     )
     assert isinstance(refused[0], ImageMissing)
@@ -124,12 +126,12 @@ async def test_files_have_their_mode_and_owner_and_are_removed_with_the_task(
         configs=[config],
         secrets=[secret],
     )
-    needs = Dependencies(
+    dependencies = Dependencies(
         {"c": Config(id="c", spec=ConfigSpec(data=b"config\n"))},
         {"s": Secret(id="s", spec=SecretSpec(data=b"s3cret\n"))},
         {},
     )
-    await started(runtime, wanted, needs)
+    await started(runtime, wanted, dependencies)
     await runtime.wait(wanted.id)
     lines = await printed(runtime, wanted.id)
     assert lines[:4] == ["640 12 34", "400 0 0", "config", "s3cret"]
@@ -165,12 +167,12 @@ async def test_ports_are_bound_on_the_node_s_own_address(
     number = free_port()
     wanted.ports.extend([PortConfig(target=9000, published=80), PortConfig(target=9001)])
     wanted.ports.add(target=9002, published=number, mode=PUBLISH_MODE_HOST)
-    made = await started(runtime, wanted)
-    assert [port.target for port in made.ports] == [9000, 9001, 9002]
-    assert made.ports[2].host_port == number, "a host-mode port keeps its number"
+    container = await started(runtime, wanted)
+    assert [port.target for port in container.ports] == [9000, 9001, 9002]
+    assert container.ports[2].host_port == number, "a host-mode port keeps its number"
     engine = APIClient(docker_host)
-    for port in made.ports:
-        (bound,) = engine.port(made.container_id, port.target)
+    for port in container.ports:
+        (bound,) = engine.port(container.container_id, port.target)
         assert bound == {"HostIp": "127.0.0.1", "HostPort": str(port.host_port)}
     engine.close()
 
@@ -183,12 +185,14 @@ async def test_tasks_reach_each_other_by_name_at_the_address_they_were_given(
     docker_host: str,
 ) -> None:
     one, two = docker_runtime(node_id), docker_runtime(f"{node_id}x")
-    needs = Dependencies({}, {}, {network.id: network})
+    dependencies = Dependencies({}, {}, {network.id: network})
     servers = [task(number=number) for number in (1, 2)]
     for server in servers:
         address = f"10.199.77.{10 + server.slot}/24"
         server.addresses.extend([NetworkAddress(network_id=network.id, address=address)])
-    await asyncio.gather(*(started(*both, needs) for both in zip((one, two), servers, strict=True)))
+    await asyncio.gather(
+        *(started(*both, dependencies) for both in zip((one, two), servers, strict=True))
+    )
     found = await output(one, servers[0].id, "nslookup", "web")
     assert "10.199.77.11" in found
     assert "10.199.77.12" in found
@@ -292,9 +296,9 @@ async def test_a_file_target_cannot_escape_the_task_directory(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     wanted = task(configs=[FileReference(id="c", name="page", target="/a/../../../b")])
-    needs = Dependencies({"c": Config(id="c", spec=ConfigSpec(data=b"x"))}, {}, {})
+    dependencies = Dependencies({"c": Config(id="c", spec=ConfigSpec(data=b"x"))}, {}, {})
     with pytest.raises(TaskRefused, match="is outside the task's directory"):
-        await runtime.prepare(wanted, needs)
+        await runtime.prepare(wanted, dependencies)
 
 
 async def test_terminals(runtime: DockerRuntime, task: Callable[..., Task]) -> None:
@@ -333,7 +337,7 @@ async def test_a_missing_engine_is_unavailable(tmp_path: Path) -> None:
 
 
 @asynccontextmanager
-async def engine_behind_a_cable(docker_host: str, path: Path) -> AsyncIterator[Callable[[], None]]:
+async def engine_proxy(docker_host: str, path: Path) -> AsyncIterator[Callable[[], None]]:
     """Proxy the engine on another socket, and yield a function that cuts all connections."""
     writers: set[asyncio.StreamWriter] = set()
 
@@ -348,8 +352,8 @@ async def engine_behind_a_cable(docker_host: str, path: Path) -> AsyncIterator[C
         writer.close()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        there = await asyncio.open_unix_connection(docker_host.removeprefix("unix://"))
-        await asyncio.gather(pump(reader, there[1]), pump(there[0], writer))
+        upstream = await asyncio.open_unix_connection(docker_host.removeprefix("unix://"))
+        await asyncio.gather(pump(reader, upstream[1]), pump(upstream[0], writer))
 
     def cut() -> None:
         for writer in writers:
@@ -374,7 +378,7 @@ async def test_waiters_inspect_again_when_the_event_stream_reconnects(
     wanted = task("trap 'exit 9' TERM; while :; do sleep 1 & wait; done")
     await started(direct, wanted)
     path = tmp_path / "engine.sock"
-    async with engine_behind_a_cable(docker_host, path) as cut:
+    async with engine_proxy(docker_host, path) as cut:
         runtime = DockerRuntime(
             node_id, "127.0.0.1", f"unix://{path}", tmp_path / "cabled", SystemClock()
         )

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from swarmpy.core.container.state import Exit
 from swarmpy.interfaces import Usage
-from swarmpy.runtime.docker.logs import Frames, Lines, Plain, milliseconds
+from swarmpy.runtime.docker.logs import FrameParser, LineAssembler, TtyParser, parse_timestamp_ms
 from swarmpy.runtime.docker.state import container_of, usage_of
 
 AT = b"2026-11-24T04:15:03.123456789Z "
@@ -53,7 +53,7 @@ def test_frames_may_arrive_in_any_pieces(
     payloads: list[tuple[int, bytes]], cuts: list[int]
 ) -> None:
     data = b"".join(frame(stream, payload) for stream, payload in payloads)
-    frames = Frames()
+    frames = FrameParser()
     got = []
     turn = 0
     while data:
@@ -65,7 +65,7 @@ def test_frames_may_arrive_in_any_pieces(
 
 
 def test_pieces_of_a_long_line_are_joined() -> None:
-    lines = Lines()
+    lines = LineAssembler()
     assert list(lines.feed(False, AT + b"one ")) == []
     (error,) = lines.feed(True, AT + b"between\n")
     assert (error.stderr, error.data) == (True, b"between")
@@ -74,13 +74,13 @@ def test_pieces_of_a_long_line_are_joined() -> None:
 
 
 def test_a_line_without_a_newline_is_flushed_last() -> None:
-    lines = Lines()
+    lines = LineAssembler()
     assert list(lines.feed(False, AT + b"no newline")) == []
-    assert [line.data for line in lines.rest()] == [b"no newline"]
+    assert [line.data for line in lines.flush()] == [b"no newline"]
 
 
 def test_a_terminal_s_output_has_no_frames() -> None:
-    plain = Plain()
+    plain = TtyParser()
     assert list(plain.feed(b"a\r\nb")) == [(False, b"a\n")]
     assert list(plain.feed(b"c\n")) == [(False, b"bc\n")]
 
@@ -95,7 +95,7 @@ def test_a_terminal_s_output_has_no_frames() -> None:
     ],
 )
 def test_times(written: str, expected: int) -> None:
-    assert milliseconds(written) == expected
+    assert parse_timestamp_ms(written) == expected
 
 
 def test_an_unstarted_container_has_no_exit() -> None:
@@ -137,15 +137,15 @@ def test_only_the_ports_of_the_task_are_reported() -> None:
 def test_health(
     check: dict[str, Any] | None, state: dict[str, Any], expected: tuple[bool | None, bool]
 ) -> None:
-    seen = container_of(inspected(check, **state))
-    assert (seen.healthy, seen.unhealthy) == expected
+    container = container_of(inspected(check, **state))
+    assert (container.healthy, container.unhealthy) == expected
 
 
 def test_the_last_line_of_a_failed_health_check_is_reported() -> None:
     log = [{"Output": "fine"}, {"Output": "Connecting to web:80\nwget: 404 Not Found\n"}]
-    sick = health("unhealthy", 3) | {"Log": log}
-    seen = container_of(inspected({"Test": ["CMD", "x"]}, Running=True, Health=sick))
-    assert seen.why_unhealthy == "health check failed: wget: 404 Not Found"
+    unhealthy = health("unhealthy", 3) | {"Log": log}
+    container = container_of(inspected({"Test": ["CMD", "x"]}, Running=True, Health=unhealthy))
+    assert container.unhealthy_reason == "health check failed: wget: 404 Not Found"
 
 
 @pytest.mark.parametrize("cache", ["total_inactive_file", "inactive_file"])

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from docker import APIClient
 
-from swarmpy.core.container.messages import how_it_ended
+from swarmpy.core.container.messages import describe_exit
 from swarmpy.errors import SwarmPyError, TaskRefused
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.dispatcher_pb2 import LogOptions
@@ -39,14 +39,14 @@ def task(node_id: str) -> Callable[..., Task]:
     return make
 
 
-async def end_of(runtime: DockerRuntime, wanted: Task) -> str:
+async def run_to_exit(runtime: DockerRuntime, wanted: Task) -> str:
     """Run a task and return its exit message, or its start error."""
     try:
         await runtime.prepare(wanted, NOTHING)
         await runtime.start(wanted.id)
     except SwarmPyError as error:
         return f"{error.message}; {error.remedy}"
-    return how_it_ended(await runtime.wait(wanted.id))
+    return describe_exit(await runtime.wait(wanted.id))
 
 
 async def lines(runtime: DockerRuntime, task_id: str) -> list[bytes]:
@@ -58,7 +58,7 @@ async def test_a_host_device_is_available(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     wanted = task("sh", "-c", "test -c /dev/zero2 && echo yes", devices=["/dev/zero:/dev/zero2:r"])
-    await end_of(runtime, wanted)
+    await run_to_exit(runtime, wanted)
     assert await lines(runtime, wanted.id) == [b"yes"]
 
 
@@ -66,8 +66,8 @@ async def test_a_gpu_that_the_engine_has_no_driver_for_is_refused(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     gpu = DeviceRequest(count=-1, capabilities=["gpu"])
-    said = await end_of(runtime, task("true", device_requests=[gpu]))
-    assert "the node's engine has no driver" in said
+    message = await run_to_exit(runtime, task("true", device_requests=[gpu]))
+    assert "the node's engine has no driver" in message
 
 
 async def test_each_container_has_gpus_of_its_own(
@@ -75,7 +75,7 @@ async def test_each_container_has_gpus_of_its_own(
 ) -> None:
     """An engine without GPUs cannot start the containers, but it records their requests."""
 
-    def asking(task_id: str, *numbers: int) -> Task:
+    def gpu_task(task_id: str, *numbers: int) -> Task:
         containers = [
             ContainerSpec(
                 name=f"c{i}",
@@ -86,10 +86,10 @@ async def test_each_container_has_gpus_of_its_own(
         ]
         return Task(id=f"{node_id}{task_id}", node_id=node_id, spec=TaskSpec(containers=containers))
 
-    rows = [asking("a", 2), asking("b", 1), asking("pod", 1, 1)]
-    await asyncio.gather(*(runtime.prepare(row, NOTHING) for row in rows))
-    await runtime.remove(rows[0].id)
-    await runtime.prepare(asking("d", 3), NOTHING)
+    tasks = [gpu_task("a", 2), gpu_task("b", 1), gpu_task("pod", 1, 1)]
+    await asyncio.gather(*(runtime.prepare(assigned, NOTHING) for assigned in tasks))
+    await runtime.remove(tasks[0].id)
+    await runtime.prepare(gpu_task("d", 3), NOTHING)
 
     client = APIClient(docker_host)
     filters = {"label": [f"swarmpy.node={node_id}", "swarmpy.gpus"]}
@@ -99,15 +99,15 @@ async def test_each_container_has_gpus_of_its_own(
     client.close()
     requests = [request for one in found for request in one["HostConfig"]["DeviceRequests"]]
     assert all(one["Capabilities"] == [["gpu"]] and not one["Count"] for one in requests)
-    given = [number for one in requests for number in one["DeviceIDs"]]
-    assert sorted(given) == ["0", "1", "2", "3", "4", "5"], "none twice, and none left out"
+    indexes = [number for one in requests for number in one["DeviceIDs"]]
+    assert sorted(indexes) == ["0", "1", "2", "3", "4", "5"], "none twice, and none left out"
 
 
 async def test_reading_from_a_write_only_log_driver_fails(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     wanted = task("echo", "hello", log_driver="none")
-    await end_of(runtime, wanted)
+    await run_to_exit(runtime, wanted)
     with pytest.raises(TaskRefused, match="its log driver does not support reading"):
         await lines(runtime, wanted.id)
 
@@ -116,7 +116,7 @@ async def test_log_driver_options_are_applied(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     wanted = task("echo", "hello", log_driver="json-file", log_options={"max-size": "1m"})
-    await end_of(runtime, wanted)
+    await run_to_exit(runtime, wanted)
     assert await lines(runtime, wanted.id) == [b"hello"]
     await runtime.remove(wanted.id)
     with pytest.raises(TaskRefused, match="no-such-option"):
@@ -146,7 +146,7 @@ async def test_exit_messages(
     fields: dict[str, Any],
     message: str,
 ) -> None:
-    assert message in await end_of(runtime, task(*command, **fields))
+    assert message in await run_to_exit(runtime, task(*command, **fields))
 
 
 async def test_a_killed_task_reports_sigkill(
@@ -156,4 +156,4 @@ async def test_a_killed_task_reports_sigkill(
     await runtime.prepare(wanted, NOTHING)
     await runtime.start(wanted.id)
     await runtime.stop(wanted.id, 0)
-    assert "(SIGKILL): killed by another process" in how_it_ended(await runtime.wait(wanted.id))
+    assert "(SIGKILL): killed by another process" in describe_exit(await runtime.wait(wanted.id))

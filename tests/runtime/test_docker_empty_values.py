@@ -14,7 +14,7 @@ from swarmpy.pb.objects_pb2 import Config, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, TaskSpec
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
-from tests.runtime.test_docker_devices import NOTHING, end_of, lines
+from tests.runtime.test_docker_devices import NOTHING, lines, run_to_exit
 
 pytestmark = pytest.mark.engine
 
@@ -61,7 +61,7 @@ async def test_an_empty_value_clears_the_default_of_the_image(
     keys: str, output: bytes, runtime: DockerRuntime, node_id: str, tmp_path: Path
 ) -> None:
     task = task_from(keys, tmp_path, node_id)
-    await end_of(runtime, task)
+    await run_to_exit(runtime, task)
     assert await lines(runtime, task.id) == [output]
 
 

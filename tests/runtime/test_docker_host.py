@@ -9,8 +9,8 @@ from swarmpy.pb.specs_pb2 import ContainerSpec, DnsOptions, HostOptions, TaskSpe
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_TMPFS, Mount
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
-from tests.runtime.test_docker_devices import end_of, lines
-from tests.runtime.test_docker_pods import say, up
+from tests.runtime.test_docker_devices import lines, run_to_exit
+from tests.runtime.test_docker_pods import run_in, start_pod
 
 pytestmark = pytest.mark.engine
 
@@ -24,7 +24,7 @@ OPTIONS = HostOptions(
     domain="shop.example",
     ipc="private",
 )
-ASKED = """
+SCRIPT = """
 cat /proc/sys/net/ipv4/ip_unprivileged_port_start; ulimit -n; id -G
 df -k /dev/shm | tail -n 1 | awk '{print $2}'; cat /proc/self/oom_score_adj
 grep NoNewPrivs /proc/self/status | awk '{print $2}'
@@ -44,17 +44,17 @@ def task(node_id: str, *containers: ContainerSpec) -> Task:
 
 async def test_options_reach_the_process(runtime: DockerRuntime, node_id: str) -> None:
     mount = Mount(type=MOUNT_TYPE_TMPFS, target="/run/mine", tmpfs_mode=0o750)
-    asking = ContainerSpec(
+    container = ContainerSpec(
         image=IMAGE,
-        command=["sh", "-c", ASKED],
+        command=["sh", "-c", SCRIPT],
         host=OPTIONS,
         dns=DnsOptions(search=["internal.example"]),
         mounts=[mount],
     )
-    wanted = task(node_id, asking)
-    await end_of(runtime, wanted)
-    said = [line.decode() for line in await lines(runtime, wanted.id)]
-    assert said == ["7", "100", "0 4711", "3072", "500", "1", "750", "1"]
+    wanted = task(node_id, container)
+    await run_to_exit(runtime, wanted)
+    output = [line.decode() for line in await lines(runtime, wanted.id)]
+    assert output == ["7", "100", "0 4711", "3072", "500", "1", "750", "1"]
 
 
 async def test_namespace_options_apply_to_the_whole_pod(
@@ -66,6 +66,6 @@ async def test_namespace_options_apply_to_the_whole_pod(
         ContainerSpec(name="one", image=IMAGE, command=idle, host=OPTIONS),
         ContainerSpec(name="other", image=IMAGE, command=idle),
     )
-    await up(runtime, wanted)
+    await start_pod(runtime, wanted)
     read = "cat /proc/sys/net/ipv4/ip_unprivileged_port_start"
-    assert await say(runtime, wanted, "other", read) == "7"
+    assert await run_in(runtime, wanted, "other", read) == "7"

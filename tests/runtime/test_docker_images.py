@@ -120,7 +120,7 @@ async def test_the_pull_policy_decides_when_to_pull(
     image = f"{host}/app:1"
     with pytest.raises(ImageMissing, match="its pull policy is never"):
         await runtime.prepare(task(image, 1, pull_policy=PULL_POLICY_NEVER), NOTHING)
-    assert registry.asked == []
+    assert registry.requests == []
     await runtime.prepare(task(image, 2), NOTHING)
     new = registry.put("app", "1", saved, layer=b"new")
     await runtime.prepare(task(image, 3), NOTHING)
@@ -154,12 +154,14 @@ async def test_pull_progress_is_reported(
     registry.chunk_pause_s = 0.03
     wanted = task(f"{host}/app:1")
     preparing = asyncio.get_running_loop().create_task(runtime.prepare(wanted, NOTHING))
-    said: list[str] = []
+    messages: list[str] = []
     while not preparing.done():
-        words = runtime.progress(wanted.id)
-        if words and words not in said:
-            said.append(words)
+        message = runtime.progress(wanted.id)
+        if message and message not in messages:
+            messages.append(message)
         await asyncio.sleep(0.01)
     await preparing
-    assert any(words.startswith("pulling ") and words.endswith(" MB") for words in said), said
+    assert any(
+        message.startswith("pulling ") and message.endswith(" MB") for message in messages
+    ), messages
     assert runtime.progress(wanted.id) == ""

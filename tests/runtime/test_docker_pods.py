@@ -58,8 +58,10 @@ def scratch(*, in_memory: bool) -> Mount:
     )
 
 
-async def up(runtime: DockerRuntime, task: Task, needs: Dependencies = NOTHING) -> None:
-    await runtime.prepare(task, needs)
+async def start_pod(
+    runtime: DockerRuntime, task: Task, dependencies: Dependencies = NOTHING
+) -> None:
+    await runtime.prepare(task, dependencies)
     for spec in task.spec.init_containers:
         await runtime.start(task.id, spec.name)
         assert (await runtime.wait(task.id, spec.name)).code == 0
@@ -67,19 +69,19 @@ async def up(runtime: DockerRuntime, task: Task, needs: Dependencies = NOTHING) 
         await runtime.start(task.id, spec.name)
 
 
-async def say(runtime: DockerRuntime, task: Task, name: str, line: str) -> str:
+async def run_in(runtime: DockerRuntime, task: Task, name: str, line: str) -> str:
     outputs = runtime.exec(task.id, ["sh", "-c", line], None, tty=False, container=name)
     return b"".join([one.stdout + one.stderr async for one in outputs]).decode().strip()
 
 
 async def until_served(runtime: DockerRuntime, task: Task) -> str:
-    said = ""
+    output = ""
     for _ in range(100):
-        said = await say(runtime, task, "log", "wget -q -O - http://localhost:8080/ 2>&1")
-        if said == "hello":
+        output = await run_in(runtime, task, "log", "wget -q -O - http://localhost:8080/ 2>&1")
+        if output == "hello":
             break
         await asyncio.sleep(0.05)
-    return said
+    return output
 
 
 async def test_containers_of_a_pod_share_localhost_and_the_hosts_name(
@@ -88,12 +90,12 @@ async def test_containers_of_a_pod_share_localhost_and_the_hosts_name(
     task = pod(node_id, container("web", SERVE), container("log"))
     task.spec.containers[0].hostname = "shop"
     task.spec.containers[1].extra_hosts.append("db:10.9.8.7")
-    await up(runtime, task)
+    await start_pod(runtime, task)
     assert await until_served(runtime, task) == "hello"
-    assert await say(runtime, task, "log", "hostname") == "shop"
-    assert "10.9.8.7" in await say(runtime, task, "web", "cat /etc/hosts")
-    ipcs = {await say(runtime, task, name, "readlink /proc/1/ns/ipc") for name in ("web", "log")}
-    nets = {await say(runtime, task, name, "readlink /proc/1/ns/net") for name in ("web", "log")}
+    assert await run_in(runtime, task, "log", "hostname") == "shop"
+    assert "10.9.8.7" in await run_in(runtime, task, "web", "cat /etc/hosts")
+    ipcs = {await run_in(runtime, task, name, "readlink /proc/1/ns/ipc") for name in ("web", "log")}
+    nets = {await run_in(runtime, task, name, "readlink /proc/1/ns/net") for name in ("web", "log")}
     assert (len(ipcs), len(nets)) == (1, 1)
 
 
@@ -108,11 +110,11 @@ async def test_a_volume_is_shared_outlives_init_containers_and_goes_with_the_tas
         container("log", SLEEP, mount),
         inits=(container("fetch", "echo fetched >/scratch/page", mount),),
     )
-    await up(runtime, task)
-    assert await say(runtime, task, "web", "cat /scratch/page") == "fetched"
-    await say(runtime, task, "web", "echo more >/scratch/more")
-    assert await say(runtime, task, "log", "cat /scratch/more") == "more"
-    kind = await say(runtime, task, "log", "stat -f -c %T /scratch")
+    await start_pod(runtime, task)
+    assert await run_in(runtime, task, "web", "cat /scratch/page") == "fetched"
+    await run_in(runtime, task, "web", "echo more >/scratch/more")
+    assert await run_in(runtime, task, "log", "cat /scratch/more") == "more"
+    kind = await run_in(runtime, task, "log", "stat -f -c %T /scratch")
     assert (kind == "tmpfs") is in_memory
     await runtime.remove(task.id)
     client = APIClient(docker_host)
@@ -139,7 +141,7 @@ async def test_a_restart_keeps_the_address_and_the_published_port(
     runtime: DockerRuntime, node_id: str
 ) -> None:
     task = pod(node_id, container("web", SERVE), container("log"))
-    await up(runtime, task)
+    await start_pod(runtime, task)
     before = await runtime.inspect_pod(task.id)
     await runtime.stop(task.id, 1.0, "web")
     await runtime.restart(task.id, "web")
@@ -161,7 +163,7 @@ async def test_a_pod_whose_sandbox_was_killed_is_not_started_again(
     runtime: DockerRuntime, node_id: str, docker_host: str
 ) -> None:
     task = pod(node_id, container("web"), container("log"))
-    await up(runtime, task)
+    await start_pod(runtime, task)
     sandbox = (await runtime.inspect_pod(task.id))[SANDBOX]
     client = APIClient(docker_host)
     try:
@@ -177,7 +179,7 @@ async def test_a_pod_whose_sandbox_was_killed_is_not_started_again(
 async def test_a_new_runtime_adopts_a_pod(docker_runtime: MakeRuntime, node_id: str) -> None:
     old = docker_runtime(node_id)
     task = pod(node_id, container("web"), container("log"))
-    await up(old, task)
+    await start_pod(old, task)
     before = await old.inspect_pod(task.id)
     await old.close()
     new = docker_runtime(node_id)
@@ -200,9 +202,9 @@ async def test_each_container_has_its_own_files_and_limits(
         f"c{number}": Config(id=f"c{number}", spec=ConfigSpec(data=b"%d" % number))
         for number in range(2)
     }
-    await up(runtime, task, Dependencies(configs, {}, {}))
-    assert await say(runtime, task, "web", "cat /etc/page") == "0"
-    assert await say(runtime, task, "log", "cat /etc/page") == "1"
+    await start_pod(runtime, task, Dependencies(configs, {}, {}))
+    assert await run_in(runtime, task, "web", "cat /etc/page") == "0"
+    assert await run_in(runtime, task, "log", "cat /etc/page") == "1"
     client = APIClient(docker_host)
     try:
         found = await runtime.inspect_pod(task.id)
@@ -219,7 +221,7 @@ async def test_each_container_has_its_own_files_and_limits(
 
 async def test_logs_are_kept_across_a_restart(runtime: DockerRuntime, node_id: str) -> None:
     task = pod(node_id, container("web", "echo run; exit 3"), container("log"))
-    await up(runtime, task)
+    await start_pod(runtime, task)
     await runtime.wait(task.id, "web")
     await runtime.restart(task.id, "web")
     assert (await runtime.wait(task.id, "web")).code == 3

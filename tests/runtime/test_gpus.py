@@ -9,7 +9,7 @@ import pytest
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
-from swarmpy.runtime.docker.gpus import taken
+from swarmpy.runtime.docker.gpus import gpus_in_use
 
 
 def listed(task: str, state: str, gpus: str = "", container: str = "") -> dict[str, Any]:
@@ -18,8 +18,8 @@ def listed(task: str, state: str, gpus: str = "", container: str = "") -> dict[s
 
 
 POD = [listed("pod", "running", container=SANDBOX), listed("pod", "exited", "0", "train")]
-MADE = [listed("pod", "created", container=SANDBOX), listed("pod", "created", "1", "train")]
-OVER = [listed("pod", "exited", container=SANDBOX), listed("pod", "created", "1", "train")]
+CREATED_POD = [listed("pod", "created", container=SANDBOX), listed("pod", "created", "1", "train")]
+EXITED_POD = [listed("pod", "exited", container=SANDBOX), listed("pod", "created", "1", "train")]
 
 
 @pytest.mark.parametrize(
@@ -29,8 +29,8 @@ OVER = [listed("pod", "exited", container=SANDBOX), listed("pod", "created", "1"
         ([listed("a", "created", "1")], "", {"1"}),
         ([listed("a", "exited", "1")], "", set()),
         (POD, "", {"0"}),
-        (MADE, "", {"1"}),
-        (OVER, "", set()),
+        (CREATED_POD, "", {"1"}),
+        (EXITED_POD, "", set()),
         ([listed("mine", "created", "0", "main")], "beside", {"0"}),
         ([listed("mine", "created", "0", "main")], "first", set()),
         ([listed("mine", "created", "0", "first")], "main", set()),
@@ -44,4 +44,4 @@ def test_gpus_are_taken_while_their_task_lives(
     existing: list[dict[str, Any]], name: str, expected: set[str]
 ) -> None:
     spec = TaskSpec(init_containers=[ContainerSpec(name="first")])
-    assert taken(existing, Task(id="mine", spec=spec), name) - {""} == expected
+    assert gpus_in_use(existing, Task(id="mine", spec=spec), name) - {""} == expected

@@ -5,7 +5,7 @@ from __future__ import annotations
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec, TaskSpec
 from swarmpy.runtime.docker.config import ContainerPlan, plan_container
-from swarmpy.runtime.docker.networks import served_on, with_names
+from swarmpy.runtime.docker.networks import dns_gateways, with_dns_servers
 from swarmpy.testing.fake_name_server import FakeNameServer
 
 NETWORKS = {
@@ -16,7 +16,7 @@ NETWORKS = {
 
 
 def task(name: str = "") -> Task:
-    made = Task(
+    result = Task(
         id="t1",
         name=name,
         hostname="box",
@@ -24,8 +24,8 @@ def task(name: str = "") -> Task:
         spec=TaskSpec(containers=[ContainerSpec(image="i")]),
     )
     for key, prefix in (("front", "10.1.0."), ("back", "10.2.0.")):
-        made.addresses.add(network_id=key, address=f"{prefix}3/24", aliases=["site"])
-    return made
+        result.addresses.add(network_id=key, address=f"{prefix}3/24", aliases=["site"])
+    return result
 
 
 def plan(wanted: Task) -> ContainerPlan:
@@ -33,48 +33,48 @@ def plan(wanted: Task) -> ContainerPlan:
     return plan_container(wanted, networks, [], "n1", "10.0.0.1")
 
 
-def aliases(made: ContainerPlan) -> list[list[str]]:
-    first = made.body["NetworkingConfig"]["EndpointsConfig"].values()
-    return [endpoint["Aliases"] for endpoint in (*first, *made.extra_networks.values())]
+def aliases(result: ContainerPlan) -> list[list[str]]:
+    first = result.body["NetworkingConfig"]["EndpointsConfig"].values()
+    return [endpoint["Aliases"] for endpoint in (*first, *result.extra_networks.values())]
 
 
 async def test_a_network_is_served_on_its_gateway_unless_it_cannot_be() -> None:
     server = FakeNameServer()
     server.refused["back"] = "in use"
-    assert await served_on(server, NETWORKS) == {"swarmpy-front": "10.1.0.254"}
-    assert await served_on(None, NETWORKS) == {}
+    assert await dns_gateways(server, NETWORKS) == {"swarmpy-front": "10.1.0.254"}
+    assert await dns_gateways(None, NETWORKS) == {}
 
 
 def test_service_aliases_are_removed_where_dns_is_served() -> None:
     served = {"swarmpy-front": "10.1.0.254", "swarmpy-back": "10.2.0.254"}
-    made = with_names(plan(task()), task(), served)
-    assert made.body["HostConfig"]["Dns"] == ["10.1.0.254", "10.2.0.254"]
-    assert aliases(made) == [[], []]
+    result = with_dns_servers(plan(task()), task(), served)
+    assert result.body["HostConfig"]["Dns"] == ["10.1.0.254", "10.2.0.254"]
+    assert aliases(result) == [[], []]
 
 
 def test_service_aliases_are_kept_where_dns_is_not_served() -> None:
     before = plan(task())
-    assert with_names(before, task(), {}) == before
-    made = with_names(before, task(), {"swarmpy-back": "10.2.0.254"})
-    assert made.body["HostConfig"]["Dns"] == ["10.2.0.254"]
-    assert aliases(made) == [["web", "site"], []]
+    assert with_dns_servers(before, task(), {}) == before
+    result = with_dns_servers(before, task(), {"swarmpy-back": "10.2.0.254"})
+    assert result.body["HostConfig"]["Dns"] == ["10.2.0.254"]
+    assert aliases(result) == [["web", "site"], []]
 
 
 def test_the_own_names_of_a_task_stay_aliases() -> None:
     stateful = task("web-0")
-    made = with_names(plan(stateful), stateful, {"swarmpy-front": "10.1.0.254"})
-    assert aliases(made)[0] == ["web-0", "box"]
+    result = with_dns_servers(plan(stateful), stateful, {"swarmpy-front": "10.1.0.254"})
+    assert aliases(result)[0] == ["web-0", "box"]
 
 
 def test_a_container_without_networks_keeps_the_engine_dns() -> None:
     alone = task()
     alone.ClearField("addresses")
-    made = plan_container(alone, {}, [], "n1", "10.0.0.1")
-    assert with_names(made, alone, {"swarmpy-front": "10.1.0.254"}) == made
+    result = plan_container(alone, {}, [], "n1", "10.0.0.1")
+    assert with_dns_servers(result, alone, {"swarmpy-front": "10.1.0.254"}) == result
 
 
 def test_an_address_stays_as_it_was_given() -> None:
-    made = with_names(plan(task()), task(), {"swarmpy-front": "10.1.0.254"})
-    assert made.body["NetworkingConfig"]["EndpointsConfig"]["swarmpy-front"]["IPAMConfig"] == {
+    result = with_dns_servers(plan(task()), task(), {"swarmpy-front": "10.1.0.254"})
+    assert result.body["NetworkingConfig"]["EndpointsConfig"]["swarmpy-front"]["IPAMConfig"] == {
         "IPv4Address": NetworkAddress(address="10.1.0.3").address
     }

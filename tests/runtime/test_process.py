@@ -38,9 +38,9 @@ NOTHING = Dependencies({}, {}, {})
 
 @pytest.fixture
 async def runtime(tmp_path: Path) -> AsyncIterator[ProcessRuntime]:
-    made = ProcessRuntime("n1", "127.0.0.1", tmp_path, SystemClock())
-    yield made
-    await made.remove_all()
+    created = ProcessRuntime("n1", "127.0.0.1", tmp_path, SystemClock())
+    yield created
+    await created.remove_all()
 
 
 def task(*argv: str, task_id: str = "t1", **fields: Any) -> Task:
@@ -76,9 +76,9 @@ async def test_ports_are_passed_in_the_environment(runtime: ProcessRuntime) -> N
     container = await started(runtime, wanted)
     ports = {port.target: str(port.host_port) for port in container.ports}
     assert len(set(ports.values())) == 2
-    while not (shown := await lines(runtime, "t1")):
+    while not (output := await lines(runtime, "t1")):
         await asyncio.sleep(0.01)
-    assert shown == [f"{ports[80]} {ports[80]} {ports[90]} 127.0.0.1"]
+    assert output == [f"{ports[80]} {ports[80]} {ports[90]} 127.0.0.1"]
 
 
 async def test_the_spec_overrides_task_level_variables(
@@ -88,9 +88,9 @@ async def test_the_spec_overrides_task_level_variables(
     wanted.environment.update({"JOB_COMPLETION_INDEX": "3", "MINE": "no"})
     wanted.spec.containers[0].environment["MINE"] = "yes"
     await started(runtime, wanted)
-    while not (shown := await lines(runtime, "t1")):
+    while not (output := await lines(runtime, "t1")):
         await asyncio.sleep(0.01)
-    assert shown == ["3 yes"]
+    assert output == ["3 yes"]
 
 
 async def test_a_new_runtime_finds_what_the_old_one_started(
@@ -133,12 +133,12 @@ async def test_files_are_linked_below_one_directory(
         configs=[FileReference(id="c", name="page", target="/etc/page")],
         secrets=[FileReference(id="s", name="key", target="/run/secrets/key", mode=0o400)],
     )
-    needs = Dependencies(
+    dependencies = Dependencies(
         {"c": Config(id="c", spec=ConfigSpec(data=b"config\n"))},
         {"s": Secret(id="s", spec=SecretSpec(data=b"s3cret\n"))},
         {},
     )
-    await runtime.prepare(wanted, needs)
+    await runtime.prepare(wanted, dependencies)
     await runtime.start("t1")
     await runtime.wait("t1")
     assert await lines(runtime, "t1") == ["config", "s3cret"]
@@ -154,9 +154,9 @@ async def test_a_file_target_cannot_escape_the_task_directory(
     runtime: ProcessRuntime, target: str
 ) -> None:
     wanted = shell("true", configs=[FileReference(id="c", name="page", target=target)])
-    needs = Dependencies({"c": Config(id="c", spec=ConfigSpec(data=b"x"))}, {}, {})
+    dependencies = Dependencies({"c": Config(id="c", spec=ConfigSpec(data=b"x"))}, {}, {})
     with pytest.raises(TaskRefused, match="is outside the task's directory"):
-        await runtime.prepare(wanted, needs)
+        await runtime.prepare(wanted, dependencies)
 
 
 @pytest.mark.parametrize(
@@ -180,14 +180,14 @@ async def test_health_changes_are_reported(runtime: ProcessRuntime, tmp_path: Pa
     flag = tmp_path / "well"
     check = HealthCheck(test=["CMD", "test", "-e", str(flag)], interval_s=0.05, retries=2)
     await started(runtime, shell("sleep 60", health_check=check))
-    told = runtime.health("t1")
-    first = await anext(told)
+    changes = runtime.health("t1")
+    first = await anext(changes)
     assert (first.healthy, first.unhealthy) == (False, False)
-    assert (await anext(told)).unhealthy
+    assert (await anext(changes)).unhealthy
     flag.touch()
-    assert (await anext(told)).healthy
+    assert (await anext(changes)).healthy
     await runtime.stop("t1", 0)
-    assert [container async for container in told] == []
+    assert [container async for container in changes] == []
 
 
 async def test_memory_is_limited(runtime: ProcessRuntime) -> None:

@@ -38,5 +38,5 @@ def layer(name: str, status: str, current: int = 0, total: int = 0) -> dict[str,
 def test_progress(events: list[dict[str, Any]], message: str) -> None:
     progress = PullProgress()
     for event in events:
-        progress.note(event)
-    assert progress.words() == message
+        progress.record(event)
+    assert progress.message() == message

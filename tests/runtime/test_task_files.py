@@ -7,57 +7,57 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.container.projected_files import MODE
+from swarmpy.core.container.projected_files import DEFAULT_MODE
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, SecretSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
-from swarmpy.runtime.task_files import is_memory, keep_files, refresh_files
+from swarmpy.runtime.task_files import is_memory, refresh_files, write_files
 
 LIVE = ContainerSpec(
     configs=[FileReference(name="app", target="/etc/app", on_change=FILE_CHANGE_LIVE, mode=0o640)]
 )
 
 
-def holding(**entries: bytes) -> Dependencies:
+def with_config(**entries: bytes) -> Dependencies:
     config = Config(id="c", spec=ConfigSpec(name="app", entries=entries))
     return Dependencies({"c": config}, {}, {}, newest={"configs/app": "c"})
 
 
-def shown(directory: Path) -> dict[str, bytes]:
+def contents(directory: Path) -> dict[str, bytes]:
     return {one.name: one.read_bytes() for one in directory.iterdir() if one.name[:2] != ".."}
 
 
 def test_a_directory_holds_a_file_for_each_key(tmp_path: Path) -> None:
-    (kept,) = keep_files(LIVE, holding(a=b"1", b=b"2"), tmp_path / "t")
-    assert (kept.target, shown(kept.path)) == ("/etc/app", {"a": b"1", "b": b"2"})
-    assert (kept.path / "a").stat().st_mode & 0o777 == 0o640
-    assert kept.path.stat().st_mode & 0o777 == 0o755, "any container user can enter"
+    (written,) = write_files(LIVE, with_config(a=b"1", b=b"2"), tmp_path / "t")
+    assert (written.target, contents(written.path)) == ("/etc/app", {"a": b"1", "b": b"2"})
+    assert (written.path / "a").stat().st_mode & 0o777 == 0o640
+    assert written.path.stat().st_mode & 0o777 == 0o755, "any container user can enter"
     assert (tmp_path / "t").stat().st_mode & 0o777 == 0o700
 
 
 def test_a_refresh_changes_adds_and_removes_files(tmp_path: Path) -> None:
-    (kept,) = keep_files(LIVE, holding(a=b"1", b=b"2"), tmp_path)
-    refresh_files(LIVE, holding(a=b"3", c=b"4"), tmp_path)
-    assert shown(kept.path) == {"a": b"3", "c": b"4"}
-    assert len([one for one in kept.path.iterdir() if one.name[:2] == ".."]) == 2, "no old data"
+    (written,) = write_files(LIVE, with_config(a=b"1", b=b"2"), tmp_path)
+    refresh_files(LIVE, with_config(a=b"3", c=b"4"), tmp_path)
+    assert contents(written.path) == {"a": b"3", "c": b"4"}
+    assert len([one for one in written.path.iterdir() if one.name[:2] == ".."]) == 2, "no old data"
 
 
 def test_a_refresh_to_the_same_touches_nothing(tmp_path: Path) -> None:
-    (kept,) = keep_files(LIVE, holding(a=b"1"), tmp_path)
-    before = (kept.path / "..data").readlink()
-    refresh_files(LIVE, holding(a=b"1"), tmp_path)
-    assert (kept.path / "..data").readlink() == before
+    (written,) = write_files(LIVE, with_config(a=b"1"), tmp_path)
+    before = (written.path / "..data").readlink()
+    refresh_files(LIVE, with_config(a=b"1"), tmp_path)
+    assert (written.path / "..data").readlink() == before
 
 
 def test_a_concurrent_reader_sees_one_version_of_all_files(tmp_path: Path) -> None:
-    (kept,) = keep_files(LIVE, holding(a=b"0", b=b"0"), tmp_path)
+    (written,) = write_files(LIVE, with_config(a=b"0", b=b"0"), tmp_path)
     stop, torn = threading.Event(), []
 
     def read() -> None:
         while not stop.is_set():
-            data = kept.path / (kept.path / "..data").readlink()
+            data = written.path / (written.path / "..data").readlink()
             try:
                 one, other = (data / "a").read_bytes(), (data / "b").read_bytes()
             except FileNotFoundError:
@@ -69,7 +69,7 @@ def test_a_concurrent_reader_sees_one_version_of_all_files(tmp_path: Path) -> No
     reader.start()
     for number in range(100):
         value = str(number).encode()
-        refresh_files(LIVE, holding(a=value, b=value), tmp_path)
+        refresh_files(LIVE, with_config(a=value, b=value), tmp_path)
     stop.set()
     reader.join()
     assert torn == []
@@ -77,17 +77,17 @@ def test_a_concurrent_reader_sees_one_version_of_all_files(tmp_path: Path) -> No
 
 def test_a_refresh_leaves_other_files_unchanged(tmp_path: Path) -> None:
     spec = ContainerSpec(configs=[FileReference(id="c", name="app", target="/x", key="a")])
-    (kept,) = keep_files(spec, holding(a=b"1"), tmp_path)
-    refresh_files(spec, holding(a=b"2"), tmp_path)
-    assert kept.path.read_bytes() == b"1"
-    assert kept.path.stat().st_mode & 0o777 == MODE
+    (written,) = write_files(spec, with_config(a=b"1"), tmp_path)
+    refresh_files(spec, with_config(a=b"2"), tmp_path)
+    assert written.path.read_bytes() == b"1"
+    assert written.path.stat().st_mode & 0o777 == DEFAULT_MODE
 
 
 def test_a_secret_is_kept_in_memory_or_not_at_all(tmp_path: Path) -> None:
     spec = ContainerSpec(secrets=[FileReference(id="s", name="key", target="/run/secrets/key")])
-    needs = Dependencies({}, {"s": Secret(id="s", spec=SecretSpec(data=b"hush"))}, {})
+    dependencies = Dependencies({}, {"s": Secret(id="s", spec=SecretSpec(data=b"hush"))}, {})
     if is_memory(tmp_path):
         pytest.skip("every directory here is in memory")
     with pytest.raises(TaskRefused, match="secrets must be stored in memory"):
-        keep_files(spec, needs, tmp_path / "t")
+        write_files(spec, dependencies, tmp_path / "t")
     assert not (tmp_path / "t").exists()

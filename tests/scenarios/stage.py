@@ -29,38 +29,38 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_REMOVE,
     Availability,
 )
-from tests.core.toy_world import Fate, ToyWorld, exits
-from tests.scenarios.record import STACK, Record, short
+from tests.core.toy_world import TaskBehavior, ToyCluster, exits
+from tests.scenarios.record import STACK, Recorder, short_name
 from tests.scenarios.script import Step
 
 
-def _make_available(world: ToyWorld, node: str, how: Availability.ValueType) -> None:
+def _set_availability(world: ToyCluster, node: str, how: Availability.ValueType) -> None:
     with world.node(node) as row:
         row.spec.availability = how
 
 
-NODE_VERBS: dict[str, Callable[[ToyWorld, str], None]] = {
-    "crash": ToyWorld.crash,
-    "revive": ToyWorld.revive,
-    "drain": partial(_make_available, how=AVAILABILITY_DRAIN),
-    "activate": partial(_make_available, how=AVAILABILITY_ACTIVE),
-    "pause": partial(_make_available, how=AVAILABILITY_PAUSE),
+NODE_VERBS: dict[str, Callable[[ToyCluster, str], None]] = {
+    "crash": ToyCluster.crash,
+    "revive": ToyCluster.revive,
+    "drain": partial(_set_availability, how=AVAILABILITY_DRAIN),
+    "activate": partial(_set_availability, how=AVAILABILITY_ACTIVE),
+    "pause": partial(_set_availability, how=AVAILABILITY_PAUSE),
 }
 
 
-class Stage:
+class ScenarioRunner:
     def __init__(self) -> None:
-        self._record = Record()
-        self._world = ToyWorld(watch=self._record.watch)
+        self._record = Recorder()
+        self._world = ToyCluster(on_commit=self._record.watch)
 
     def play(self, step: Step) -> Iterable[str]:
         """Execute a step and return the lines to record below it."""
         match step.command.split():
             case ["nodes", count]:
-                self._record = Record()
-                self._world = ToyWorld(int(count), watch=self._record.watch)
-            case ["image", image, *what]:
-                self._set_fate(image, what)
+                self._record = Recorder()
+                self._world = ToyCluster(int(count), on_commit=self._record.watch)
+            case ["image", image, *arguments]:
+                self._set_image_behaviour(image, arguments)
             case ["deploy"]:
                 self._deploy(_stack(step.manifest))
             case ["remove", name]:
@@ -82,17 +82,17 @@ class Stage:
                 raise AssertionError(f"no such command: {step.command}")
         return ()
 
-    def _set_fate(self, image: str, what: list[str]) -> None:
-        match what:
+    def _set_image_behaviour(self, image: str, arguments: list[str]) -> None:
+        match arguments:
             case ["exits", code, "after", seconds]:
                 runs_ms = round(float(seconds.removesuffix("s")) * 1000)
-                self._world.fates[image] = exits(runs_ms, int(code))
+                self._world.behaviors[image] = exits(runs_ms, int(code))
             case ["rejected"]:
-                self._world.fates[image] = Fate(0, TASK_STATE_REJECTED)
+                self._world.behaviors[image] = TaskBehavior(0, TASK_STATE_REJECTED)
             case ["placed", "nowhere"]:
                 self._world.never_placed.add(image)
             case _:
-                raise AssertionError(f"unknown image behaviour: {' '.join(what)}")
+                raise AssertionError(f"unknown image behaviour: {' '.join(arguments)}")
 
     def _deploy(self, stack: StackSpec) -> None:
         for spec in stack.services:
@@ -103,7 +103,9 @@ class Stage:
                 tx.cron_jobs.create(CronJob(id=cron.name, spec=cron, considered_until_ms=now_ms))
 
     def _id_of(self, name: str) -> str:
-        (found,) = (row.id for row in self._world.view.services if short(row.spec.name) == name)
+        (found,) = (
+            row.id for row in self._world.view.services if short_name(row.spec.name) == name
+        )
         return found
 
     def _task(self, name: str) -> Task:

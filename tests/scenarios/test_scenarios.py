@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE, TaskState
-from tests.scenarios.script import played, read
-from tests.scenarios.stage import Stage
+from tests.scenarios.script import parse_script, render_script
+from tests.scenarios.stage import ScenarioRunner
 
 FILES = sorted(Path(__file__).parent.glob("*.txt"))
 UNSEEN_BY_MANAGERS = {"accepted", "preparing", "starting"}
@@ -24,7 +24,7 @@ UNSEEN_BY_MANAGERS = {"accepted", "preparing", "starting"}
 @pytest.mark.parametrize("path", FILES, ids=[path.stem for path in FILES])
 def test_behaviour_matches_the_recording(path: Path) -> None:
     text = path.read_text()
-    now = "\n".join(played(read(text), Stage().play)) + "\n"
+    now = "\n".join(render_script(parse_script(text), ScenarioRunner().play)) + "\n"
     if os.environ.get("SWARMPY_RECORD"):
         path.write_text(now)
     assert now == text

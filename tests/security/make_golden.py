@@ -17,7 +17,7 @@ from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.backup_file import BackupKey, encode
 from swarmpy.security.certificates import Authority
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 
 PASSPHRASE = "golden passphrase"
 CONTENT = BackupContent(index=7, term=2, state=b"state")
@@ -27,8 +27,8 @@ NOW_S = 1_800_000_000
 def write(directory):
     disk, rng, source = LocalDisk(), random.Random(1), PassphraseSource(b"", PASSPHRASE)
     disk.make_dir(directory)
-    seal = Seal(
-        KeyFiles(disk, directory, "n1", "c1", rng).create(source, source.make(rng)), "n1", rng
+    seal = FileCipher(
+        KeyFiles(disk, directory, "n1", "c1", rng).create(source, source.create(rng)), "n1", rng
     )
     identity = first_identity(Authority.create("c1", NOW_S), "c1", "n1", NOW_S)
     can_seal = "seal" in inspect.signature(identity.save).parameters

@@ -13,7 +13,7 @@ from swarmpy.errors import InvalidInput, StorageCorrupt
 from swarmpy.pb.keys_pb2 import BackupFile, BackupHeader, KeyFile, KeyRing
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.security.backup_file import MAGIC, ClosedBackup
+from swarmpy.security.backup_file import MAGIC, EncryptedBackup
 from swarmpy.security.node_identity import NodeIdentity
 from tests.security.make_golden import CONTENT, PASSPHRASE, write
 
@@ -38,7 +38,9 @@ def test_files_of_every_version_open(version, log_n):
     assert files.node_ring().label.scrypt_log_n == log_n
     _, seal = files.open_node(lambda _: PASSPHRASE)
     assert NodeIdentity.load(LocalDisk(), directory, seal).node_id == "n1"
-    assert ClosedBackup("backup", (directory / "backup").read_bytes()).open(PASSPHRASE) == CONTENT
+    assert (
+        EncryptedBackup("backup", (directory / "backup").read_bytes()).open(PASSPHRASE) == CONTENT
+    )
 
 
 def test_new_files_have_the_newest_format(tmp_path):
@@ -47,7 +49,7 @@ def test_new_files_have_the_newest_format(tmp_path):
         data = (tmp_path / name).read_bytes()
         assert len(data) == len((GOLDEN / "version-2" / name).read_bytes())
     assert key_files(tmp_path).node_ring().label.scrypt_log_n == 17
-    assert ClosedBackup("backup", data).header.scrypt_log_n == 17
+    assert EncryptedBackup("backup", data).header.scrypt_log_n == 17
     assert b"PRIVATE KEY" not in (tmp_path / "node.pem").read_bytes()
 
 
@@ -89,4 +91,4 @@ def test_a_scrypt_cost_out_of_bounds_is_refused(node, log_n):
     summed = len(backup.header).to_bytes(8, "big") + backup.header + backup.sealed
     backup.sha256 = hashlib.sha256(summed).digest()
     with pytest.raises(InvalidInput, match="damaged"):
-        ClosedBackup("backup", MAGIC + backup.SerializeToString())
+        EncryptedBackup("backup", MAGIC + backup.SerializeToString())

@@ -9,17 +9,17 @@ from hypothesis import strategies as st
 from swarmpy.errors import PermissionDenied, StorageCorrupt
 from swarmpy.pb.keys_pb2 import WRAPPED_UNDER_UNLOCK_KEY, KeyFile, KeyRing
 from swarmpy.security.data_keys import DataKeys
-from swarmpy.security.key_file import ClosedRing, Label, encode
+from swarmpy.security.key_file import KeyFileHeader, WrappedKeyRing, encode
 from tests.security.plain_disk import PlainDisk
 
-LABEL = Label("c1", "n1", "raft", source="file:/elsewhere", salt=b"salt", cluster_version=7)
+LABEL = KeyFileHeader("c1", "n1", "raft", source="file:/elsewhere", salt=b"salt", cluster_version=7)
 KEYS = DataKeys({1: bytes(32), 2: bytes(range(32))})
 KEY = b"k" * 32
 
 
-def read(path: Path, data: bytes, node_id: str = "n1", purpose: str = "raft") -> ClosedRing:
+def read(path: Path, data: bytes, node_id: str = "n1", purpose: str = "raft") -> WrappedKeyRing:
     path.write_bytes(data)
-    ring = ClosedRing.read(PlainDisk(), path, node_id=node_id, purpose=purpose)
+    ring = WrappedKeyRing.read(PlainDisk(), path, node_id=node_id, purpose=purpose)
     assert ring is not None
     return ring
 
@@ -36,7 +36,7 @@ def test_a_ring_and_its_header_round_trip(path: Path) -> None:
 
 
 def test_reading_a_missing_file_returns_none(path: Path) -> None:
-    assert ClosedRing.read(PlainDisk(), path, node_id="n1", purpose="raft") is None
+    assert WrappedKeyRing.read(PlainDisk(), path, node_id="n1", purpose="raft") is None
 
 
 def test_no_key_is_in_the_file(path: Path) -> None:
@@ -96,7 +96,7 @@ def test_a_modified_header_makes_unwrapping_fail(path: Path, change: dict[str, o
     ring, donor = KeyRing.FromString(forged.ring), KeyRing.FromString(file.ring)
     del ring.keys[:]
     ring.keys.extend(donor.keys)
-    swapped = ClosedRing(path, replace(LABEL, **change), list(ring.keys))  # type: ignore[arg-type]
+    swapped = WrappedKeyRing(path, replace(LABEL, **change), list(ring.keys))  # type: ignore[arg-type]
     with pytest.raises(PermissionDenied):
         swapped.open(KEY)
 

@@ -13,7 +13,7 @@ KEY = bytes(range(32))
 
 @given(st.sampled_from(KINDS), st.binary(min_size=32, max_size=32))
 def test_the_text_form_round_trips(kind: KeyKind, key: bytes) -> None:
-    shown = kind.shown(key)
+    shown = kind.format(key)
     assert kind.parse(shown) == key
     assert kind.parse(f"  {shown}\n") == key
     assert shown.replace("-", "").isalnum(), "a double click selects it"
@@ -21,7 +21,7 @@ def test_the_text_form_round_trips(kind: KeyKind, key: bytes) -> None:
 
 @given(st.integers(min_value=0), st.sampled_from("abcdefghijklmnopqrstuvwxyz234567"))
 def test_any_single_typo_is_detected(place: int, letter: str) -> None:
-    shown = UNLOCK_KEY.shown(KEY)
+    shown = UNLOCK_KEY.format(KEY)
     at = len("SWMKEY-1-") + place % (len(shown) - len("SWMKEY-1-"))
     typed = shown[:at] + letter + shown[at + 1 :]
     if typed != shown:
@@ -34,11 +34,11 @@ def test_any_single_typo_is_detected(place: int, letter: str) -> None:
     [
         ("", "must start with SWMKEY-1"),
         ("hello", "must start with SWMKEY-1"),
-        (RECOVERY_KEY.shown(KEY), "must start with SWMKEY-1"),
-        (UNLOCK_KEY.shown(KEY).replace("-1-", "-2-"), "newer format"),
-        (UNLOCK_KEY.shown(KEY)[:-1], "incomplete"),
-        (UNLOCK_KEY.shown(KEY) + "a", "incomplete"),
-        (UNLOCK_KEY.shown(KEY).upper(), "incomplete"),
+        (RECOVERY_KEY.format(KEY), "must start with SWMKEY-1"),
+        (UNLOCK_KEY.format(KEY).replace("-1-", "-2-"), "newer format"),
+        (UNLOCK_KEY.format(KEY)[:-1], "incomplete"),
+        (UNLOCK_KEY.format(KEY) + "a", "incomplete"),
+        (UNLOCK_KEY.format(KEY).upper(), "incomplete"),
         ("SWMKEY-1-" + "a" * 100_000, "incomplete"),
         ("SWMKEY-1-" + "é" * 58, "incomplete"),
     ],

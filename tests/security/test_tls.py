@@ -10,7 +10,7 @@ from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError, TokenRe
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
 from swarmpy.security.certificates import digest_of, read_certificate
 from swarmpy.security.node_identity import NodeIdentity
-from swarmpy.security.tls import verify_offer
+from swarmpy.security.tls import verify_manager
 from swarmpy.security.tls_context import client_context, join_context, server_context
 from tests.security.certificate_makers import authority, node
 
@@ -32,7 +32,7 @@ def test_the_minimum_version_is_tls_1_3() -> None:
 
 def test_a_manager_of_the_tokens_swarm_is_accepted() -> None:
     ca = authority().ca_certificate_pem
-    verify_offer(ca, digest_of(ca), der(node("node1")), time.time())
+    verify_manager(ca, digest_of(ca), der(node("node1")), time.time())
 
 
 @pytest.mark.parametrize(
@@ -66,5 +66,5 @@ def test_a_server_that_is_not_a_manager_of_the_swarm_is_rejected(
     digest = authority(digest_swarm).digest
     offered = authority().ca_certificate_pem
     with pytest.raises(error, match=message) as caught:
-        verify_offer(offered, digest, der(leaf), time.time() + ahead_s)
+        verify_manager(offered, digest, der(leaf), time.time() + ahead_s)
     assert caught.value.remedy

@@ -42,10 +42,10 @@ def test_a_waiting_service_gets_the_addresses_that_another_releases() -> None:
                     await client.UpdateService(UpdateServiceRequest(service=name, spec=spec))
                     await asyncio.sleep(10)
                 tasks = (await client.ListTasks(ListTasksRequest())).tasks
-                given = [one.address.removesuffix("/29") for one in held_addresses(tasks)]
+                allocated = [one.address.removesuffix("/29") for one in held_addresses(tasks)]
                 for name in ("web", "late"):
                     service = await client.GetService(GetServiceRequest(service=name))
-                    given += [one.address for one in service.virtual_addresses]
-                assert sorted(given) == ADDRESSES
+                    allocated += [one.address for one in service.virtual_addresses]
+                assert sorted(allocated) == ADDRESSES
 
     run(main, seed=1)

@@ -11,17 +11,17 @@ from swarmpy.testing.builders import cron_job_spec
 from swarmpy.testing.seed import run_seed
 from swarmpy.testing.ticks import EVERY_MINUTE, Ticks, late
 
-TROUBLE_S = 300.0
+FAULT_PERIOD_S = 300.0
 MINUTE_MS = 60_000
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_no_scheduled_time_runs_twice_or_is_skipped(seed: int) -> None:
-    outcome = run_seed(1000 + seed, trouble_s=TROUBLE_S)
+    outcome = run_seed(1000 + seed, trouble_s=FAULT_PERIOD_S)
     assert not outcome.fault, "\n".join([*outcome.story[-60:], outcome.fault])
 
 
-def run(run_id: str, *, complete: bool = True) -> Service:
+def cron_run(run_id: str, *, complete: bool = True) -> Service:
     row = Service(id=run_id, cron_job_id="tick", scheduled_at_ms=MINUTE_MS, created_at_ms=MINUTE_MS)
     row.spec.name = "tick-1"
     if complete:
@@ -31,17 +31,17 @@ def run(run_id: str, *, complete: bool = True) -> Service:
 
 def test_the_checker_detects_a_duplicate_run() -> None:
     ticks = Ticks()
-    assert not list(ticks.twice(RowChange("services", "r1", None, run("r1"))))
-    assert not list(ticks.twice(RowChange("services", "r1", run("r1"), run("r1"))))
-    assert list(ticks.twice(RowChange("services", "r2", None, run("r2"))))
+    assert not list(ticks.twice(RowChange("services", "r1", None, cron_run("r1"))))
+    assert not list(ticks.twice(RowChange("services", "r1", cron_run("r1"), cron_run("r1"))))
+    assert list(ticks.twice(RowChange("services", "r2", None, cron_run("r2"))))
 
 
 @pytest.mark.parametrize(
     ("considered_ms", "rows", "wrong"),
     [
-        (2 * MINUTE_MS, [run("r1")], 0),
-        (2 * MINUTE_MS, [run("r1", complete=False)], 1),
-        (MINUTE_MS, [run("r1")], 1),
+        (2 * MINUTE_MS, [cron_run("r1")], 0),
+        (2 * MINUTE_MS, [cron_run("r1", complete=False)], 1),
+        (MINUTE_MS, [cron_run("r1")], 1),
     ],
     ids=["on time", "a run does not finish", "a run is skipped"],
 )

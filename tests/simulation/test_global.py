@@ -7,7 +7,7 @@ from swarmpy.pb.types_pb2 import PortConfig
 from swarmpy.testing.builders import service_spec
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.workload_specs import TOLERATION
-from tests.simulation.test_scenarios import in_a_swarm, running, until_running
+from tests.simulation.test_scenarios import run_scenario, running, until_running
 
 NODES, PORT = 8, 8001
 
@@ -25,10 +25,10 @@ def worker(swarm: Swarm) -> str:
     return min(node for node in running(swarm).values() if node.startswith("w"))
 
 
-async def tally(swarm: Swarm) -> tuple[int, int]:
+async def task_counts(swarm: Swarm) -> tuple[int, int]:
     """Return the running and desired task counts that the API reports for the service."""
-    answer = await swarm.client().ListServices(ListServicesRequest(), timeout=15)
-    (one,) = answer.tallies
+    response = await swarm.client().ListServices(ListServicesRequest(), timeout=15)
+    (one,) = response.tallies
     return one.running, one.wanted
 
 
@@ -42,14 +42,14 @@ def test_containers_outlive_their_daemon_and_get_no_requests_meanwhile() -> None
         await swarm.run_for(40)
         assert running(swarm) == before
         assert len(swarm.hosts["m1"].data_plane.reachable(PORT)) == NODES - 1
-        assert await tally(swarm) == (NODES - 1, NODES)
+        assert await task_counts(swarm) == (NODES - 1, NODES)
         swarm.restart(victim)
         await swarm.run_for(5)
         assert running(swarm) == before
         assert len(swarm.hosts["m1"].data_plane.reachable(PORT)) == NODES
-        assert await tally(swarm) == (NODES, NODES)
+        assert await task_counts(swarm) == (NODES, NODES)
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_a_rebooted_host_gets_a_new_task_immediately() -> None:
@@ -64,4 +64,4 @@ def test_a_rebooted_host_gets_a_new_task_immediately() -> None:
         await until_running(swarm, NODES, within_s=5)
         assert len(running(swarm).keys() & before.keys()) == NODES - 1
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)

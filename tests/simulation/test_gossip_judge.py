@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.gossip.swim import table
-from swarmpy.gossip.swim.anti_entropy import Differences
-from swarmpy.gossip.swim.local_state import Own
-from swarmpy.gossip.swim.probes import Probes
+from swarmpy.gossip.swim.anti_entropy import AntiEntropy
+from swarmpy.gossip.swim.local_state import LocalEndpoints
+from swarmpy.gossip.swim.probes import Prober
 from swarmpy.gossip.swim.table import Entry
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.testing.gossip_sim.seed import run_gossip_seed
@@ -15,30 +15,30 @@ from swarmpy.testing.gossip_sim.seed import run_gossip_seed
 SEEDS = 40
 
 
-def no_seed_holds_them_all(expected: str) -> None:
+def assert_some_seed_fails(expected: str) -> None:
     faults = (run_gossip_seed(seed).fault for seed in range(SEEDS))
     assert any(expected in fault for fault in faults)
 
 
 def test_detects_a_node_that_ignores_digests(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Differences, "answer", lambda *_: None)
-    no_seed_holds_them_all("different tables")
+    monkeypatch.setattr(AntiEntropy, "handle_digest", lambda *_: None)
+    assert_some_seed_fails("different tables")
 
 
 def test_detects_a_node_that_never_retries_dead_members(monkeypatch: pytest.MonkeyPatch) -> None:
-    def never(probes: Probes, *_: object) -> None:
+    def never(probes: Prober, *_: object) -> None:
         probes._retry_at = float("inf")
 
-    monkeypatch.setattr(Probes, "_retry", never)
-    no_seed_holds_them_all("after healing")
+    monkeypatch.setattr(Prober, "_ping_dead_member", never)
+    assert_some_seed_fails("after healing")
 
 
 def test_detects_an_owner_that_does_not_refute_stale_entries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(Own, "settle", lambda *_: None)
-    monkeypatch.setattr(Own, "answer", lambda *_: None)
-    no_seed_holds_them_all("too many")
+    monkeypatch.setattr(LocalEndpoints, "settle", lambda *_: None)
+    monkeypatch.setattr(LocalEndpoints, "refute", lambda *_: None)
+    assert_some_seed_fails("too many")
 
 
 def test_detects_a_table_that_ignores_versions(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -48,10 +48,10 @@ def test_detects_a_table_that_ignores_versions(monkeypatch: pytest.MonkeyPatch) 
     init = Entry.__init__
     count = iter(range(1, 1 << 60))
 
-    def as_it_comes(entry: Entry, endpoint: GossipEndpoint, now: float) -> None:
+    def rank_by_arrival(entry: Entry, endpoint: GossipEndpoint, now: float) -> None:
         init(entry, endpoint, now)
         entry.rank = (next(count), 0, "", 0)
 
     monkeypatch.setattr(table, "_is_older", never)
-    monkeypatch.setattr(Entry, "__init__", as_it_comes)
-    no_seed_holds_them_all("back to version")
+    monkeypatch.setattr(Entry, "__init__", rank_by_arrival)
+    assert_some_seed_fails("back to version")

@@ -7,26 +7,26 @@ from pathlib import Path
 import pytest
 
 from swarmpy.core.model.file_versions import REFERENCES
-from swarmpy.core.model.pod import CARED_FOR, all_containers
+from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import TOLERATION_OPERATOR_EXISTS
 from swarmpy.testing.simulation import Swarm
 from tests.kubernetes.decode.recorded import CASES
-from tests.simulation.test_scenarios import in_a_swarm
+from tests.simulation.test_scenarios import run_scenario
 
-GOOD = [case for case in CASES if not case.stem.startswith("bad-")]
+VALID_CASES = [case for case in CASES if not case.stem.startswith("bad-")]
 
 
-def livable(request: ApplyObjectsRequest) -> ApplyObjectsRequest:
+def adapt_request(request: ApplyObjectsRequest) -> ApplyObjectsRequest:
     """Adapt every stack in the request to the simulated swarm."""
     for stack in request.stacks:
-        let_live(stack)
+        adapt_stack(stack)
     return request
 
 
-def let_live(stack: StackSpec) -> StackSpec:
+def adapt_stack(stack: StackSpec) -> StackSpec:
     """Adapt a stack to the simulated swarm.
 
     Its nodes have taints and no labels, its containers only run or exit, and referenced objects do
@@ -40,7 +40,7 @@ def let_live(stack: StackSpec) -> StackSpec:
         if wait.condition == DEPENDENCY_CONDITION_COMPLETED
     }
     for spec in specs:
-        _let_run(spec, ends=spec.name in awaited)
+        _adapt_service(spec, ends=spec.name in awaited)
         _add_missing(stack, spec)
     for route in stack.routes:
         if not route.tls.secret:
@@ -48,12 +48,12 @@ def let_live(stack: StackSpec) -> StackSpec:
     return stack
 
 
-def _let_run(spec: ServiceSpec, *, ends: bool) -> None:
+def _adapt_service(spec: ServiceSpec, *, ends: bool) -> None:
     spec.task.ClearField("placement")
     spec.task.placement.tolerations.add(operator=TOLERATION_OPERATOR_EXISTS)
     mode = spec.WhichOneof("mode") or ""
     for container in all_containers(spec.task):
-        for field in CARED_FOR:
+        for field in PROBE_AND_HOOK_FIELDS:
             container.ClearField(field)  # type: ignore[arg-type]
         if ends or mode.endswith("job") or container in spec.task.init_containers:
             container.labels["fake.exit_after_s"] = "1"
@@ -76,11 +76,11 @@ def _add_missing(stack: StackSpec, spec: ServiceSpec) -> None:
                 declared.add(mount.source)
 
 
-@pytest.mark.parametrize("case", GOOD, ids=lambda path: path.stem)
+@pytest.mark.parametrize("case", VALID_CASES, ids=lambda path: path.stem)
 def test_every_workload_of_a_manifest_starts(case: Path) -> None:
     loaded = load_objects([(case.name, case.read_text())])
 
     async def scenario(swarm: Swarm) -> None:
-        await swarm.client().ApplyObjects(livable(loaded.asked.request()), timeout=15)
+        await swarm.client().ApplyObjects(adapt_request(loaded.builder.request()), timeout=15)
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)

@@ -7,7 +7,7 @@ from swarmpy.pb.control_pb2 import CreateServiceRequest, RemoveServiceRequest, U
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
 from swarmpy.testing.story import Broken
 from swarmpy.testing.workload_specs import spec_of
-from tests.simulation.test_scenarios import in_a_swarm, running, until_running
+from tests.simulation.test_scenarios import run_scenario, running, until_running
 
 
 def database(image="demo:1"):
@@ -58,7 +58,7 @@ FAULTS = [outage, daemon_restart, service_recreated]
 
 @pytest.mark.parametrize("fault", FAULTS)
 def test_the_replacement_waits_for_its_predecessor(fault):
-    in_a_swarm(fault)
+    run_scenario(fault)
 
 
 @pytest.mark.parametrize("fault", FAULTS)
@@ -68,7 +68,7 @@ def test_the_invariant_fails_if_agents_do_not_wait(fault, monkeypatch):
 
     monkeypatch.setattr(StartGate, "wait_reason", never_wait)
     with pytest.raises(Broken, match="of the same slot of svc-1 still used /srv/svc-1"):
-        in_a_swarm(fault)
+        run_scenario(fault)
 
 
 def test_a_start_first_update_overlaps_on_one_node():
@@ -81,4 +81,4 @@ def test_a_start_first_update_overlaps_on_one_node():
         await until_running(swarm, 2, within_s=5)
         await until_replaced(swarm, old)
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)

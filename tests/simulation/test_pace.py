@@ -19,23 +19,27 @@ from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
 
 REPLICAS = 10
-AT_ONCE = 2
+PARALLELISM = 2
 MONITOR_S = 0.5
-BATCH_MOST_S = 0.2
+MAX_BATCH_OVERHEAD_S = 0.2
 """Allowed overhead per batch, on top of the monitor period."""
 REPLACED_WITHIN_S = 0.1
 
 
-async def deployed(swarm: Swarm, order: UpdateOrder.ValueType) -> Service:
+async def deploy(swarm: Swarm, order: UpdateOrder.ValueType) -> Service:
     spec = builders.service_spec("web", replicas=REPLICAS)
-    spec.update.parallelism, spec.update.monitor_s, spec.update.order = AT_ONCE, MONITOR_S, order
+    spec.update.parallelism, spec.update.monitor_s, spec.update.order = (
+        PARALLELISM,
+        MONITOR_S,
+        order,
+    )
     service: Service = await swarm.client().CreateService(CreateServiceRequest(spec=spec))
-    await swarm.until(lambda: count(swarm) == REPLICAS, 5, "all run")
+    await swarm.until(lambda: running_count(swarm) == REPLICAS, 5, "all run")
     await swarm.run_for(5)
     return service
 
 
-def count(swarm: Swarm) -> int:
+def running_count(swarm: Swarm) -> int:
     return sum(map(len, swarm.running_on().values()))
 
 
@@ -47,17 +51,17 @@ def test_an_update_batch_takes_little_more_than_the_monitor_period(
 ) -> None:
     async def main(_rng: random.Random) -> None:
         async with Swarm(1) as swarm:
-            service = await deployed(swarm, order)
+            service = await deploy(swarm, order)
             service.spec.task.containers[0].image = "demo:2"
-            began_s = asyncio.get_running_loop().time()
+            started_s = asyncio.get_running_loop().time()
             await swarm.client().UpdateService(
                 UpdateServiceRequest(service="web", spec=service.spec)
             )
             while service.rollout.state != ROLLOUT_STATE_COMPLETED:
                 await swarm.run_for(0.01)
                 service = await swarm.client().GetService(GetServiceRequest(service="web"))
-            took_s = asyncio.get_running_loop().time() - began_s
-            assert took_s / (REPLICAS / AT_ONCE) - MONITOR_S <= BATCH_MOST_S
+            took_s = asyncio.get_running_loop().time() - started_s
+            assert took_s / (REPLICAS / PARALLELISM) - MONITOR_S <= MAX_BATCH_OVERHEAD_S
 
     run(main, 1)
 
@@ -65,11 +69,11 @@ def test_an_update_batch_takes_little_more_than_the_monitor_period(
 def test_a_killed_container_is_replaced_immediately_without_a_restart_delay() -> None:
     async def main(_rng: random.Random) -> None:
         async with Swarm(1) as swarm:
-            await deployed(swarm, UPDATE_ORDER_STOP_FIRST)
+            await deploy(swarm, UPDATE_ORDER_STOP_FIRST)
             swarm.kill_task(next(node for node, tasks in swarm.running_on().items() if tasks))
-            assert count(swarm) == REPLICAS - 1
-            began_s = asyncio.get_running_loop().time()
-            await swarm.until(lambda: count(swarm) == REPLICAS, 5, "the task is replaced")
-            assert asyncio.get_running_loop().time() - began_s <= REPLACED_WITHIN_S
+            assert running_count(swarm) == REPLICAS - 1
+            started_s = asyncio.get_running_loop().time()
+            await swarm.until(lambda: running_count(swarm) == REPLICAS, 5, "the task is replaced")
+            assert asyncio.get_running_loop().time() - started_s <= REPLACED_WITHIN_S
 
     run(main, 1)

@@ -13,7 +13,7 @@ from swarmpy.testing.raft_sim.seed import run_raft_seed
 SEEDS = 12
 
 
-def no_seed_holds_them_all(expected: str) -> None:
+def assert_some_seed_fails(expected: str) -> None:
     faults = [run_raft_seed(seed).fault for seed in range(SEEDS)]
     assert any(expected in fault for fault in faults), faults
 
@@ -21,11 +21,11 @@ def no_seed_holds_them_all(expected: str) -> None:
 def test_detects_a_follower_that_truncates_committed_entries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def as_it_is(_log: RaftLog, append: Append) -> tuple[Append, int]:
+    def unchanged(_log: RaftLog, append: Append) -> tuple[Append, int]:
         return append, append.last_index
 
-    monkeypatch.setattr(follower, "without_truncation", as_it_is)
-    no_seed_holds_them_all("would truncate committed entry")
+    monkeypatch.setattr(follower, "without_truncation", unchanged)
+    assert_some_seed_fails("would truncate committed entry")
 
 
 def test_detects_a_log_that_reports_unsynced_entries_as_durable(
@@ -33,18 +33,18 @@ def test_detects_a_log_that_reports_unsynced_entries_as_durable(
 ) -> None:
     write_out = RaftLog.write_out
 
-    def hasty(log: RaftLog) -> bool:
+    def skip_sync(log: RaftLog) -> bool:
         written = write_out(log)
         log.durable_index = log.last_index
         return written
 
-    monkeypatch.setattr(RaftLog, "write_out", hasty)
-    no_seed_holds_them_all("which was durable")
+    monkeypatch.setattr(RaftLog, "write_out", skip_sync)
+    assert_some_seed_fails("which was durable")
 
 
 def test_detects_a_leader_that_reads_without_a_quorum(monkeypatch: pytest.MonkeyPatch) -> None:
-    def nobody_is_asked(_members: Members, answered: dict[str, int]) -> int:
+    def ignore_quorum(_members: Members, answered: dict[str, int]) -> int:
         return max(answered.values(), default=0)
 
-    monkeypatch.setattr(reads, "quorum_index", nobody_is_asked)
-    no_seed_holds_them_all("not linearizable: read")
+    monkeypatch.setattr(reads, "quorum_index", ignore_quorum)
+    assert_some_seed_fails("not linearizable: read")

@@ -11,7 +11,7 @@ from swarmpy.pb.control_pb2 import (
     RemoveServiceRequest,
     ScaleServiceRequest,
 )
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.testing.conformance.transport import raised_by
 from swarmpy.testing.settled import unsettled
 from swarmpy.testing.simulation import Swarm
@@ -22,7 +22,7 @@ PORT = 8001
 """The published port of svc-1; see swarmpy/testing/workload_specs.py."""
 
 
-def in_a_swarm(scenario: Callable[[Swarm], Awaitable[None]], seed: int = 1) -> None:
+def run_scenario(scenario: Callable[[Swarm], Awaitable[None]], seed: int = 1) -> None:
     """Run a scenario on 3 managers and 5 workers, then assert that the swarm converges."""
 
     async def main(_rng: random.Random) -> None:
@@ -36,7 +36,7 @@ def in_a_swarm(scenario: Callable[[Swarm], Awaitable[None]], seed: int = 1) -> N
 
 async def create(swarm: Swarm, replicas: int, name: str = "svc-1") -> None:
     request = CreateServiceRequest(spec=spec_of(name, (replicas, "demo:1")))
-    with errors_from_the_wire():
+    with convert_grpc_errors():
         await swarm.client().CreateService(request, timeout=15)
 
 
@@ -67,7 +67,7 @@ def test_a_service_starts_within_a_second_and_is_reachable_on_every_node() -> No
         for host in swarm.hosts.values():
             assert len(host.data_plane.reachable(PORT)) == 3
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_scaling_down_and_removing_stop_the_extra_tasks() -> None:
@@ -80,7 +80,7 @@ def test_scaling_down_and_removing_stop_the_extra_tasks() -> None:
         await swarm.client().RemoveService(RemoveServiceRequest(service="svc-1"), timeout=15)
         await until_running(swarm, 0, within_s=5)
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_a_worker_that_loses_power_is_replaced_within_20_s() -> None:
@@ -93,7 +93,7 @@ def test_a_worker_that_loses_power_is_replaced_within_20_s() -> None:
         await until_running(swarm, 6, within_s=20)
         swarm.restart(victim)
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_a_leader_crash_blocks_writes_for_under_5_s_and_does_not_affect_other_nodes() -> None:
@@ -110,7 +110,7 @@ def test_a_leader_crash_blocks_writes_for_under_5_s_and_does_not_affect_other_no
         assert elsewhere.items() <= running(swarm).items()
         swarm.restart(old)
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_a_daemon_that_restarts_finds_its_containers_running() -> None:
@@ -126,7 +126,7 @@ def test_a_daemon_that_restarts_finds_its_containers_running() -> None:
         assert running(swarm) == before
         assert set(swarm.hosts[victim].runtime.starts.values()) == {1}
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_tasks_of_a_dead_leader_are_rescheduled_within_20_s() -> None:
@@ -139,7 +139,7 @@ def test_tasks_of_a_dead_leader_are_rescheduled_within_20_s() -> None:
         await until_running(swarm, 8, within_s=20)
         swarm.restart(old)
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -159,7 +159,7 @@ def test_an_acknowledged_write_survives_a_power_cut_at_that_moment(seed: int) ->
         services = await swarm.client().ListServices(ListServicesRequest(), timeout=15)
         assert [service.spec.name for service in services.services] == ["svc-1"]
 
-    in_a_swarm(scenario, seed)
+    run_scenario(scenario, seed)
 
 
 def test_a_manager_without_a_quorum_reports_that_there_is_no_leader() -> None:
@@ -174,7 +174,7 @@ def test_a_manager_without_a_quorum_reports_that_there_is_no_leader() -> None:
         await create(swarm, 1)
         swarm.restart("m3")
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_managers_that_all_lose_power_come_back_with_everything() -> None:
@@ -193,7 +193,7 @@ def test_managers_that_all_lose_power_come_back_with_everything() -> None:
         assert [service.spec.name for service in services.services] == ["svc-1"]
         assert on_workers.items() <= running(swarm).items()
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_tasks_keep_running_while_no_manager_is_reachable() -> None:
@@ -214,7 +214,7 @@ def test_tasks_keep_running_while_no_manager_is_reachable() -> None:
         assert [host.data_plane.reachable(PORT) for host in swarm.hosts.values()] == routes
         swarm.heal()
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_a_leader_with_a_full_disk_refuses_a_write_and_is_replaced() -> None:
@@ -228,7 +228,7 @@ def test_a_leader_with_a_full_disk_refuses_a_write_and_is_replaced() -> None:
         await create(swarm, 1)
         swarm.free_disk(full)
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -247,7 +247,7 @@ def test_a_leader_whose_disk_fails_is_replaced_and_recovers(seed: int) -> None:
         assert leader_of(swarm) != old
         swarm.fail_disk(old, fails=False)
 
-    in_a_swarm(scenario, seed)
+    run_scenario(scenario, seed)
 
 
 def test_clock_skew_does_not_affect_tasks() -> None:
@@ -260,4 +260,4 @@ def test_clock_skew_does_not_affect_tasks() -> None:
         await swarm.run_for(60)
         assert running(swarm) == before
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)

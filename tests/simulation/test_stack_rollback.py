@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from swarmpy.core.model.task import keeps_slot
+from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.stack.history import REVISIONS_KEPT, rollback_target
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import RevisionOutcome
@@ -42,11 +42,11 @@ def shop(image, action=FAILURE_ACTION_ROLLBACK, **behaviour):
 
 
 async def deploy(swarm, spec, wait_s=20, **fields):
-    answer = await swarm.client().DeployStack(
+    response = await swarm.client().DeployStack(
         api.DeployStackRequest(spec=spec, **fields), timeout=15
     )
     await swarm.run_for(wait_s)
-    return answer
+    return response
 
 
 async def history(swarm):
@@ -61,11 +61,11 @@ async def outcomes(swarm):
 
 async def tasks(swarm):
     """Return task id -> image digest."""
-    answer = await swarm.client().ListTasks(api.ListTasksRequest(stack="shop"), timeout=15)
+    response = await swarm.client().ListTasks(api.ListTasksRequest(stack="shop"), timeout=15)
     return {
         task.id: task.image_digests.get(task.spec.containers[0].image, "")
-        for task in answer.tasks
-        if keeps_slot(task)
+        for task in response.tasks
+        if occupies_slot(task)
     }
 
 
@@ -107,8 +107,8 @@ def test_a_first_revision_that_crashes_is_no_rollback_target():
 def test_a_service_does_not_remember_a_failed_version_as_its_previous_one():
     async def scenario(swarm):
         await deploy(swarm, shop("bad:1", FAILURE_ACTION_PAUSE))
-        answer = await deploy(swarm, shop("web:2", FAILURE_ACTION_PAUSE))
-        assert not answer.services[0].HasField("previous_spec")
+        response = await deploy(swarm, shop("web:2", FAILURE_ACTION_PAUSE))
+        assert not response.services[0].HasField("previous_spec")
         await deploy(swarm, shop("web:3", FAILURE_ACTION_PAUSE))
         await deploy(swarm, shop("bad:4", FAILURE_ACTION_PAUSE))
         assert await roll_service_back(swarm, revision=2) == "web:2"
@@ -176,10 +176,10 @@ def test_a_changed_digest_is_rolled_out_and_rolled_back():
         first = await tasks(swarm)
         assert list(first.values()) == [D1, D1]
         for digests in ({"web:latest": D1}, {}):
-            answer = await deploy(swarm, spec, image_digests=digests)
-            assert [change.action for change in answer.changes] == ["unchanged"]
+            response = await deploy(swarm, spec, image_digests=digests)
+            assert [change.action for change in response.changes] == ["unchanged"]
         plan = await deploy(swarm, spec, image_digests={"web:latest": D2}, dry_run=True)
-        assert [(one.before, one.after) for one in plan.changes[0].fields] == [(D1, D2)]
+        assert [(one.earlier, one.after) for one in plan.changes[0].fields] == [(D1, D2)]
         assert plan.forecasts[0].replaced == 2
         assert await tasks(swarm) == first
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from swarmpy.core.model.task import keeps_slot
+from swarmpy.core.model.task import occupies_slot
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     ExplainRequest,
@@ -35,7 +35,7 @@ from swarmpy.testing.one_at_a_time import (
 )
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
-from tests.simulation.test_scenarios import in_a_swarm, running, until_running
+from tests.simulation.test_scenarios import run_scenario, running, until_running
 
 
 async def create(swarm: Swarm, replicas: int, *, with_data: bool) -> None:
@@ -51,13 +51,13 @@ async def create(swarm: Swarm, replicas: int, *, with_data: bool) -> None:
 
 async def tasks(swarm: Swarm) -> dict[str, Task]:
     """Return name -> the task that currently occupies that slot."""
-    answer = await swarm.client().ListTasks(ListTasksRequest(service="db"), timeout=15)
-    return {one.name: one for one in answer.tasks if keeps_slot(one)}
+    response = await swarm.client().ListTasks(ListTasksRequest(service="db"), timeout=15)
+    return {one.name: one for one in response.tasks if occupies_slot(one)}
 
 
-async def homes(swarm: Swarm) -> dict[str, list[str]]:
-    answer = await swarm.client().ListVolumes(ListVolumesRequest(), timeout=15)
-    rows = [one.volume for one in answer.volumes]
+async def volume_nodes(swarm: Swarm) -> dict[str, list[str]]:
+    response = await swarm.client().ListVolumes(ListVolumesRequest(), timeout=15)
+    rows = [one.volume for one in response.volumes]
     return {row.spec.name: list(row.node_ids) for row in rows if row.service_id}
 
 
@@ -68,16 +68,16 @@ async def worker_with_a_task(swarm: Swarm) -> Task:
 def test_a_task_restarts_on_its_volume_when_its_host_returns() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 4, with_data=True)
-        before = await homes(swarm)
+        before = await volume_nodes(swarm)
         victim = await worker_with_a_task(swarm)
         await swarm.crash(victim.node_id)
         await swarm.run_for(30)
         assert len(running(swarm)) == 3, "no other node has its data"
         swarm.restart(victim.node_id)
         await until_running(swarm, 4, within_s=20)
-        assert await homes(swarm) == before
+        assert await volume_nodes(swarm) == before
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_a_task_without_data_is_rescheduled_only_after_its_node_is_removed() -> None:
@@ -92,8 +92,8 @@ def test_a_task_without_data_is_rescheduled_only_after_its_node_is_removed() -> 
         waiting = (await tasks(swarm))[victim.name]
         assert waiting.id != victim.id
         explained = await swarm.client().Explain(ExplainRequest(target=victim.name), timeout=15)
-        said = explained.tasks[0].summary
-        assert f"is known to have stopped: bring {victim.node_id} back" in said
+        summary = explained.tasks[0].summary
+        assert f"is known to have stopped: bring {victim.node_id} back" in summary
         await swarm.crash(victim.node_id)
         remove = RemoveNodeRequest(node=victim.node_id, force=True)
         await swarm.client().RemoveNode(remove, timeout=15)
@@ -120,7 +120,7 @@ def test_a_task_on_a_drained_node_stops_and_waits_for_the_node() -> None:
         await swarm.client().UpdateNode(active, timeout=15)
         await until_running(swarm, 4, within_s=5)
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def test_a_removed_volume_is_deleted_even_from_a_host_that_was_down() -> None:
@@ -130,23 +130,23 @@ def test_a_removed_volume_is_deleted_even_from_a_host_that_was_down() -> None:
         scale = ScaleServiceRequest(service="db", replicas=0)
         await swarm.client().ScaleService(scale, timeout=15)
         await until_running(swarm, 0, within_s=30)
-        assert len(await homes(swarm)) == 4
+        assert len(await volume_nodes(swarm)) == 4
         remove = RemoveServiceRequest(service="db")
         await swarm.client().RemoveService(remove, timeout=15)
         await swarm.run_for(10)
-        assert len(await homes(swarm)) == 4
+        assert len(await volume_nodes(swarm)) == 4
         await swarm.crash(victim.node_id)
         await swarm.run_for(15)
-        for name in await homes(swarm):
+        for name in await volume_nodes(swarm):
             await swarm.client().RemoveVolume(RemoveVolumeRequest(volume=name), timeout=15)
         await swarm.run_for(10)
-        assert list(await homes(swarm)) == [f"data-{victim.name}"]
+        assert list(await volume_nodes(swarm)) == [f"data-{victim.name}"]
         swarm.restart(victim.node_id)
         await swarm.run_for(20)
-        assert await homes(swarm) == {}
+        assert await volume_nodes(swarm) == {}
         assert all(not host.runtime.volumes for host in swarm.hosts.values())
 
-    in_a_swarm(scenario)
+    run_scenario(scenario)
 
 
 def db_task(task_id: str, on: str) -> Task:

@@ -9,7 +9,7 @@ import pytest
 from swarmpy.errors import InUse
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VOLUME_SCOPE_SLOT, VolumeSpec
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.testing.builders import service_spec, stateful_spec
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
@@ -36,7 +36,7 @@ def test_the_operator_chooses_between_two_holders_once_the_owner_is_removed(scop
         await swarm.run_for(30)
         assert sorted(view.volumes.get(volume.id).candidate_node_ids) == holders
         request = api.ReattachVolumeRequest(volume=volume.spec.name, node=holders[1])
-        with pytest.raises(InUse, match="may still be written"), errors_from_the_wire():
+        with pytest.raises(InUse, match="may still be written"), convert_grpc_errors():
             await client.ReattachVolume(request, timeout=15)
 
         await client.RemoveNode(api.RemoveNodeRequest(node=owner), timeout=15)

@@ -4,8 +4,8 @@ import pytest
 
 from swarmpy.errors import Conflict, NotFound
 from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
-from swarmpy.store.store import TRANSACTIONS_REMEMBERED, Store
-from swarmpy.store.transaction import Editor
+from swarmpy.store.store import DEDUPLICATION_WINDOW, Store
+from swarmpy.store.transaction import Transaction
 from swarmpy.testing.builders import node, service, task
 from tests.store.lone_consensus import LoneConsensus
 
@@ -25,24 +25,24 @@ async def create_task(store: Store, task_id: str = "t1", slot: int = 1) -> None:
         tx.tasks.create(task(task_id, slot=slot))
 
 
-def edit_t1(tx: Editor) -> None:
+def edit_t1(tx: Transaction) -> None:
     with tx.tasks.edit("t1") as row:
         row.slot = 9
 
 
-def delete_t1(tx: Editor) -> None:
+def delete_t1(tx: Transaction) -> None:
     tx.tasks.delete("t1")
 
 
-def create_t1(tx: Editor) -> None:
+def create_t1(tx: Transaction) -> None:
     tx.tasks.create(task("t1", slot=9))
 
 
-def check_t1(tx: Editor) -> None:
+def check_t1(tx: Transaction) -> None:
     tx.tasks.check("t1")
 
 
-async def commit(store: Store, write: Callable[[Editor], None]) -> None:
+async def commit(store: Store, write: Callable[[Transaction], None]) -> None:
     async with store.update() as tx:
         write(tx)
 
@@ -75,7 +75,7 @@ async def test_what_a_transaction_reads_includes_what_it_wrote(store: Store) -> 
 
 
 async def test_a_block_that_raises_commits_nothing(store: Store, consensus: LoneConsensus) -> None:
-    def write_and_fail(tx: Editor) -> None:
+    def write_and_fail(tx: Transaction) -> None:
         create_t1(tx)
         raise ZeroDivisionError
 
@@ -116,7 +116,7 @@ async def test_a_row_removed_in_a_transaction_cannot_be_edited_in_it(store: Stor
 
 @pytest.mark.parametrize("write", [edit_t1, delete_t1])
 async def test_what_is_not_there_cannot_be_changed(
-    store: Store, write: Callable[[Editor], None]
+    store: Store, write: Callable[[Transaction], None]
 ) -> None:
     with pytest.raises(NotFound, match="no task is named"):
         await commit(store, write)
@@ -133,7 +133,7 @@ async def test_a_row_cannot_be_made_twice(store: Store) -> None:
 
 
 async def decide_late(
-    store: Store, decide: Callable[[Editor], None], meanwhile: Callable[[], Awaitable[None]]
+    store: Store, decide: Callable[[Transaction], None], meanwhile: Callable[[], Awaitable[None]]
 ) -> None:
     """Decide, and let something else be committed before this is."""
     async with store.update() as tx:
@@ -148,8 +148,8 @@ async def decide_late(
 async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_reported(
     consensus: LoneConsensus,
     there: bool,
-    decide: Callable[[Editor], None],
-    sooner: Callable[[Editor], None],
+    decide: Callable[[Transaction], None],
+    sooner: Callable[[Transaction], None],
 ) -> None:
     if any(there == (write is create_t1) and write is not check_t1 for write in (decide, sooner)):
         return
@@ -171,7 +171,7 @@ async def test_a_conflict_is_reported_to_its_proposer_alone(consensus: LoneConse
         await decide_late(store, delete_t1, lambda: commit(other, delete_t1))
     await create_task(other, "t2")
     assert store._dropped == other._dropped == {}
-    assert store._waiting == other._waiting == set()
+    assert store._in_flight == other._in_flight == set()
 
 
 async def test_writes_to_different_rows_do_not_disturb_each_other(
@@ -217,6 +217,6 @@ async def test_a_dropped_transaction_stays_dropped_when_it_comes_again(
 async def test_the_memory_of_transactions_is_bounded(
     store: Store, consensus: LoneConsensus
 ) -> None:
-    for number in range(TRANSACTIONS_REMEMBERED + 10):
+    for number in range(DEDUPLICATION_WINDOW + 10):
         store.apply(number + 1, TransactionEntry(id=str(number)).SerializeToString())
-    assert len(store._recent) == TRANSACTIONS_REMEMBERED
+    assert len(store._recent) == DEDUPLICATION_WINDOW

@@ -71,7 +71,7 @@ async def test_a_watcher_that_lags_past_its_limit_gets_a_resync() -> None:
         watch.take()
         for number in range(5):
             await create_task(store, f"t{number}")
-            assert len(watch._waiting) <= 3
+            assert len(watch._queue) <= 3
         commits = watch.take()
     assert [(c.index, c.resync) for c in commits] == [(4, True), (5, False)]
 

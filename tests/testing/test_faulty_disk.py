@@ -14,7 +14,7 @@ from swarmpy.testing.virtual_loop import VirtualLoop, run
 LOG = Path("/log")
 
 
-def disk_of(seed: int = 1) -> FaultyDisk:
+def new_disk(seed: int = 1) -> FaultyDisk:
     loop = VirtualLoop()
     loop.close()
     return FaultyDisk(random.Random(seed), VirtualClock(loop))
@@ -24,7 +24,7 @@ def disk_of(seed: int = 1) -> FaultyDisk:
 def test_a_crash_keeps_synced_data_and_a_prefix_of_the_rest(
     writes: list[tuple[bytes, bool]], seed: int
 ) -> None:
-    disk = disk_of(seed)
+    disk = new_disk(seed)
     file = disk.append_to(LOG)
     synced = written = b""
     for data, sync in writes:
@@ -34,15 +34,15 @@ def test_a_crash_keeps_synced_data_and_a_prefix_of_the_rest(
             file.sync_now()
             synced = written
     disk.crash()
-    left = disk.read(LOG)
-    assert left.startswith(synced)
-    assert written.startswith(left)
+    remaining = disk.read(LOG)
+    assert remaining.startswith(synced)
+    assert written.startswith(remaining)
 
 
 def test_some_seed_tears_a_record_in_the_middle() -> None:
     lengths = set()
     for seed in range(50):
-        disk = disk_of(seed)
+        disk = new_disk(seed)
         disk.append_to(LOG).append(b"record")
         disk.crash()
         lengths.add(len(disk.read(LOG)))
@@ -58,7 +58,7 @@ def test_some_seed_tears_a_record_in_the_middle() -> None:
 def test_a_crash_leaves_each_unsynced_preallocated_sector_written_or_zero(
     writes: list[tuple[int, bool]], ahead_bytes: int, seed: int, garbles: bool
 ) -> None:
-    disk = disk_of(seed)
+    disk = new_disk(seed)
     disk.garbles = garbles
     file = disk.append_to(LOG, ahead_bytes)
     synced = written = b""
@@ -70,31 +70,31 @@ def test_a_crash_leaves_each_unsynced_preallocated_sector_written_or_zero(
             file.sync_now()
             synced, durable_size = written, len(disk.read(LOG))
     disk.crash()
-    left = disk.read(LOG)
-    assert left.startswith(synced)
-    assert len(left) >= durable_size
-    assert not left[len(written) :].strip(b"\0")
-    for sector in range(0, min(len(left), len(written)), SECTOR_BYTES):
-        end = min(sector + SECTOR_BYTES, len(left), len(written))
-        found = left[max(sector, len(synced)) : end]
+    remaining = disk.read(LOG)
+    assert remaining.startswith(synced)
+    assert len(remaining) >= durable_size
+    assert not remaining[len(written) :].strip(b"\0")
+    for sector in range(0, min(len(remaining), len(written)), SECTOR_BYTES):
+        end = min(sector + SECTOR_BYTES, len(remaining), len(written))
+        found = remaining[max(sector, len(synced)) : end]
         assert found in {b"x" * len(found), bytes(len(found))}
 
 
 def test_some_seed_loses_an_unsynced_write_to_preallocated_space() -> None:
-    left = set()
+    remaining = set()
     for seed in range(20):
-        disk = disk_of(seed)
+        disk = new_disk(seed)
         file = disk.append_to(LOG, ahead_bytes=100)
         file.append(b"one")
         file.sync_now()
         file.append(b"two")
         disk.crash()
-        left.add(disk.read(LOG))
-    assert left == {b"one" + bytes(100), b"onetwo" + bytes(97)}
+        remaining.add(disk.read(LOG))
+    assert remaining == {b"one" + bytes(100), b"onetwo" + bytes(97)}
 
 
 def test_a_crash_invalidates_open_files() -> None:
-    disk = disk_of()
+    disk = new_disk()
     file = disk.append_to(LOG)
     disk.crash()
     with pytest.raises(OSError, match="Bad file") as refused:
@@ -114,13 +114,13 @@ def test_a_sync_does_not_cover_data_appended_while_it_runs() -> None:
         disk.crash()
         return disk.read(LOG)
 
-    left = {run(main, seed) for seed in range(5)}
-    assert all(data.startswith(b"in time") for data in left)
-    assert len(left) > 1
+    remaining = {run(main, seed) for seed in range(5)}
+    assert all(data.startswith(b"in time") for data in remaining)
+    assert len(remaining) > 1
 
 
 def test_a_full_disk_rejects_writes_completely_and_allows_removal() -> None:
-    disk = disk_of()
+    disk = new_disk()
     file = disk.append_to(LOG)
     disk.fill(room_bytes=4)
     file.append(b"four")
@@ -136,7 +136,7 @@ def test_a_full_disk_rejects_writes_completely_and_allows_removal() -> None:
 
 
 def test_a_failing_disk_fails_writes_and_syncs_but_not_reads() -> None:
-    disk = disk_of()
+    disk = new_disk()
     file = disk.append_to(LOG)
     file.append(b"x")
     disk.fail()
@@ -150,7 +150,7 @@ def test_a_failing_disk_fails_writes_and_syncs_but_not_reads() -> None:
 
 
 def test_rot_changes_one_bit_of_one_byte() -> None:
-    disk = disk_of()
+    disk = new_disk()
     disk.replace(LOG, bytes(10))
     disk.rot(LOG, 7)
     data = disk.read(LOG)
@@ -159,7 +159,7 @@ def test_rot_changes_one_bit_of_one_byte() -> None:
 
 
 def test_a_powered_off_disk_fails_reads() -> None:
-    disk = disk_of()
+    disk = new_disk()
     disk.replace(LOG, b"x")
     disk.switch_off()
     with pytest.raises(OSError, match="Input/output"):

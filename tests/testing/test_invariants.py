@@ -67,25 +67,27 @@ def view_of(*tasks: Task) -> View:
     return view
 
 
-def half(task_id: str, state: TaskState.ValueType) -> Task:
+def half_node_task(task_id: str, state: TaskState.ValueType) -> Task:
     """Return a task that reserves half of n1."""
     owner = service(spec=service_spec(task=task_spec(cpus=1.0)))
     return task(task_id, of=owner, on="n1", state=state)
 
 
 def test_only_assigned_unfinished_tasks_count_towards_overcommitment() -> None:
-    fits = [half("t1", TASK_STATE_RUNNING), half("t2", TASK_STATE_ASSIGNED)]
-    assert overfull(view_of(*fits, half("t3", TASK_STATE_FAILED))) == []
-    assert overfull(view_of(*fits, half("t3", TASK_STATE_READY))) == ["node n1 is overcommitted"]
+    fits = [half_node_task("t1", TASK_STATE_RUNNING), half_node_task("t2", TASK_STATE_ASSIGNED)]
+    assert overfull(view_of(*fits, half_node_task("t3", TASK_STATE_FAILED))) == []
+    assert overfull(view_of(*fits, half_node_task("t3", TASK_STATE_READY))) == [
+        "node n1 is overcommitted"
+    ]
 
 
 def test_a_task_on_the_wrong_node_is_misplaced_but_a_deleted_task_is_not() -> None:
-    view = view_of(half("t1", TASK_STATE_RUNNING))
+    view = view_of(half_node_task("t1", TASK_STATE_RUNNING))
     assert misplaced(view, {"n1": frozenset({"t1"}), "n2": frozenset({"gone"})}) == []
     assert misplaced(view, {"n2": frozenset({"t1"})}) == ["task t1 of node n1 runs on n2"]
 
 
-class Court:
+class TwoManagers:
     """The stores of two managers and their invariant checker."""
 
     def __init__(self) -> None:
@@ -107,69 +109,69 @@ def entry(transaction_id: str, *tasks: Task) -> bytes:
     return transaction.SerializeToString(deterministic=True)
 
 
-def judged(act: Callable[[Court], None]) -> list[str]:
+def violations_after(act: Callable[[TwoManagers], None]) -> list[str]:
     async def main(_rng: random.Random) -> list[str]:
-        court = Court()
-        act(court)
-        return court.story.faults
+        managers = TwoManagers()
+        act(managers)
+        return managers.story.faults
 
     return run(main, seed=1)
 
 
 def test_managers_with_equal_state_pass() -> None:
-    def act(court: Court) -> None:
-        for machine in court.machines:
+    def act(managers: TwoManagers) -> None:
+        for machine in managers.machines:
             machine.apply(1, entry("a", task("t1")))
-        court.machines[1].restore(court.machines[0].as_bytes())
-        court.invariants.acknowledged("m1", 1, entry("a", task("t1")))
-        court.invariants.led("m1", 1)
-        court.invariants.led("m1", 1)
-        court.invariants.led("m2", 2)
+        managers.machines[1].restore(managers.machines[0].as_bytes())
+        managers.invariants.acknowledged("m1", 1, entry("a", task("t1")))
+        managers.invariants.led("m1", 1)
+        managers.invariants.led("m1", 1)
+        managers.invariants.led("m2", 2)
 
-    assert judged(act) == []
+    assert violations_after(act) == []
 
 
 def test_two_leaders_in_one_term_are_reported() -> None:
-    def act(court: Court) -> None:
-        court.invariants.led("m1", 3)
-        court.invariants.led("m2", 3)
+    def act(managers: TwoManagers) -> None:
+        managers.invariants.led("m1", 3)
+        managers.invariants.led("m2", 3)
 
-    assert judged(act) == ["m1 and m2 were both leader in term 3"]
+    assert violations_after(act) == ["m1 and m2 were both leader in term 3"]
 
 
 def test_a_different_entry_at_the_same_index_is_reported() -> None:
-    def act(court: Court) -> None:
-        court.machines[0].apply(1, entry("a"))
-        court.machines[1].apply(1, entry("b"))
+    def act(managers: TwoManagers) -> None:
+        managers.machines[0].apply(1, entry("a"))
+        managers.machines[1].apply(1, entry("b"))
 
-    assert "m2 applied a different entry at index 1" in judged(act)
+    assert "m2 applied a different entry at index 1" in violations_after(act)
 
 
 def test_different_state_at_the_same_index_is_reported() -> None:
-    def act(court: Court) -> None:
-        court.machines[0].apply(1, entry("a", task("t1")))
-        court.machines[1].apply(1, entry("a", task("t1")))
-        court.stores[1].view.tasks.get("t1").slot = 7
-        for machine in court.machines:
+    def act(managers: TwoManagers) -> None:
+        managers.machines[0].apply(1, entry("a", task("t1")))
+        managers.machines[1].apply(1, entry("a", task("t1")))
+        managers.stores[1].view.tasks.get("t1").slot = 7
+        for machine in managers.machines:
             for index in range(2, COMPARED_EVERY + 1):
                 machine.apply(index, entry("b"))
 
-    assert judged(act) == [f"m2 has divergent state at index {COMPARED_EVERY}"]
+    assert violations_after(act) == [f"m2 has divergent state at index {COMPARED_EVERY}"]
 
 
 def test_an_acknowledged_write_that_is_not_in_the_log_is_reported() -> None:
-    def act(court: Court) -> None:
-        court.machines[0].apply(1, entry("a"))
-        court.invariants.acknowledged("m2", 1, entry("b"))
+    def act(managers: TwoManagers) -> None:
+        managers.machines[0].apply(1, entry("a"))
+        managers.invariants.acknowledged("m2", 1, entry("b"))
 
-    assert judged(act) == ["m2 acknowledged a write that is not entry 1"]
+    assert violations_after(act) == ["m2 acknowledged a write that is not entry 1"]
 
 
 def test_a_commit_that_reverts_a_task_state_is_reported() -> None:
-    def act(court: Court) -> None:
-        court.machines[0].apply(1, entry("a", task("t1", state=TASK_STATE_RUNNING)))
+    def act(managers: TwoManagers) -> None:
+        managers.machines[0].apply(1, entry("a", task("t1", state=TASK_STATE_RUNNING)))
         back = task("t1", state=TASK_STATE_READY)
         back.version = 1
-        court.machines[0].apply(2, entry("b", back))
+        managers.machines[0].apply(2, entry("b", back))
 
-    assert judged(act) == ["task t1 was RUNNING and became READY (index 2)"]
+    assert violations_after(act) == ["task t1 was RUNNING and became READY (index 2)"]

@@ -102,12 +102,12 @@ def by_brute_force(history: Sequence[Operation]) -> bool:
     unknown = [operation for operation in history if not operation.is_known]
     for chosen in range(1 << len(unknown)):
         happened = known + [o for n, o in enumerate(unknown) if chosen >> n & 1]
-        if any(_explains(order) for order in permutations(happened)):
+        if any(_is_valid_order(order) for order in permutations(happened)):
             return True
     return False
 
 
-def _explains(order: Sequence[Operation]) -> bool:
+def _is_valid_order(order: Sequence[Operation]) -> bool:
     value: Value = None
     latest_invocation = float("-inf")
     for operation in order:

@@ -64,10 +64,10 @@ def test_a_call_fails_during_a_partition_and_succeeds_after_it_heals() -> None:
     async def test(network: MemoryNetwork, _servicer: Servicer, stub: "ControlAsyncStub") -> None:
         network.partition("m1", "w1", one_way=True)
         async with asyncio.TaskGroup() as group:
-            asking = group.create_task(raised_by(stub.GetNode(GetNodeRequest(), timeout=60)))
+            pending_call = group.create_task(raised_by(stub.GetNode(GetNodeRequest(), timeout=60)))
             await asyncio.sleep(GRPC_CONNECT_S / 2)
-            assert not asking.done()
-            assert isinstance(await asking, Unavailable), "it was cut before it could connect"
+            assert not pending_call.done()
+            assert isinstance(await pending_call, Unavailable), "it was cut before it could connect"
         network.heal()
         assert (await stub.GetNode(GetNodeRequest(), timeout=60)).id == "w1"
 

@@ -12,7 +12,7 @@ from swarmpy.testing.virtual_loop import run
 log = structlog.get_logger()
 
 
-def told(act: Callable[[Story], None]) -> Story:
+def record_trace(act: Callable[[Story], None]) -> Story:
     async def main(_rng: random.Random) -> Story:
         story = Story(asyncio.get_running_loop())
         with story.listening():
@@ -23,13 +23,13 @@ def told(act: Callable[[Story], None]) -> Story:
 
 
 def test_log_events_are_recorded_in_the_trace() -> None:
-    story = told(lambda _story: log.info("task_assigned", task="t1", node="n1"))
+    story = record_trace(lambda _story: log.info("task_assigned", task="t1", node="n1"))
     assert story.lines() == ["    0.0000 task_assigned level=info node=n1 task=t1"]
     assert story.faults == []
 
 
 def test_the_digest_depends_on_the_events() -> None:
-    one, same, other = (told(lambda s, n=n: s.tell("x", n=n)) for n in (1, 1, 2))  # type: ignore[misc]
+    one, same, other = (record_trace(lambda s, n=n: s.tell("x", n=n)) for n in (1, 1, 2))  # type: ignore[misc]
     assert one.digest == same.digest != other.digest
 
 
@@ -38,7 +38,7 @@ def test_only_the_end_of_a_long_trace_is_kept() -> None:
         for number in range(LINES_KEPT + 5):
             story.tell("x", n=number)
 
-    story = told(act)
+    story = record_trace(act)
     assert len(story.lines()) == LINES_KEPT
     assert story.events == LINES_KEPT + 5
 
@@ -47,14 +47,14 @@ def test_a_logged_crash_is_a_violation() -> None:
     def act(_story: Story) -> None:
         log.error("rpc_crashed", exc_info=ZeroDivisionError("by zero"))
 
-    assert told(act).faults == ["rpc_crashed: ZeroDivisionError('by zero')"]
+    assert record_trace(act).faults == ["rpc_crashed: ZeroDivisionError('by zero')"]
 
 
 def test_a_logged_expected_error_is_not_a_violation() -> None:
     def act(_story: Story) -> None:
         log.error("leader_duty_failed", exc_info=ExceptionGroup("", [NotLeader.ask("m2")]))
 
-    assert told(act).faults == []
+    assert record_trace(act).faults == []
 
 
 def test_an_unhandled_exception_is_a_violation() -> None:
@@ -62,7 +62,7 @@ def test_an_unhandled_exception_is_a_violation() -> None:
         loop = asyncio.get_running_loop()
         loop.call_exception_handler({"message": "lost", "exception": KeyError("x")})
 
-    assert told(act).faults == ["lost: KeyError('x')"]
+    assert record_trace(act).faults == ["lost: KeyError('x')"]
 
 
 @pytest.mark.parametrize(

@@ -11,64 +11,77 @@ from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from swarmpy.agent.network.dns import Names
-from swarmpy.agent.network.routes import Routes
-from swarmpy.core.network.connectivity import NAMES, VIRTUAL, End, Traffic, Trial, trials_of
+from swarmpy.agent.network.dns import DnsSync
+from swarmpy.agent.network.routes import RouteSync
+from swarmpy.core.network.connectivity import (
+    NAMES,
+    VIRTUAL,
+    CheckSource,
+    ConnectivityCheck,
+    NodeNetworkState,
+    plan_checks,
+)
 from swarmpy.core.network.ports import REFUSED
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, Unavailable
-from swarmpy.interfaces import Asking, Neighbours, Place, Runtime, Ways
+from swarmpy.interfaces import (
+    ConnectivityProber,
+    GossipMembership,
+    PathProber,
+    ProbeOrigin,
+    Runtime,
+)
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeReport, ProbeRequest, ProbeTarget
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_LEFT
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.rpc.address import join_address, split_address
 from swarmpy.task_group import TaskGroup
 
-AT_ONCE = 32
+MAX_CONCURRENT_PROBES = 32
 
 
 async def probe_all(
-    neighbours: Neighbours, ways: Ways | None, request: ProbeRequest, own_id: str
+    membership: GossipMembership, path_prober: PathProber | None, request: ProbeRequest, own_id: str
 ) -> ProbeReport:
     """Return the round-trip time to every other node, including dead ones.
 
     With a `path_prober`, also probe the ports in `request.targets` and the path MTU.
     """
-    places = asyncio.Semaphore(AT_ONCE)
+    semaphore = asyncio.Semaphore(MAX_CONCURRENT_PROBES)
     ports: dict[str, list[ProbeTarget]] = defaultdict(list)
-    for target in request.targets if ways else ():
+    for target in request.targets if path_prober else ():
         ports[target.node_id].append(target)
-    members = neighbours.picture.members
+    members = membership.picture.members
     others = [
         node_id
-        for node_id, one in members.items()
-        if node_id != own_id and one.state != GOSSIP_STATE_LEFT
+        for node_id, item in members.items()
+        if node_id != own_id and item.state != GOSSIP_STATE_LEFT
     ]
 
     async def probe(node_id: str) -> NodeProbe:
-        async with places:
+        async with semaphore:
             probed = NodeProbe(from_id=own_id, to_id=node_id)
             async with TaskGroup() as group:
-                tried = [
-                    group.create_task(ways.try_port(target))
+                result = [
+                    group.create_task(path_prober.try_port(target))
                     for target in ports[node_id]
-                    if ways is not None
+                    if path_prober is not None
                 ]
-                group.create_task(_ask(neighbours, node_id, probed))
-                if ways is not None and node_id in members:
+                group.create_task(_ping(membership, node_id, probed))
+                if path_prober is not None and node_id in members:
                     address = members[node_id].member.address
-                    group.create_task(_measure(ways, address, probed))
-            probed.ports.extend(each.result() for each in tried)
+                    group.create_task(_measure_mtu(path_prober, address, probed))
+            probed.ports.extend(job.result() for job in result)
             return probed
 
     async with TaskGroup() as group:
-        asked = dict.fromkeys([*others, *(key for key in ports if key != own_id)])
-        probes = [group.create_task(probe(node_id)) for node_id in asked]
-    return ProbeReport(request_id=request.id, probes=[each.result() for each in probes])
+        node_ids = dict.fromkeys([*others, *(key for key in ports if key != own_id)])
+        probes = [group.create_task(probe(node_id)) for node_id in node_ids]
+    return ProbeReport(request_id=request.id, probes=[job.result() for job in probes])
 
 
-async def _ask(neighbours: Neighbours, node_id: str, probed: NodeProbe) -> None:
+async def _ping(membership: GossipMembership, node_id: str, probed: NodeProbe) -> None:
     try:
-        found = await neighbours.probe(node_id)
+        found = await membership.probe(node_id)
     except (NotFound, Unavailable):
         return
     if found.datagram_s is not None:
@@ -77,104 +90,106 @@ async def _ask(neighbours: Neighbours, node_id: str, probed: NodeProbe) -> None:
         probed.stream_s = found.stream_s
 
 
-async def _measure(ways: Ways, gossip_address: str, probed: NodeProbe) -> None:
+async def _measure_mtu(path_prober: PathProber, gossip_address: str, probed: NodeProbe) -> None:
     try:
         host, _ = split_address(gossip_address)
     except InvalidInput:
         return
-    probed.mtu_bytes = await ways.mtu_to(host)
+    probed.mtu_bytes = await path_prober.mtu_to(host)
 
 
-ENGINE_S = 1.0
+ENGINE_TIMEOUT_S = 1.0
 """The timeout for looking up a container's pid."""
 
 
 @dataclass(frozen=True, slots=True)
-class Trials:
+class ConnectivityChecker:
     """Runs all local connectivity checks concurrently."""
 
-    asking: Asking
+    prober: ConnectivityProber
     runtime: Runtime
-    routes: Routes
-    names: Names | None
+    routes: RouteSync
+    dns: DnsSync | None
     networks: Mapping[str, Network]
     host: str
     """The address that published ports listen on."""
 
     async def run(self, request: ProbeRequest, own_id: str) -> NodeProbe:
         """Run the checks and return one `PortProbe` for each."""
-        trials, untried = trials_of(self._traffic(request))
-        ends = {trial.end for trial in trials if trial.end is not None}
+        checks, untried = plan_checks(self._traffic(request))
+        ends = {check.source for check in checks if check.source is not None}
         async with TaskGroup() as group:
             pids = {end: group.create_task(self._pid(end)) for end in sorted(ends)}
         async with TaskGroup() as group:
-            tried = [
-                group.create_task(self._try(one, pids[one.end].result() if one.end else 0))
-                for one in trials
+            result = [
+                group.create_task(
+                    self._run_check(item, pids[item.source].result() if item.source else 0)
+                )
+                for item in checks
             ]
-        found = [each.result() for each in tried]
-        whys = [one for one in found if isinstance(one, str)]
-        ports = [one for one in found if isinstance(one, PortProbe)]
-        untried += dict.fromkeys(whys)
+        found = [job.result() for job in result]
+        reasons = [item for item in found if isinstance(item, str)]
+        ports = [item for item in found if isinstance(item, PortProbe)]
+        untried += dict.fromkeys(reasons)
         return NodeProbe(from_id=own_id, to_id=own_id, ports=ports, untried=untried)
 
-    def _traffic(self, request: ProbeRequest) -> Traffic:
+    def _traffic(self, request: ProbeRequest) -> NodeNetworkState:
         published, guards = self.routes.open_ports, list(self.routes.guards.values())
-        if self.names is None or self.names.book is None:
-            return Traffic(published=published, host=self.host)
-        return Traffic(
-            self.names.book,
-            self.names.tasks,
+        if self.dns is None or self.dns.zone is None:
+            return NodeNetworkState(published=published, host=self.host)
+        return NodeNetworkState(
+            self.dns.zone,
+            self.dns.tasks,
             self.networks,
-            unnamed=self.names.faults,
+            without_dns=self.dns.errors,
             published=published,
             host=self.host,
             guards=guards,
             limited_ids=request.limited_ids,
         )
 
-    async def _pid(self, end: End) -> int:
+    async def _pid(self, end: CheckSource) -> int:
         """Return the pid of a process in the task's network namespace, or 0 if there is none."""
         try:
-            async with asyncio.timeout(ENGINE_S):
+            async with asyncio.timeout(ENGINE_TIMEOUT_S):
                 pod = await self.runtime.inspect_pod(end.task_id)
                 alone = None if pod else await self.runtime.inspect(end.task_id)
         except (SwarmPyError, TimeoutError):
             return 0
-        return max((one.pid for one in (*pod.values(), alone) if one is not None), default=0)
+        return max((item.pid for item in (*pod.values(), alone) if item is not None), default=0)
 
-    async def _try(self, trial: Trial, pid: int) -> PortProbe | str:
+    async def _run_check(self, check: ConnectivityCheck, pid: int) -> PortProbe | str:
         """Return the check's result, or the reason why it could not run."""
-        if trial.end is not None and not pid:
-            return f"the engine reports no running container at {trial.end.address}"
-        place = Place(trial.end.address if trial.end else trial.host, pid)
-        address = join_address(trial.host, trial.port)
-        tried = PortProbe(address=address, purpose=trial.purpose, about=trial.about)
+        if check.source is not None and not pid:
+            return f"the engine reports no running container at {check.source.address}"
+        origin = ProbeOrigin(check.source.address if check.source else check.host, pid)
+        address = join_address(check.host, check.port)
+        result = PortProbe(address=address, purpose=check.purpose, about=check.about)
         loop = asyncio.get_running_loop()
         began = loop.time()
         try:
-            if trial.purpose == NAMES:
-                tried.error = await self._look_up(trial, place)
+            if check.purpose == NAMES:
+                result.error = await self._look_up(check, origin)
             else:
-                tried.error = await self.asking.call(place, trial.host, trial.port)
+                result.error = await self.prober.call(origin, check.host, check.port)
         except Unavailable as error:
             return error.message
-        if trial.purpose == VIRTUAL and tried.error == REFUSED:
-            tried.error = ""  # a task refused the connection, so the VIP works
-        if not tried.error:
-            tried.stream_s = loop.time() - began
-        return tried
+        if check.purpose == VIRTUAL and result.error == REFUSED:
+            result.error = ""  # a task refused the connection, so the VIP works
+        if not result.error:
+            result.stream_s = loop.time() - began
+        return result
 
-    async def _look_up(self, trial: Trial, place: Place) -> str:
+    async def _look_up(self, check: ConnectivityCheck, origin: ProbeOrigin) -> str:
         """Return "" if the DNS server returns an expected address, otherwise an error message."""
         try:
-            said = await self.asking.look_up(place, trial.host, trial.port, trial.name)
+            addresses = await self.prober.look_up(origin, check.host, check.port, check.name)
         except NotFound as error:
             return error.message
-        if trial.means and said.isdisjoint(trial.means):
-            return f"{trial.name} resolves to {_listed(said)}, expected {_listed(trial.means)}"
+        if check.expected and addresses.isdisjoint(check.expected):
+            return f"{check.name} resolves to {_format_addresses(addresses)}, expected {_format_addresses(check.expected)}"
         return ""
 
 
-def _listed(addresses: frozenset[str]) -> str:
+def _format_addresses(addresses: frozenset[str]) -> str:
     return ", ".join(sorted(addresses)) or "nothing"

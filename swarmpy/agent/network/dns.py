@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable, Mapping
 
 import structlog
 
-from swarmpy.core.dns.answer import leads_to_other_ports, same_engine, within_reach
-from swarmpy.core.dns.zone import DOMAIN, Book, Page
-from swarmpy.core.model.diff import Derived
+from swarmpy.core.dns.answer import reachable_services, remaps_ports, same_engine
+from swarmpy.core.dns.zone import DOMAIN, ServiceEntry, Zone
+from swarmpy.core.model.diff import DerivedMapping
 from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.core.network.overlay import gateway_of, is_overlay
 from swarmpy.interfaces import NameServer
@@ -25,7 +25,7 @@ CHECK_S = 1.0
 """The interval for retrying gateways that failed or that another node on the engine serves."""
 
 
-class Names:
+class DnsSync:
     """Works without managers: their last state stays in effect, corrected by gossip."""
 
     def __init__(
@@ -38,17 +38,17 @@ class Names:
         domain: str = DOMAIN,
     ) -> None:
         """`networks` are the assigned networks by id, kept up to date by the worker."""
-        self.on_faults: Callable[[], None] = lambda: None
+        self.on_errors_changed: Callable[[], None] = lambda: None
         """Called when `errors` has changed."""
-        self.faults: Mapping[str, str] = {}
+        self.errors: Mapping[str, str] = {}
         """Why DNS is not served on a network, by network id."""
-        self.makes_overlays = False
+        self.supports_overlays = False
         """Whether tasks on other nodes are reachable over overlay networks."""
         self.has_virtual_addresses = False
         """Whether the data plane supports VIPs."""
         self.has_virtual_ports = False
         """Whether it supports the VIPs of load balancers with explicit ports."""
-        self.book: Book | None = None
+        self.zone: Zone | None = None
         """The zone being served; None until the managers have sent assignments."""
         self.tasks: list[Task] = []
         """The local tasks that can send queries."""
@@ -58,16 +58,18 @@ class Names:
         self._networks = networks
         self._domain = domain
         self._services: Mapping[str, ServiceEndpoints] | None = None
-        self._pages = Derived[str, ServiceEndpoints, Page](_page)
+        self._records = DerivedMapping[str, ServiceEndpoints, ServiceEntry](_service_records)
         self._hosts: Mapping[str, str] = {}
         self._changed = asyncio.Event()
 
-    def follow(self, services: Mapping[str, ServiceEndpoints], hosts: Mapping[str, str]) -> None:
+    def set_services(
+        self, services: Mapping[str, ServiceEndpoints], hosts: Mapping[str, str]
+    ) -> None:
         """Set the current service endpoints, and the node addresses by node id."""
         self._services, self._hosts = services, hosts
         self._changed.set()
 
-    def take(self, tasks: Iterable[Task]) -> None:
+    def set_tasks(self, tasks: Iterable[Task]) -> None:
         """Set the local tasks. A network's gateway exists only once it has a container."""
         self.tasks = [
             task
@@ -84,12 +86,12 @@ class Names:
                 self._install()
             gateways = self._gateways()
             await self._server.keep(gateways.keys())
-            faults = {
-                network_id: why
+            errors = {
+                network_id: reason
                 for network_id, gateway in gateways.items()
-                if (why := await self._server.serve(network_id, gateway))
+                if (reason := await self._server.serve(network_id, gateway))
             }
-            self._note(faults)
+            self._set_errors(errors)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_S if gateways else None):
                     await self._changed.wait()
@@ -97,47 +99,49 @@ class Names:
     def _install(self) -> None:
         if self._services is None or not self._networks:
             return  # no assignments yet: an empty zone would deny that any name exists
-        spanning = {
+        overlay_ids = {
             key
-            for key, one in self._networks.items()
-            if self.makes_overlays and is_overlay(one.spec)
+            for key, item in self._networks.items()
+            if self.supports_overlays and is_overlay(item.spec)
         }
-        here = same_engine(self._node_id, self._address, self._hosts)
-        carried = self.has_virtual_addresses, self.has_virtual_ports
-        self.book = Book(
-            self._pages.of(self._services, spanning, here, *carried).values(),
+        local_nodes = same_engine(self._node_id, self._address, self._hosts)
+        vip_support = self.has_virtual_addresses, self.has_virtual_ports
+        self.zone = Zone(
+            self._records.update(self._services, overlay_ids, local_nodes, *vip_support).values(),
             self.tasks,
             domain=self._domain,
             dual_stack=DualStack.of(self._networks.values()),
         )
-        self._server.install(self.book)
+        self._server.install(self.zone)
 
     def _gateways(self) -> dict[str, str]:
         """Return the gateway address of each network with a local task, by network id."""
         return {
-            one.network_id: gateway_of(str(ipaddress.ip_interface(one.address).network))
+            item.network_id: gateway_of(str(ipaddress.ip_interface(item.address).network))
             for task in self.tasks
-            for one in task.addresses
-            if "/" in one.address
+            for item in task.addresses
+            if "/" in item.address
         }
 
-    def _note(self, faults: Mapping[str, str]) -> None:
-        if faults == self.faults:
+    def _set_errors(self, errors: Mapping[str, str]) -> None:
+        if errors == self.errors:
             return
-        for network_id, why in faults.items():
-            if self.faults.get(network_id) != why:
-                log.warning("dns_not_served", network=network_id, reason=why)
-        self.faults = faults
-        self.on_faults()
+        for network_id, reason in errors.items():
+            if self.errors.get(network_id) != reason:
+                log.warning("dns_not_served", network=network_id, reason=reason)
+        self.errors = errors
+        self.on_errors_changed()
 
 
-def _page(
+def _service_records(
     _id: str,
     service: ServiceEndpoints,
-    spanning: set[str],
-    here: set[str],
+    overlay_ids: set[str],
+    local_nodes: set[str],
     addresses: bool,
     ports: bool,
-) -> Page:
-    with_virtual = addresses or (ports and leads_to_other_ports(service))
-    return Page(*within_reach([service], spanning, here, with_virtual=with_virtual))
+) -> ServiceEntry:
+    with_virtual = addresses or (ports and remaps_ports(service))
+    return ServiceEntry(
+        *reachable_services([service], overlay_ids, local_nodes, with_virtual=with_virtual)
+    )

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Mapping
 import structlog
 
 from swarmpy.core.model.protocol import TCP
-from swarmpy.core.routes.table import IngressTable, Tables
+from swarmpy.core.routes.table import IngressTable, TableBuilder
 from swarmpy.interfaces import Ingress
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.http_pb2 import IngressReport, ServerCertificate
@@ -28,34 +28,34 @@ class HttpRoutes:
     def __init__(self, ingress: Ingress | None, node_id: str) -> None:
         """If `ingress` is None, the node receives no routes and this object does nothing."""
         self._ingress = ingress
-        self._tables = Tables(node_id)
+        self._tables = TableBuilder(node_id)
         self.routes: dict[str, Route] = {}
         """The worker updates this and `certificates`; `set_services` is called afterwards."""
         self.certificates: dict[str, ServerCertificate] = {}
         self.closed: Closed = {}
         self.on_closed: Callable[[], None] = lambda: None
         """Called when `closed` has changed."""
-        self._told: Collection[ServiceEndpoints] = ()
-        self._told_index = 0
+        self._services: Collection[ServiceEndpoints] = ()
+        self._assigned_index = 0
         self._index = 0
         """The store index of the installed table."""
-        self._followed = asyncio.Condition()
+        self._index_changed = asyncio.Condition()
         self._installed: IngressTable | None = None
         """None while the router is not running."""
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
 
-    def follow(self, told: Collection[ServiceEndpoints], index: int) -> None:
+    def set_services(self, services: Collection[ServiceEndpoints], index: int) -> None:
         """Route to the tasks of these services, which reflect the store at `index`."""
-        self._told, self._told_index = told, index
-        self._news.set()
+        self._services, self._assigned_index = services, index
+        self._changed.set()
 
-    async def until(self, index: int) -> None:
+    async def wait_for_index(self, index: int) -> None:
         """Wait until new requests are routed by the state at `index` or later."""
         if self._ingress is not None:
-            async with self._followed:
-                await self._followed.wait_for(lambda: self._index >= index)
+            async with self._index_changed:
+                await self._index_changed.wait_for(lambda: self._index >= index)
 
-    async def answered(self) -> None:
+    async def wait_drained(self) -> None:
         """Wait until no request is in flight to a task that was removed from the routes."""
         if self._ingress is not None and self._installed is not None:
             await self._ingress.answered()
@@ -74,15 +74,15 @@ class HttpRoutes:
             while True:
                 try:
                     async with asyncio.timeout(RETRY_S if self.closed else None):
-                        await self._news.wait()
+                        await self._changed.wait()
                 except TimeoutError:
                     pass
-                self._news.clear()
-                index = self._told_index
-                self._note(await self._install(self._ingress))
-                async with self._followed:
+                self._changed.clear()
+                index = self._assigned_index
+                self._set_closed(await self._install(self._ingress))
+                async with self._index_changed:
                     self._index = index
-                    self._followed.notify_all()
+                    self._index_changed.notify_all()
         finally:
             if self._installed is not None:
                 await self._ingress.close()
@@ -94,7 +94,7 @@ class HttpRoutes:
                 self._installed = None
                 await ingress.close()
             return {}
-        table = self._tables.next(self.routes, self._told, self.certificates.values())
+        table = self._tables.build(self.routes, self._services, self.certificates.values())
         if self._installed is None:
             await ingress.start()
             self._installed = IngressTable()
@@ -103,11 +103,11 @@ class HttpRoutes:
         closed = await ingress.install(table)
         self._installed = table
         return {
-            (TCP, int(address.rpartition(":")[2])): f"for HTTP: {why}"
-            for address, why in closed.items()
+            (TCP, int(address.rpartition(":")[2])): f"for HTTP: {reason}"
+            for address, reason in closed.items()
         }
 
-    def _note(self, closed: Closed) -> None:
+    def _set_closed(self, closed: Closed) -> None:
         if closed != self.closed:
             self.closed = closed
             self.on_closed()

@@ -19,7 +19,7 @@ from collections.abc import Container, Iterable, Mapping
 from typing import NamedTuple, TypeAlias
 
 from swarmpy.core.model.diff import changed_keys, patched
-from swarmpy.core.model.task import counts_for_service, is_ended
+from swarmpy.core.model.task import is_serving, is_terminated
 from swarmpy.core.network.gossip_endpoints import MESH
 from swarmpy.core.network.overlay import OverlayNetwork
 from swarmpy.pb.gossip_pb2 import (
@@ -31,11 +31,11 @@ from swarmpy.pb.objects_pb2 import Task
 
 Key: TypeAlias = tuple[str, str]
 """Network id and task id."""
-Place: TypeAlias = tuple[str, str]
+NetworkAddressKey: TypeAlias = tuple[str, str]
 """Network id and address."""
 
 
-class End(NamedTuple):
+class TunnelEndpoint(NamedTuple):
     """A node's tunnel endpoint."""
 
     node_id: str
@@ -43,31 +43,33 @@ class End(NamedTuple):
     key: bytes
 
 
-def addresses_told(task: Task, data_address: str, tunnel_key: bytes = b"") -> list[GossipEndpoint]:
+def address_announcements(
+    task: Task, data_address: str, tunnel_key: bytes = b""
+) -> list[GossipEndpoint]:
     """Return the gossip endpoints for a task's addresses.
 
     They are announced as soon as the task is assigned, so that other nodes can reply to its first
     packet.
     """
-    if is_ended(task):
+    if is_terminated(task):
         return []
-    ready = GOSSIP_HEALTH_HEALTHY if counts_for_service(task) else GOSSIP_HEALTH_STARTING
+    ready = GOSSIP_HEALTH_HEALTHY if is_serving(task) else GOSSIP_HEALTH_STARTING
     return [
         GossipEndpoint(
-            network_id=held.network_id,
+            network_id=assigned.network_id,
             task_id=task.id,
             service_id=task.service_id,
-            address=held.address.partition("/")[0],
+            address=assigned.address.partition("/")[0],
             health=ready,
             vxlan_address=data_address,
             name=task.name,
             tunnel_key=tunnel_key,
         )
-        for held in task.addresses
+        for assigned in task.addresses
     ]
 
 
-def found_at_start(network: OverlayNetwork) -> Iterable[GossipEndpoint]:
+def existing_peers(network: OverlayNetwork) -> Iterable[GossipEndpoint]:
     """Yield the peers that a previous daemon installed for a network."""
     for address, vxlan_address in network.peers.items():
         yield GossipEndpoint(
@@ -79,79 +81,114 @@ def found_at_start(network: OverlayNetwork) -> Iterable[GossipEndpoint]:
         )
 
 
-class Whereabouts:
+class PeerTable:
     """The location of each overlay address, updated incrementally."""
 
     def __init__(self) -> None:
         self.networks: Mapping[str, Mapping[str, GossipEndpoint]] = {}
         """Endpoints by network id and address. Changed mappings are replaced, never mutated."""
-        self._heard: Mapping[Key, GossipEndpoint] = {}
-        self._told: dict[Place, list[GossipEndpoint]] = {}
+        self._gossiped: Mapping[Key, GossipEndpoint] = {}
+        self._announced: dict[NetworkAddressKey, list[GossipEndpoint]] = {}
         """The announcements of each address. There are several only while it is being
         reassigned.
         """
-        self._ends: Counter[End] = Counter()
+        self._tunnel_counts: Counter[TunnelEndpoint] = Counter()
         """The tunnel endpoints of those announcements."""
-        self._kept: dict[Place, GossipEndpoint] = {}
+        self._retained: dict[NetworkAddressKey, GossipEndpoint] = {}
 
     @property
-    def ends(self) -> list[End]:
+    def tunnel_endpoints(self) -> list[TunnelEndpoint]:
         """The nodes that host addresses, with currently announced ones last."""
-        return [*dict.fromkeys(map(_end, self._kept.values())), *self._ends]
+        return [
+            *dict.fromkeys(map(_tunnel_endpoint, self._retained.values())),
+            *self._tunnel_counts,
+        ]
 
     @property
     def keys(self) -> dict[str, bytes]:
         """Public keys by data address. If two nodes have the same address, the live one wins."""
-        return {end.address: end.key for end in self.ends if end.key}
+        return {tunnel.address: tunnel.key for tunnel in self.tunnel_endpoints if tunnel.key}
 
-    def find(self, endpoints: Iterable[GossipEndpoint]) -> None:
+    def add_existing(self, endpoints: Iterable[GossipEndpoint]) -> None:
         """Add the endpoints that existed when the daemon started."""
-        found = {_place(one): one for one in endpoints if _place(one) not in self._told}
-        self._kept |= found
-        self._show(found)
+        found = {
+            _address_key(endpoint): endpoint
+            for endpoint in endpoints
+            if _address_key(endpoint) not in self._announced
+        }
+        self._retained |= found
+        self._publish(found)
 
-    def forget_found(self) -> None:
-        self._forget([place for place, one in self._kept.items() if not one.owner_id])
+    def drop_existing(self) -> None:
+        self._forget(
+            [
+                address_key
+                for address_key, endpoint in self._retained.items()
+                if not endpoint.owner_id
+            ]
+        )
 
-    def hear(self, heard: Mapping[Key, GossipEndpoint], dead: Container[str]) -> None:
+    def apply_gossip(self, gossiped: Mapping[Key, GossipEndpoint], dead: Container[str]) -> None:
         """Apply the complete current gossip state. `dead` holds node ids."""
-        changed = changed_keys(self._heard, heard)
-        gone, come = _with_address(self._heard, changed), _with_address(heard, changed)
-        self._heard = heard
-        self._ends = self._ends - Counter(map(_end, gone)) + Counter(map(_end, come))
-        for one in gone:
-            self._told[_place(one)].remove(one)
-            if not self._told[_place(one)]:
-                del self._told[_place(one)]
-                self._kept[_place(one)] = one
-        for one in come:
-            self._told.setdefault(_place(one), []).append(one)
-            self._kept.pop(_place(one), None)
-        kept = self._kept.items()
-        self._forget([place for place, one in kept if one.owner_id and one.owner_id not in dead])
-        self._show(map(_place, (*gone, *come)))
+        changed = changed_keys(self._gossiped, gossiped)
+        removed, added = _with_address(self._gossiped, changed), _with_address(gossiped, changed)
+        self._gossiped = gossiped
+        self._tunnel_counts = (
+            self._tunnel_counts
+            - Counter(map(_tunnel_endpoint, removed))
+            + Counter(map(_tunnel_endpoint, added))
+        )
+        for endpoint in removed:
+            self._announced[_address_key(endpoint)].remove(endpoint)
+            if not self._announced[_address_key(endpoint)]:
+                del self._announced[_address_key(endpoint)]
+                self._retained[_address_key(endpoint)] = endpoint
+        for endpoint in added:
+            self._announced.setdefault(_address_key(endpoint), []).append(endpoint)
+            self._retained.pop(_address_key(endpoint), None)
+        kept = self._retained.items()
+        self._forget(
+            [
+                address_key
+                for address_key, endpoint in kept
+                if endpoint.owner_id and endpoint.owner_id not in dead
+            ]
+        )
+        self._publish(map(_address_key, (*removed, *added)))
 
-    def _forget(self, places: list[Place]) -> None:
-        for place in places:
-            del self._kept[place]
-        self._show(places)
+    def _forget(self, address_keys: list[NetworkAddressKey]) -> None:
+        for address_key in address_keys:
+            del self._retained[address_key]
+        self._publish(address_keys)
 
-    def _show(self, places: Iterable[Place]) -> None:
-        news: dict[str, dict[str, GossipEndpoint | None]] = {}
-        for place in places:
-            one = self._told[place][-1] if place in self._told else self._kept.get(place)
-            news.setdefault(place[0], {})[place[1]] = one
-        shown = {key: patched(self.networks.get(key, {}), news[key].items()) for key in news}
-        self.networks = {key: there for key, there in {**self.networks, **shown}.items() if there}
-
-
-def _with_address(heard: Mapping[Key, GossipEndpoint], keys: Iterable[Key]) -> list[GossipEndpoint]:
-    return [heard[key] for key in keys if key in heard and key[0] != MESH and heard[key].address]
-
-
-def _place(one: GossipEndpoint) -> Place:
-    return one.network_id, one.address
+    def _publish(self, address_keys: Iterable[NetworkAddressKey]) -> None:
+        updates: dict[str, dict[str, GossipEndpoint | None]] = {}
+        for address_key in address_keys:
+            endpoint = (
+                self._announced[address_key][-1]
+                if address_key in self._announced
+                else self._retained.get(address_key)
+            )
+            updates.setdefault(address_key[0], {})[address_key[1]] = endpoint
+        updated = {
+            key: patched(self.networks.get(key, {}), updates[key].items()) for key in updates
+        }
+        self.networks = {key: peers for key, peers in {**self.networks, **updated}.items() if peers}
 
 
-def _end(one: GossipEndpoint) -> End:
-    return End(one.owner_id, one.vxlan_address, one.tunnel_key)
+def _with_address(
+    gossiped: Mapping[Key, GossipEndpoint], keys: Iterable[Key]
+) -> list[GossipEndpoint]:
+    return [
+        gossiped[key]
+        for key in keys
+        if key in gossiped and key[0] != MESH and gossiped[key].address
+    ]
+
+
+def _address_key(endpoint: GossipEndpoint) -> NetworkAddressKey:
+    return endpoint.network_id, endpoint.address
+
+
+def _tunnel_endpoint(endpoint: GossipEndpoint) -> TunnelEndpoint:
+    return TunnelEndpoint(endpoint.owner_id, endpoint.vxlan_address, endpoint.tunnel_key)

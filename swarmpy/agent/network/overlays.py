@@ -12,19 +12,19 @@ from ipaddress import IPv4Network
 
 import structlog
 
-from swarmpy.agent.network.locations import Whereabouts, addresses_told, found_at_start
-from swarmpy.core.model.diff import Derived
-from swarmpy.core.network.host_subnets import ANOTHER_SUBNET
+from swarmpy.agent.network.locations import PeerTable, address_announcements, existing_peers
+from swarmpy.core.model.diff import DerivedMapping
+from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY
 from swarmpy.core.network.overlay import (
     OverlayNetwork,
-    held_in,
+    first_host_in,
     must_be_overlay,
     overlay_of,
     peer_of,
 )
-from swarmpy.core.network.ports import TUNNEL, tried
+from swarmpy.core.network.ports import TUNNEL, tunnel_probe_result
 from swarmpy.errors import TaskRefused
-from swarmpy.interfaces import Bridge, Clock, GossipPicture, Overlay
+from swarmpy.interfaces import Bridge, Clock, GossipSnapshot, Overlay
 from swarmpy.pb.dispatcher_pb2 import PortProbe
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GossipEndpoint
 from swarmpy.pb.objects_pb2 import Network, Task
@@ -33,11 +33,11 @@ log = structlog.get_logger()
 
 CHECK_S = 10.0
 """The interval for repairing changes made from outside."""
-FOUND_KEPT_S = 60.0
+EXISTING_PEERS_TTL_S = 60.0
 """How long peers found at daemon start are kept if gossip does not confirm them."""
 
 
-class Overlays:
+class OverlaySync:
     def __init__(
         self, overlay: Overlay, networks: Mapping[str, Network], node_id: str, data_address: str,
         clock: Clock, hosts: Callable[[], Iterable[str]],
@@ -54,94 +54,94 @@ class Overlays:
         self._tunnel_key = overlay.public_key
         self._clock = clock
         self._hosts = hosts
-        self._there: set[str] = set()
+        self._created_ids: set[str] = set()
         """Ids of the overlays that already exist here, which need no check for shadowed hosts."""
         self._tasks: dict[str, Task] = {}
-        self._believed = Whereabouts()
+        self._peer_table = PeerTable()
         self._preshared: Mapping[str, bytes] = {}
-        self._peers: dict[str, Derived[str, GossipEndpoint, str]] = {}
+        self._peers: dict[str, DerivedMapping[str, GossipEndpoint, str]] = {}
         """The peers of each network that has a local task."""
-        self._forget_found_at: float | None = None
-        self._managers_told = False
+        self._expire_existing_at: float | None = None
+        self._is_synced = False
         self._due = asyncio.Event()
         self._check_at = 0.0
-        self._asked, self._done = 0, 0
+        self._requested, self._completed = 0, 0
         self._progress = asyncio.Condition()
-        self._made: Mapping[str, Bridge | str] = {}
+        self._results: Mapping[str, Bridge | str] = {}
 
     def refresh(self) -> None:
         """Schedule an update of the overlay networks."""
-        self._asked += 1
+        self._requested += 1
         self._due.set()
 
-    def managers_told(self) -> None:
+    def mark_synced(self) -> None:
         """Record that a full assignment set has arrived, so all tasks and networks are known."""
-        self._managers_told = True
+        self._is_synced = True
         self.refresh()
 
-    def join(self, task: Task) -> None:
+    def add_task(self, task: Task) -> None:
         """Register a task that was assigned to this node."""
         self._tasks[task.id] = task
         if task.addresses:
             self.refresh()
 
-    def leave(self, task_id: str) -> None:
+    def remove_task(self, task_id: str) -> None:
         """Unregister a task after its containers were removed."""
         if self._tasks.pop(task_id).addresses:
             self.refresh()
 
-    def told(self, tasks: Iterable[Task]) -> list[GossipEndpoint]:
+    def announcements(self, tasks: Iterable[Task]) -> list[GossipEndpoint]:
         """Return the gossip endpoints for the addresses of local tasks."""
         address, key = self._data_address, self._tunnel_key
-        return [one for task in tasks for one in addresses_told(task, address, key)]
+        return [item for task in tasks for item in address_announcements(task, address, key)]
 
-    def hear(self, picture: GossipPicture) -> None:
+    def apply_gossip(self, snapshot: GossipSnapshot) -> None:
         """Apply a gossip snapshot, unless gossip is not running yet."""
-        if not picture.members:
+        if not snapshot.members:
             return
-        if self._forget_found_at is None:
-            self._forget_found_at = self._clock.monotonic() + FOUND_KEPT_S
-        dead = {key for key, one in picture.members.items() if one.state == GOSSIP_STATE_DEAD}
-        before = self._believed.networks
-        self._believed.hear(picture.endpoints, dead)
-        if any(before.get(key) is not self._believed.networks.get(key) for key in self._peers):
+        if self._expire_existing_at is None:
+            self._expire_existing_at = self._clock.monotonic() + EXISTING_PEERS_TTL_S
+        dead = {key for key, item in snapshot.members.items() if item.state == GOSSIP_STATE_DEAD}
+        before = self._peer_table.networks
+        self._peer_table.apply_gossip(snapshot.endpoints, dead)
+        if any(before.get(key) is not self._peer_table.networks.get(key) for key in self._peers):
             self.refresh()
 
-    def share(self, preshared: Mapping[str, bytes]) -> None:
+    def set_preshared_keys(self, preshared: Mapping[str, bytes]) -> None:
         """Set the preshared keys for tunnel handshakes, by node id."""
         if preshared != self._preshared:
             self._preshared = preshared
             if self._peers:
                 self.refresh()
 
-    async def bring(self, task: Task) -> Mapping[str, Bridge]:
+    async def ensure_bridges(self, task: Task) -> Mapping[str, Bridge]:
         """Wait until a task's overlay networks exist, and return their bridges.
 
         Raises:
             TaskRefused: one of the task's networks cannot be created on this node.
         """
-        for held in task.addresses:
-            if held.network_id in self._networks:
-                self._refuse_if_hiding(self._networks[held.network_id])
+        for assigned in task.addresses:
+            if assigned.network_id in self._networks:
+                self._reject_if_shadowing(self._networks[assigned.network_id])
         wanted = self._overlays_of(task)
         if not wanted:
             return {}
         self.refresh()
-        turn = self._asked
+        generation = self._requested
         async with self._progress:
-            await self._progress.wait_for(lambda: self._done >= turn)
+            await self._progress.wait_for(lambda: self._completed >= generation)
         for network in wanted:
-            self._refuse_unless_made(network)
-        made = {network.id: self._made.get(network.id) for network in wanted}
-        return {key: one for key, one in made.items() if isinstance(one, Bridge)}
+            self._require_created(network)
+        installed = {network.id: self._results.get(network.id) for network in wanted}
+        return {key: item for key, item in installed.items() if isinstance(item, Bridge)}
 
-    async def try_tunnel(self) -> dict[str, PortProbe]:
+    async def probe_tunnel(self) -> dict[str, PortProbe]:
         """Ping the peers of encrypted networks through the tunnel; return results by node id."""
-        took = await self._overlay.try_tunnel()
+        round_trips = await self._overlay.try_tunnel()
         return {
-            end.node_id: tried(TUNNEL, end.address, took[end.address])
-            for end in self._believed.ends
-            if end.node_id and end.address in took
+            tunnel.node_id: tunnel_probe_result(TUNNEL, tunnel.address, round_trips[tunnel.address])
+            for tunnel in self._peer_table.tunnel_endpoints
+            if tunnel.node_id and tunnel.address in round_trips
         }
 
     async def run(self) -> None:
@@ -149,17 +149,21 @@ class Overlays:
         if self._overlay.unable:
             log.warning("overlays_unsupported", reason=self._overlay.unable)
         for network in await self._overlay.found():
-            self._there.add(network.network_id)
-            self._believed.find(found_at_start(network))
+            self._created_ids.add(network.network_id)
+            self._peer_table.add_existing(existing_peers(network))
         while True:
             await self._wait()
-            turn = self._asked
-            made = await self._overlay.install(self._wanted(), keep_others=not self._managers_told)
-            self._log(made)
-            self._made = made
-            self._there.update(key for key, one in made.items() if isinstance(one, Bridge))
+            generation = self._requested
+            installed = await self._overlay.install(
+                self._desired_networks(), keep_others=not self._is_synced
+            )
+            self._log(installed)
+            self._results = installed
+            self._created_ids.update(
+                key for key, item in installed.items() if isinstance(item, Bridge)
+            )
             async with self._progress:
-                self._done = turn
+                self._completed = generation
                 self._progress.notify_all()
 
     async def _wait(self) -> None:
@@ -169,63 +173,73 @@ class Overlays:
                 await self._due.wait()
         except TimeoutError:
             self._check_at = asyncio.get_running_loop().time() + CHECK_S
-            self._forget_found()
+            self._expire_existing_peers()
         self._due.clear()
 
-    def _forget_found(self) -> None:
-        if self._forget_found_at is not None and self._clock.monotonic() >= self._forget_found_at:
-            self._believed.forget_found()
+    def _expire_existing_peers(self) -> None:
+        if (
+            self._expire_existing_at is not None
+            and self._clock.monotonic() >= self._expire_existing_at
+        ):
+            self._peer_table.drop_existing()
 
-    def _wanted(self) -> list[OverlayNetwork]:
-        ids = {held.network_id for task in self._tasks.values() for held in task.addresses}
-        rows = [self._networks[one] for one in sorted(ids) if one in self._networks]
-        self._peers = {row.id: self._peers.get(row.id) or Derived(peer_of) for row in rows}
-        keys = self._believed.keys
-        ends = (end for end in self._believed.ends if end.node_id in self._preshared)
-        preshared = {end.key: self._preshared[end.node_id] for end in ends}
+    def _desired_networks(self) -> list[OverlayNetwork]:
+        ids = {assigned.network_id for task in self._tasks.values() for assigned in task.addresses}
+        networks = [self._networks[item] for item in sorted(ids) if item in self._networks]
+        self._peers = {
+            network.id: self._peers.get(network.id) or DerivedMapping(peer_of)
+            for network in networks
+        }
+        keys = self._peer_table.keys
+        ends = (
+            tunnel
+            for tunnel in self._peer_table.tunnel_endpoints
+            if tunnel.node_id in self._preshared
+        )
+        preshared = {tunnel.key: self._preshared[tunnel.node_id] for tunnel in ends}
         found = [
-            overlay_of(row, self._peers_of(row), keys, preshared)
-            for row in rows
-            if row.subnet and not self._hidden(row)
+            overlay_of(network, self._peers_of(network), keys, preshared)
+            for network in networks
+            if network.subnet and not self._shadowed_host(network)
         ]
-        return [one for one in found if one is not None]
+        return [item for item in found if item is not None]
 
     def _peers_of(self, network: Network) -> Mapping[str, str]:
-        there = self._believed.networks.get(network.id, {})
-        return self._peers[network.id].of(there, IPv4Network(network.subnet), self._node_id)
+        endpoints = self._peer_table.networks.get(network.id, {})
+        return self._peers[network.id].update(endpoints, IPv4Network(network.subnet), self._node_id)
 
     def _overlays_of(self, task: Task) -> list[Network]:
-        ids = [held.network_id for held in task.addresses]
-        rows = [self._networks[one] for one in ids if one in self._networks]
-        return [row for row in rows if overlay_of(row, {}, {}, {}) is not None]
+        ids = [assigned.network_id for assigned in task.addresses]
+        networks = [self._networks[item] for item in ids if item in self._networks]
+        return [network for network in networks if overlay_of(network, {}, {}, {}) is not None]
 
-    def _hidden(self, network: Network) -> str:
+    def _shadowed_host(self, network: Network) -> str:
         """Return a host that the network's subnet would make unreachable, or ""."""
-        return "" if network.id in self._there else held_in(network, self._hosts())
+        return "" if network.id in self._created_ids else first_host_in(network, self._hosts())
 
-    def _refuse_if_hiding(self, network: Network) -> None:
-        if host := self._hidden(network):
+    def _reject_if_shadowing(self, network: Network) -> None:
+        if host := self._shadowed_host(network):
             raise TaskRefused(
                 f"cannot create network {network.spec.name} on this node: its subnet "
                 f"{network.subnet} would make {host} unreachable",
-                remedy=ANOTHER_SUBNET,
+                remedy=SUBNET_OVERLAP_REMEDY,
             )
 
-    def _refuse_unless_made(self, network: Network) -> None:
-        name, made = network.spec.name, self._made.get(network.id)
-        if isinstance(made, str):
-            what, _, remedy = made.partition("; ")
+    def _require_created(self, network: Network) -> None:
+        name, installed = network.spec.name, self._results.get(network.id)
+        if isinstance(installed, str):
+            reason, _, remedy = installed.partition("; ")
             raise TaskRefused(
-                f"cannot create overlay network {name} on this node: {what}", remedy=remedy
+                f"cannot create overlay network {name} on this node: {reason}", remedy=remedy
             )
-        if made is None and self._overlay.unable and must_be_overlay(network.spec):
+        if installed is None and self._overlay.unable and must_be_overlay(network.spec):
             raise TaskRefused(
                 f"cannot create overlay network {name} on this node: {self._overlay.unable}",
                 remedy="run `swarmpy doctor` for details, or set `scope: node` on the network",
             )
 
-    def _log(self, made: Mapping[str, Bridge | str]) -> None:
+    def _log(self, installed: Mapping[str, Bridge | str]) -> None:
         """Log only new errors, because they tend to persist."""
-        for network_id, one in made.items():
-            if isinstance(one, str) and self._made.get(network_id) != one:
-                log.error("overlay_creation_failed", network=network_id, reason=one)
+        for network_id, item in installed.items():
+            if isinstance(item, str) and self._results.get(network_id) != item:
+                log.error("overlay_creation_failed", network=network_id, reason=item)

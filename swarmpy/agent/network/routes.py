@@ -9,15 +9,15 @@ from dataclasses import replace
 
 import structlog
 
-from swarmpy.agent.network.corrections import Corrections
-from swarmpy.agent.network.dns import Names
+from swarmpy.agent.network.corrections import EndpointMerger
+from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.http_routes import HttpRoutes
 from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.core.container.step import DRAIN_MAX_S
 from swarmpy.core.model.protocol import PROTOCOLS, UDP
 from swarmpy.core.network.dual_stack import DualStack
-from swarmpy.core.network.ports import CLIENTS, tried
-from swarmpy.core.network.routing import Endpoint, Here, Listener, RoutingTables
+from swarmpy.core.network.ports import CLIENTS, tunnel_probe_result
+from swarmpy.core.network.routing import Endpoint, Listener, LocalNode, RoutingTableBuilder
 from swarmpy.interfaces import DataPlane
 from swarmpy.pb.dispatcher_pb2 import ClosedPorts, Guard, PortProbe, ServiceEndpoints
 from swarmpy.pb.objects_pb2 import ClosedPort, Network
@@ -27,10 +27,10 @@ log = structlog.get_logger()
 
 RETRY_S = 5.0
 """The delay before retrying a port that is in use."""
-NAMES_PORT = 53
+DNS_PORT = 53
 
 
-class Routes:
+class RouteSync:
     """The desired state of the data plane. It stays in effect without managers."""
 
     def __init__(
@@ -38,42 +38,42 @@ class Routes:
         data_plane: DataPlane,
         node_id: str = "",
         networks: Mapping[str, Network] | None = None,
-        names: Names | None = None,
+        dns: DnsSync | None = None,
         http: HttpRoutes | None = None,
         *,
-        makes_overlays: bool = True,
+        supports_overlays: bool = True,
     ) -> None:
         """`networks` are those of the node's tasks, by id, kept up to date by the worker."""
         self._node_id = node_id
-        self._makes_overlays = makes_overlays
+        self._supports_overlays = supports_overlays
         self._networks: Mapping[str, Network] = {} if networks is None else networks
         self.balancers: dict[str, ServiceEndpoints] = {}
         """Changed by the worker, which then calls `refresh`."""
         self.guards: dict[str, Guard] = {}
         """Network policies. Also changed by the worker."""
-        self.corrections = Corrections()
+        self.merger = EndpointMerger()
         """Updated from gossip; `refresh` is called afterwards."""
         self.nodes: frozenset[str] = frozenset()
         """As in `RoutingTable`. Also updated from gossip."""
-        self.told = False
+        self.is_synced = False
         """A full assignment set has arrived. Until then, the previous daemon's rules stay."""
-        self.told_index = 0
+        self.assigned_index = 0
         """The store index of the latest assignments. Set by the worker."""
         self._index = 0
         """The store index of the installed table."""
         self._data_plane = data_plane
-        self._names = names
+        self._dns = dns
         self.task_ports: TaskPortRoutes | None = None
         """Set by the agent before `run`."""
         self.http = http or HttpRoutes(None, node_id)
-        self._tables = RoutingTables()
+        self._tables = RoutingTableBuilder()
         self._changed = asyncio.Event()
         self._installed = asyncio.Condition()
         self._closed_ports: Mapping[tuple[str, int], str] | None = None
         """None before anything was installed."""
         self._endpoints: Mapping[Listener, Sequence[Endpoint]] = {}
-        if names is not None:
-            names.on_faults = self.refresh
+        if dns is not None:
+            dns.on_errors_changed = self.refresh
         self.http.on_closed = self.refresh
 
     def refresh(self) -> None:
@@ -85,41 +85,43 @@ class Routes:
         """The open listeners of this node, with their backends."""
         closed = self._closed_ports or {}
         return {
-            one: behind
-            for one, behind in self._endpoints.items()
-            if (one.protocol, one.port) not in closed
+            listener: backends
+            for listener, backends in self._endpoints.items()
+            if (listener.protocol, listener.port) not in closed
         }
 
-    async def try_nodes(self) -> dict[str, PortProbe]:
+    async def probe_nodes(self) -> dict[str, PortProbe]:
         """Ping the nodes that client traffic is forwarded to; return results by node id."""
-        took = await self._data_plane.try_nodes()
+        round_trips = await self._data_plane.try_nodes()
         return {
-            node_id: tried(CLIENTS, address, took[address])
-            for node_id, address in self.corrections.hosts.items()
-            if address in took
+            node_id: tunnel_probe_result(CLIENTS, address, round_trips[address])
+            for node_id, address in self.merger.hosts.items()
+            if address in round_trips
         }
 
-    async def closed_ports(self, told: ClosedPorts | None) -> ClosedPorts:
+    async def closed_ports(self, last_sent: ClosedPorts | None) -> ClosedPorts:
         """Return the ports that could not be opened, once they differ from `last_sent`."""
         async with self._installed:
-            await self._installed.wait_for(lambda: self._in_words() not in (None, told))
-        now = self._in_words()
+            await self._installed.wait_for(
+                lambda: self._closed_ports_report() not in (None, last_sent)
+            )
+        now = self._closed_ports_report()
         assert now is not None
         return now
 
-    async def followed(self, told: int) -> int:
+    async def installed_index(self, last_sent: int) -> int:
         """Return the store index of the installed routes, once it exceeds `last_sent`.
 
         First waits up to DRAIN_MAX_S for requests in flight to removed tasks.
         """
         async with self._installed:
-            await self._installed.wait_for(lambda: self._index > told)
+            await self._installed.wait_for(lambda: self._index > last_sent)
         index = self._index
-        await self.http.until(index)
+        await self.http.wait_for_index(index)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_MAX_S), TaskGroup() as tasks:
                 tasks.create_task(self._data_plane.answered())
-                tasks.create_task(self.http.answered())
+                tasks.create_task(self.http.wait_drained())
         return index
 
     async def run(self) -> None:
@@ -131,54 +133,54 @@ class Routes:
             except TimeoutError:
                 pass
             self._changed.clear()
-            if not self.told:
+            if not self.is_synced:
                 continue
-            balancers, index = self.corrections.of(self.balancers), self.told_index
-            here = Here(self._node_id, dict(self._networks), self._makes_overlays)
-            if self._names is not None:
-                self._names.follow(balancers, self.corrections.hosts)
+            balancers, index = self.merger.merge(self.balancers), self.assigned_index
+            local = LocalNode(self._node_id, dict(self._networks), self._supports_overlays)
+            if self._dns is not None:
+                self._dns.set_services(balancers, self.merger.hosts)
             if self.task_ports is not None:
-                await self.task_ports.follow(balancers)  # before anything connects to them
-            self.http.follow(balancers.values(), index)
-            both = DualStack.of(self._networks.values())
-            guards = tuple(both.guarded(self.guards[key]) for key in sorted(self.guards))
-            table = replace(self._tables.next(balancers, here), guards=guards, nodes=self.nodes)
+                await self.task_ports.set_services(balancers)  # before anything connects to them
+            self.http.set_services(balancers.values(), index)
+            dual_stack = DualStack.of(self._networks.values())
+            guards = tuple(dual_stack.extend_guard(self.guards[key]) for key in sorted(self.guards))
+            table = replace(self._tables.next(balancers, local), guards=guards, nodes=self.nodes)
             closed = await self._data_plane.install(table)
-            closed = {**self.http.closed, **closed, **self._closed_to_names()}
+            closed = {**self.http.closed, **closed, **self._dns_errors()}
             self._log(closed, self._closed_ports or {})
             self._closed_ports, self._index = closed, index
             self._endpoints = table.endpoints
             async with self._installed:
                 self._installed.notify_all()
 
-    def _closed_to_names(self) -> dict[tuple[str, int], str]:
+    def _dns_errors(self) -> dict[tuple[str, int], str]:
         """Return DNS listener errors as a closed port 53."""
-        faults = {} if self._names is None else self._names.faults
-        if not faults:
+        errors = {} if self._dns is None else self._dns.errors
+        if not errors:
             return {}
-        why = "; ".join(dict.fromkeys(faults.values()))
+        reason = "; ".join(dict.fromkeys(errors.values()))
         return {
             (
                 UDP,
-                NAMES_PORT,
-            ): f"{why}: containers on that network resolve service names through the engine's DNS"
+                DNS_PORT,
+            ): f"{reason}: containers on that network resolve service names through the engine's DNS"
         }
 
-    def _in_words(self) -> ClosedPorts | None:
+    def _closed_ports_report(self) -> ClosedPorts | None:
         if self._closed_ports is None:
             return None
         return ClosedPorts(
             ports=[
-                ClosedPort(protocol=PROTOCOLS[protocol], port=port, reason=why)
-                for (protocol, port), why in sorted(self._closed_ports.items())
+                ClosedPort(protocol=PROTOCOLS[protocol], port=port, reason=reason)
+                for (protocol, port), reason in sorted(self._closed_ports.items())
             ]
         )
 
     @staticmethod
     def _log(closed: Mapping[tuple[str, int], str], before: Mapping[tuple[str, int], str]) -> None:
         """Log only changes, because port conflicts tend to persist."""
-        for (protocol, port), why in closed.items():
-            if before.get((protocol, port)) != why:
-                log.error("port_not_opened", protocol=protocol, port=port, error=why)
+        for (protocol, port), reason in closed.items():
+            if before.get((protocol, port)) != reason:
+                log.error("port_not_opened", protocol=protocol, port=port, error=reason)
         for protocol, port in sorted(before.keys() - closed.keys()):
             log.info("port_opened_on_retry", protocol=protocol, port=port)

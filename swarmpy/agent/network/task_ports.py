@@ -9,7 +9,7 @@ from typing import Final
 
 import structlog
 
-from swarmpy.core.model.diff import Derived
+from swarmpy.core.model.diff import DerivedMapping
 from swarmpy.core.network.task_ports import (
     UNREADY_PORTS,
     LocalPort,
@@ -24,7 +24,7 @@ from swarmpy.core.network.task_ports import (
     unready_endpoints,
     unready_ports,
 )
-from swarmpy.interfaces import Clock, GossipPicture, Overlay
+from swarmpy.interfaces import Clock, GossipSnapshot, Overlay
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT, GossipEndpoint
 from swarmpy.pb.objects_pb2 import Network, Task
@@ -70,7 +70,9 @@ class TaskPortRoutes:
         """Called when `endpoints` changes although no task has."""
         self._is_enabled = False
         self._local: frozenset[LocalPort] = frozenset()
-        self._backends_of = Derived[str, ServiceEndpoints, Mapping[NodePort, bool]](backend_ports)
+        self._backends_of = DerivedMapping[str, ServiceEndpoints, Mapping[NodePort, bool]](
+            backend_ports
+        )
         self._backends: Mapping[NodePort, bool] = {}
         self._has_frontends = False
         self._unready: Mapping[NodePort, bool] = {}
@@ -87,13 +89,13 @@ class TaskPortRoutes:
         self._ready_at_s: float | None = None
         self._lock = asyncio.Lock()
         self._installed: TaskPorts | None = None
-        self._fault = ""
+        self._error = ""
 
     async def start(self) -> None:
         """Find out whether this node can tunnel. Call it before overlays are installed."""
         self._is_enabled = await self._overlay.claim_task_ports(self._address)
 
-    def take(self, tasks: Iterable[Task]) -> None:
+    def set_tasks(self, tasks: Iterable[Task]) -> None:
         """Set the tasks of this node."""
         if self._is_enabled:
             self._local = frozenset(local_ports(tasks, self._networks))
@@ -107,28 +109,30 @@ class TaskPortRoutes:
         own = announcement(self._node_id, self._data_address, key, is_ready=is_ready)
         return [own, *unready_endpoints(tasks)]
 
-    def hear(self, picture: GossipPicture, preshared: Mapping[str, bytes]) -> None:
+    def apply_gossip(self, snapshot: GossipSnapshot, preshared: Mapping[str, bytes]) -> None:
         """Apply a gossip snapshot and the preshared keys, which are by node id."""
-        if not self._is_enabled or not picture.members:
+        if not self._is_enabled or not snapshot.members:
             return
         self._hosts = {
-            node_id: split_address(one.member.address)[0]
-            for node_id, one in picture.members.items()
-            if node_id != self._node_id and one.member.address and one.state != GOSSIP_STATE_LEFT
+            node_id: split_address(entry.member.address)[0]
+            for node_id, entry in snapshot.members.items()
+            if node_id != self._node_id
+            and entry.member.address
+            and entry.state != GOSSIP_STATE_LEFT
         }
-        dead = {key for key, one in picture.members.items() if one.state == GOSSIP_STATE_DEAD}
-        self._peers = next_peers(self._peers, self._hosts, picture.endpoints, dead)
+        dead = {key for key, entry in snapshot.members.items() if entry.state == GOSSIP_STATE_DEAD}
+        self._peers = next_peers(self._peers, self._hosts, snapshot.endpoints, dead)
         self._preshared = preshared
-        unready = (one for key, one in picture.endpoints.items() if key[0] == UNREADY_PORTS)
+        unready = (entry for key, entry in snapshot.endpoints.items() if key[0] == UNREADY_PORTS)
         self._unready = unready_ports(unready, self._hosts)
         self._has_members.set()
         self._changed.set()
 
-    async def follow(self, services: Mapping[str, ServiceEndpoints]) -> None:
+    async def set_services(self, services: Mapping[str, ServiceEndpoints]) -> None:
         """Return once connections to the backends of these services go through the tunnels."""
         if not self._is_enabled:
             return
-        self._backends = merged(self._backends_of.of(services, self._node_id).values())
+        self._backends = merged(self._backends_of.update(services, self._node_id).values())
         self._has_frontends = any(service.frontends for service in services.values())
         self._has_services.set()
         if self._start_by_s is None:
@@ -143,11 +147,11 @@ class TaskPortRoutes:
         if not self._is_enabled:
             return
         try:
-            await self._keep()
+            await self._maintain()
         finally:
             self._overlay.release_task_ports()
 
-    async def _keep(self) -> None:
+    async def _maintain(self) -> None:
         await self._has_services.wait()
         await self._has_members.wait()
         await self._wait_for_gossip()
@@ -196,19 +200,19 @@ class TaskPortRoutes:
     async def _install(self, *, repair: bool = False) -> None:
         async with self._lock:
             self._recent |= {**self._unready, **self._backends}
-            wanted = self._wanted()
+            wanted = self._desired_state()
             if wanted == self._installed and not repair:
                 return
-            fault = await self._overlay.install_task_ports(wanted, repair=repair)
+            error = await self._overlay.install_task_ports(wanted, repair=repair)
             self._installed = wanted
-            if fault and fault != self._fault:
-                log.error("task_ports_not_installed", error=fault, retry_s=CHECK_S)
-            self._fault = fault
-            if not fault and self._ready_at_s is None:
+            if error and error != self._error:
+                log.error("task_ports_not_installed", error=error, retry_s=CHECK_S)
+            self._error = error
+            if not error and self._ready_at_s is None:
                 self._ready_at_s = self._clock.monotonic()
                 self.on_ready()
 
-    def _wanted(self) -> TaskPorts:
+    def _desired_state(self) -> TaskPorts:
         remote = self._older | self._recent
         direct = set(self._hosts.values())
         if self._ready_at_s is not None and self._clock.monotonic() >= self._ready_at_s + GRACE_S:

@@ -16,17 +16,17 @@ from google.protobuf.message import DecodeError
 from swarmpy.errors import StorageCorrupt, StorageFull
 from swarmpy.interfaces import Disk
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 
 log = structlog.get_logger()
 
 SUFFIX = ".task"
 
 
-class LocalTasks:
+class TaskCheckpoints:
     """Manages the files `<directory>/<task id>.task`. `write` and `remove` can raise OSError."""
 
-    def __init__(self, disk: Disk, directory: Path, seal: Seal) -> None:
+    def __init__(self, disk: Disk, directory: Path, seal: FileCipher) -> None:
         self._disk = disk
         self._directory = directory
         self._seal = seal
@@ -54,7 +54,7 @@ class LocalTasks:
     def _read(self, path: Path) -> Task | None:
         data = self._disk.read(path)
         try:
-            return Task.FromString(self._seal.open(data, path.name))
+            return Task.FromString(self._seal.decrypt(data, path.name))
         except (DecodeError, StorageCorrupt):
             log.warning("local_task_unreadable", path=str(path))
             self._disk.remove(path)
@@ -63,7 +63,7 @@ class LocalTasks:
     def write(self, task: Task) -> None:
         """Write a task and its local status to disk."""
         path, plain = self._path(task.id), task.SerializeToString(deterministic=True)
-        self._disk.replace(path, self._seal.close(plain, path.name))
+        self._disk.replace(path, self._seal.encrypt(plain, path.name))
 
     def remove(self, task_id: str) -> None:
         self._disk.remove(self._path(task_id))

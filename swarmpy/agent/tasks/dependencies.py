@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from swarmpy.agent.network.overlays import Overlays
+from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.core.container.images import images_of, registry_of
-from swarmpy.core.container.projected_files import expand_volume, expanded, uses_templates
+from swarmpy.core.container.projected_files import expand_task, expand_volume, uses_templates
 from swarmpy.core.container.template import values_of
 from swarmpy.core.model.file_versions import (
     config_references,
@@ -30,7 +30,7 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.types_pb2 import FileReference
 
 
-class HeldDependencies:
+class DependencyCache:
     """The task dependencies that the managers have sent to this node."""
 
     def __init__(self, address: str = "") -> None:
@@ -67,9 +67,9 @@ class HeldDependencies:
         ]
         names = {network.spec.name for network in self.networks.values()}
         absent += [
-            f"network {one.network}"
-            for one in task.spec.networks
-            if one.network not in names and one.network not in self.networks
+            f"network {attachment.network}"
+            for attachment in task.spec.networks
+            if attachment.network not in names and attachment.network not in self.networks
         ]
         absent += [
             f"volume {source}"
@@ -80,23 +80,23 @@ class HeldDependencies:
             absent.append("node description")
         return absent
 
-    def of(self, task: Task, bridges: Mapping[str, Bridge] | None = None) -> Dependencies:
+    def for_task(self, task: Task, bridges: Mapping[str, Bridge] | None = None) -> Dependencies:
         """Return only the dependencies of `task`. `bridges` are those of its overlay networks."""
-        files = {self._row_id(*one) for one in _references(task)}
+        files = {self._object_id(*item) for item in _references(task)}
         named = {attachment.network for attachment in task.spec.networks}
         addressed = {address.network_id for address in task.addresses}
         newest = {
-            newest_id(table, reference): self._row_id(table, reference)
+            newest_id(table, reference): self._object_id(table, reference)
             for table, reference in _references(task)
             if is_live(reference)
         }
         return Dependencies(
-            configs={key: one for key, one in self.configs.items() if key in files},
-            secrets={key: one for key, one in self.secrets.items() if key in files},
+            configs={key: item for key, item in self.configs.items() if key in files},
+            secrets={key: item for key, item in self.secrets.items() if key in files},
             networks={
-                key: one
-                for key, one in self.networks.items()
-                if key in addressed or key in named or one.spec.name in named
+                key: item
+                for key, item in self.networks.items()
+                if key in addressed or key in named or item.spec.name in named
             },
             volumes={
                 source: self.volumes[volume_id]
@@ -106,47 +106,49 @@ class HeldDependencies:
             newest=newest,
             bridges=bridges or {},
             registries={
-                one.registry: one
-                for one in self.registries.values()
-                if one.registry in {registry_of(image) for image in images_of(task.spec)}
+                item.registry: item
+                for item in self.registries.values()
+                if item.registry in {registry_of(image) for image in images_of(task.spec)}
             },
             values=values_of(task, self.node or NodeDescription(), self.address),
         )
 
     def _has(self, table: str, reference: FileReference) -> bool:
-        row_id = self._row_id(table, reference)
-        return row_id in self.configs or row_id in self.secrets
+        object_id = self._object_id(table, reference)
+        return object_id in self.configs or object_id in self.secrets
 
-    def _row_id(self, table: str, reference: FileReference) -> str:
+    def _object_id(self, table: str, reference: FileReference) -> str:
         if not is_live(reference):
             return reference.id
         newest = self.newest.get(newest_id(table, reference))
         return "" if newest is None else newest.row_id
 
 
-async def prepare(runtime: Runtime, held: HeldDependencies, overlays: Overlays, task: Task) -> None:
+async def prepare(
+    runtime: Runtime, cache: DependencyCache, overlays: OverlaySync, task: Task
+) -> None:
     """Expand a task's environment and templates, then have the runtime prepare it.
 
     Raises:
         TaskRefused: the expansion fails. Errors of `OverlaySync.ensure_bridges` and
             `Runtime.prepare` propagate.
     """
-    needs = held.of(task, await overlays.bring(task))
+    dependencies = cache.for_task(task, await overlays.ensure_bridges(task))
     volumes = {
-        source: expand_volume(volume, task, needs.values)
-        for source, volume in needs.volumes.items()
+        source: expand_volume(volume, task, dependencies.values)
+        for source, volume in dependencies.volumes.items()
     }
-    needs = replace(needs, volumes=volumes)
-    await runtime.prepare(expanded(task, needs.find, needs.values), needs)
+    dependencies = replace(dependencies, volumes=volumes)
+    await runtime.prepare(expand_task(task, dependencies.find, dependencies.values), dependencies)
 
 
-async def refresh(runtime: Runtime, held: HeldDependencies, task: Task) -> None:
+async def refresh(runtime: Runtime, cache: DependencyCache, task: Task) -> None:
     """Have the runtime update a task's live files. Raises like `prepare`."""
-    needs = held.of(task)
-    await runtime.refresh(expanded(task, needs.find, needs.values), needs)
+    dependencies = cache.for_task(task)
+    await runtime.refresh(expand_task(task, dependencies.find, dependencies.values), dependencies)
 
 
 def _references(task: Task) -> list[tuple[str, FileReference]]:
     """Return (table, reference) of every file that a task refers to."""
-    configs = [("configs", one) for one in config_references(task.spec)]
-    return configs + [("secrets", one) for one in secret_references(task.spec)]
+    configs = [("configs", reference) for reference in config_references(task.spec)]
+    return configs + [("secrets", reference) for reference in secret_references(task.spec)]

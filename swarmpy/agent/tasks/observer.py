@@ -16,7 +16,13 @@ import structlog
 
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.core.container.state import Container
-from swarmpy.core.container.step import RETRY_MAX_S, MountCheck, Seen, retry_delay_s, wanted_stopped
+from swarmpy.core.container.step import (
+    RETRY_MAX_S,
+    MountCheck,
+    ObservedState,
+    retry_delay_s,
+    should_stop,
+)
 from swarmpy.core.model.pod import is_pod
 from swarmpy.errors import SwarmPyError, TaskRefused
 from swarmpy.interfaces import Clock, Runtime
@@ -25,12 +31,12 @@ from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-FAILED_PAUSE_S = 1.0
+WATCH_RETRY_S = 1.0
 """The delay before a failed watch is restarted."""
 
 
-async def watch(
-    runtime: Runtime, clock: Clock, task_id: str, on_news: Callable[[], None], *, has_check: bool,
+async def watch_container(
+    runtime: Runtime, clock: Clock, task_id: str, on_change: Callable[[], None], *, has_check: bool,
     container: str = "",
 ) -> None:  # fmt: skip
     """Call `on_change` for each health change.
@@ -39,33 +45,33 @@ async def watch(
     """
     try:
         async with TaskGroup() as group:
-            checks = [_watch_health(runtime, task_id, container, on_news)] if has_check else []
+            checks = [_watch_health(runtime, task_id, container, on_change)] if has_check else []
             watching = [group.create_task(check) for check in checks]
             await runtime.wait(task_id, container)
-            for one in watching:
-                one.cancel()
+            for watcher in watching:
+                watcher.cancel()
     except* (SwarmPyError, OSError) as errors:
         log.debug("watch_failed", task=task_id, reason=str(errors.exceptions[0]))
-        await clock.sleep(FAILED_PAUSE_S)
-    on_news()
+        await clock.sleep(WATCH_RETRY_S)
+    on_change()
 
 
 async def _watch_health(
-    runtime: Runtime, task_id: str, container: str, on_news: Callable[[], None]
+    runtime: Runtime, task_id: str, container: str, on_change: Callable[[], None]
 ) -> None:
     known: Container | None = None
     async with aclosing(runtime.health(task_id, container)) as changes:
-        async for seen in changes:
-            if seen != known:
-                known = seen
-                on_news()
+        async for current in changes:
+            if current != known:
+                known = current
+                on_change()
 
 
-class TaskSight:
+class TaskObserver:
     """Maintains the `ObservedState` that `next_step` takes as input."""
 
     def __init__(self, task_id: str, status: TaskStatus, runtime: Runtime, time: SwarmTime) -> None:
-        self.seen = Seen(status=status)
+        self.observed = ObservedState(status=status)
         self._task_id = task_id
         self._runtime = runtime
         self._time = time
@@ -74,90 +80,90 @@ class TaskSight:
         self._failures: Counter[str] = Counter()
         """Consecutive failures by engine operation."""
 
-    def blur(self) -> None:
+    def invalidate(self) -> None:
         """Mark the container's state as stale, so that the next refresh inspects it."""
         self._stale = True
 
-    def note(self, **changes: Any) -> None:
+    def update(self, **changes: Any) -> None:
         """Replace fields of the observed state."""
-        self.seen = replace(self.seen, **changes)
+        self.observed = replace(self.observed, **changes)
 
-    async def look(self, task: Task, *, has_dependencies: bool) -> None:
+    async def refresh(self, task: Task, *, has_dependencies: bool) -> None:
         """Bring the observed state up to date for the task's current assignment."""
         now_ms = self._time.now_ms()
         # Clamp the deadlines, so that waits do not grow if the managers' clock was set back.
-        self.note(
+        self.update(
             has_dependencies=has_dependencies,
             stop_since_ms=self._stop_since(task, now_ms),
-            retry_at_ms=min(self.seen.retry_at_ms, now_ms + int(RETRY_MAX_S * 1000)),
+            retry_at_ms=min(self.observed.retry_at_ms, now_ms + int(RETRY_MAX_S * 1000)),
         )
-        if self._stale and now_ms >= self.seen.retry_at_ms:
+        if self._stale and now_ms >= self.observed.retry_at_ms:
             self._stale = False
-            await (self._look_inside() if is_pod(task.spec) else self._look_at_it())
-            self.note(engine_unreachable=self.seen.retry_at_ms > now_ms)
+            await (self._inspect_pod() if is_pod(task.spec) else self._inspect_container())
+            self.update(engine_unreachable=self.observed.retry_at_ms > now_ms)
 
-    async def _look_at_it(self) -> None:
-        container = await self._ask("inspect", self._runtime.inspect(self._task_id))
-        self.note(container=container)
+    async def _inspect_container(self) -> None:
+        container = await self._call_engine("inspect", self._runtime.inspect(self._task_id))
+        self.update(container=container)
 
-    async def _look_inside(self) -> None:
-        found = await self._ask("inspect", self._runtime.inspect_pod(self._task_id))
-        self.note(pod=replace(self.seen.pod, containers=found or {}))
+    async def _inspect_pod(self) -> None:
+        found = await self._call_engine("inspect", self._runtime.inspect_pod(self._task_id))
+        self.update(pod=replace(self.observed.pod, containers=found or {}))
 
     async def check_mounts(self, check: Coroutine[Any, Any, str]) -> None:
         """Record why the task must wait before it starts; nothing if the engine fails."""
-        reason = await self._ask("check mounts", check)
+        reason = await self._call_engine("check mounts", check)
         if reason is None:
             return
-        if reason and reason != self.seen.status.message:
-            self.tell("task_start_delayed", reason=reason)
-        self.note(mount_check=MountCheck(self.now_ms(), reason))
+        if reason and reason != self.observed.status.message:
+            self.warn("task_start_delayed", reason=reason)
+        self.update(mount_check=MountCheck(self.now_ms(), reason))
 
     def now_ms(self) -> int:
         """Return the current time on the managers' clock."""
         return self._time.now_ms()
 
-    def tell(self, event: str, **fields: str) -> None:
+    def warn(self, event: str, **fields: str) -> None:
         """Log a warning about the task."""
         log.warning(event, task=self._task_id, **fields)
 
     async def change(
-        self, verb: str, work: Coroutine[Any, Any, Any], *, may_refuse: bool = False
+        self, operation: str, work: Coroutine[Any, Any, Any], *, may_refuse: bool = False
     ) -> None:
         """Run an operation that changes the container, then invalidate its state in any case."""
-        await self._ask(verb, work, may_refuse=may_refuse)
-        self.blur()
+        await self._call_engine(operation, work, may_refuse=may_refuse)
+        self.invalidate()
 
-    async def _ask(
-        self, verb: str, work: Coroutine[Any, Any, Any], *, may_refuse: bool = False
+    async def _call_engine(
+        self, operation: str, work: Coroutine[Any, Any, Any], *, may_refuse: bool = False
     ) -> Any:
         """Return the result of an engine call. On failure, record the error and return None."""
         try:
-            answer = await work
+            result = await work
         except (SwarmPyError, OSError) as error:
             if may_refuse and isinstance(error, TaskRefused):
-                self.note(refused=_in_one_line(error))
+                self.update(refused=_format_error(error))
             else:
-                self._note_failure(verb, error)
+                self._record_failure(operation, error)
             return None
-        del self._failures[verb]
-        return answer
+        del self._failures[operation]
+        return result
 
-    def _note_failure(self, verb: str, error: Exception) -> None:
-        self._failures[verb] += 1
-        delay_s = retry_delay_s(self._failures[verb])
+    def _record_failure(self, operation: str, error: Exception) -> None:
+        self._failures[operation] += 1
+        delay_s = retry_delay_s(self._failures[operation])
         log.warning(
-            "engine_failed", verb=verb, task=self._task_id, error=str(error), retry_s=delay_s
+            "engine_failed", verb=operation, task=self._task_id, error=str(error), retry_s=delay_s
         )
-        self.note(retry_at_ms=self._time.now_ms() + int(delay_s * 1000))
-        self.blur()
+        self.update(retry_at_ms=self._time.now_ms() + int(delay_s * 1000))
+        self.invalidate()
 
     def _stop_since(self, task: Task, now_ms: int) -> int | None:
-        if not wanted_stopped(task):
+        if not should_stop(task):
             return None
-        known_ms = self.seen.stop_since_ms
+        known_ms = self.observed.stop_since_ms
         return now_ms if known_ms is None else min(known_ms, now_ms)
 
 
-def _in_one_line(error: SwarmPyError) -> str:
+def _format_error(error: SwarmPyError) -> str:
     return f"{error.message}; {error.remedy}" if error.remedy else error.message

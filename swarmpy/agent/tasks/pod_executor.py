@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 
-from swarmpy.agent.tasks.observer import TaskSight, watch
+from swarmpy.agent.tasks.observer import TaskObserver, watch_container
 from swarmpy.agent.tasks.pod_status import ports_of
 from swarmpy.agent.tasks.prober import Target, attempt
 from swarmpy.agent.tasks.stopping import run_pre_stop
@@ -20,10 +20,10 @@ from swarmpy.core.container.probe import timeout_s as probe_timeout_s
 from swarmpy.core.container.state import Container
 from swarmpy.core.container.step import (
     POST_START,
-    AskProbe,
     PodStep,
     PostStart,
     Restart,
+    RunProbe,
     Start,
     Stop,
 )
@@ -37,29 +37,29 @@ from swarmpy.task_group import TaskGroup
 POST_START_TIMEOUT_S = 60.0
 
 
-class PodHand:
+class PodExecutor:
     """Executes the steps of one pod, in the task group of the pod's runner."""
 
     def __init__(  # noqa: PLR0913, PLR0917
         self,
         task: Callable[[], Task],
-        sight: TaskSight,
+        observer: TaskObserver,
         runtime: Runtime,
         clock: Clock,
         host: str,
-        on_news: Callable[[], None],
-        on_answer: Callable[[], None],
+        on_change: Callable[[], None],
+        on_result: Callable[[], None],
     ) -> None:
         """`on_change` is called when a container may have changed, `on_result` when only a probe or
         a hook has finished.
         """
         self._task = task
-        self._sight = sight
+        self._observer = observer
         self._runtime = runtime
         self._clock = clock
         self._host = host
-        self._on_news = on_news
-        self._on_answer = on_answer
+        self._on_change = on_change
+        self._on_result = on_result
         self._jobs: dict[str, asyncio.Task[None]] = {}
         self._watches: dict[str, asyncio.Task[None]] = {}
         self._starting: set[str] = set()
@@ -73,20 +73,20 @@ class PodHand:
         """Start executing a step in the background."""
         key = _key(step)
         assert key not in self._jobs, "one operation per key at a time"
-        pod = self._sight.seen.pod
-        self._sight.note(pod=replace(pod, busy=pod.busy | {key}))
+        pod = self._observer.observed.pod
+        self._observer.update(pod=replace(pod, busy=pod.busy | {key}))
         if isinstance(step, Start | Restart):
             self._starting.add(key)
-        self._jobs[key] = group.create_task(self._work(key, step))
+        self._jobs[key] = group.create_task(self._run_step(key, step))
 
     def watch_all(self, group: TaskGroup) -> None:
         """Watch every running container for its exit and for health changes."""
-        for name, container in self._sight.seen.pod.containers.items():
+        for name, container in self._observer.observed.pod.containers.items():
             known = self._watches.get(name)
             if container.running and (known is None or known.done()):
                 self._watches[name] = group.create_task(self._watch(container))
 
-    def let_go(self) -> None:
+    def cancel_all(self) -> None:
         """Cancel all operations and watches. The containers keep running."""
         for work in (*self._jobs.values(), *self._watches.values()):
             work.cancel()
@@ -94,42 +94,42 @@ class PodHand:
     # --- internals
 
     async def _watch(self, container: Container) -> None:
-        await watch(
+        await watch_container(
             self._runtime,
             self._clock,
             container.task_id,
-            self._on_news,
+            self._on_change,
             has_check=container.healthy is not None,
             container=container.name,
         )
 
-    async def _work(self, key: str, step: PodStep) -> None:
+    async def _run_step(self, key: str, step: PodStep) -> None:
         try:
-            await self._do(step)
+            await self._execute(step)
         finally:
             del self._jobs[key]
             self._starting.discard(key)
-            pod = self._sight.seen.pod
-            self._sight.note(pod=replace(pod, busy=pod.busy - {key}))
-        if isinstance(step, AskProbe | PostStart):
-            self._on_answer()
+            pod = self._observer.observed.pod
+            self._observer.update(pod=replace(pod, busy=pod.busy - {key}))
+        if isinstance(step, RunProbe | PostStart):
+            self._on_result()
         else:
-            self._on_news()
+            self._on_change()
 
-    async def _do(self, step: PodStep) -> None:
-        sight, runtime, task_id = self._sight, self._runtime, self._task().id
+    async def _execute(self, step: PodStep) -> None:
+        observer, runtime, task_id = self._observer, self._runtime, self._task().id
         match step:
             case Start(name):
-                await sight.change("start", runtime.start(task_id, name), may_refuse=True)
+                await observer.change("start", runtime.start(task_id, name), may_refuse=True)
             case Restart(name):
-                await sight.change("restart", runtime.restart(task_id, name), may_refuse=True)
+                await observer.change("restart", runtime.restart(task_id, name), may_refuse=True)
             case Stop(grace_s, _, name):
                 grace_s = await self._pre_stop(name, grace_s)
-                await sight.change("stop", runtime.stop(task_id, grace_s, name))
+                await observer.change("stop", runtime.stop(task_id, grace_s, name))
             case PostStart(name, run_id):
                 await self._post_start(name, run_id)
-            case AskProbe():
-                await self._ask(step)
+            case RunProbe():
+                await self._run_probe(step)
 
     async def _pre_stop(self, name: str, grace_s: float) -> float:
         """Run the pre-stop hook, if any, and return the remaining grace period."""
@@ -142,25 +142,25 @@ class PodHand:
     async def _post_start(self, name: str, run_id: str) -> None:
         spec = self._spec(name)
         hook = spec.post_start if spec is not None else Hook()
-        why = await self._attempt(name, run_id, hook, POST_START_TIMEOUT_S)
-        if why is not None:
-            pod = self._sight.seen.pod
-            hooks = {**pod.hooks, name: HookResult(run_id, why)}
-            self._sight.note(pod=replace(pod, hooks=hooks))
+        error = await self._attempt(name, run_id, hook, POST_START_TIMEOUT_S)
+        if error is not None:
+            pod = self._observer.observed.pod
+            hooks = {**pod.hooks, name: HookResult(run_id, error)}
+            self._observer.update(pod=replace(pod, hooks=hooks))
 
-    async def _ask(self, step: AskProbe) -> None:
+    async def _run_probe(self, step: RunProbe) -> None:
         spec = self._spec(step.container)
         probe = probe_of(spec, step.kind) if spec is not None else None
         if probe is None:
             return
-        why = await self._attempt(step.container, step.run_id, probe, probe_timeout_s(probe))
-        if why is None:
+        error = await self._attempt(step.container, step.run_id, probe, probe_timeout_s(probe))
+        if error is None:
             return
-        pod = self._sight.seen.pod
+        pod = self._observer.observed.pod
         before = pod.probe(step.container, step.kind, step.run_id)
-        after = before.after(probe, passed=not why, why=why, now_ms=self._sight.now_ms())
+        after = before.after(probe, passed=not error, error=error, now_ms=self._observer.now_ms())
         probes = {**pod.probes, (step.container, step.kind): after}
-        self._sight.note(pod=replace(pod, probes=probes))
+        self._observer.update(pod=replace(pod, probes=probes))
 
     async def _attempt(
         self, name: str, run_id: str, action: Probe | Hook, timeout_s: float
@@ -168,19 +168,19 @@ class PodHand:
         """Return "" on success, an error message on failure, or None if the run has ended."""
         target = self._target(name)
         if target is None or target.container.run_id != run_id:
-            self._sight.blur()
+            self._observer.invalidate()
             return None
         return await attempt(self._runtime, target, action, timeout_s)
 
     def _spec(self, name: str) -> ContainerSpec | None:
-        return next((one for one in all_containers(self._task().spec) if one.name == name), None)
+        return next((spec for spec in all_containers(self._task().spec) if spec.name == name), None)
 
     def _target(self, name: str) -> Target | None:
-        seen = self._sight.seen
-        container = seen.pod.containers.get(name)
+        observed = self._observer.observed
+        container = observed.pod.containers.get(name)
         if container is None or not container.running or name == SANDBOX:
             return None
-        return Target(self._task().id, container, ports_of(seen), self._host)
+        return Target(self._task().id, container, ports_of(observed), self._host)
 
 
 def _key(step: PodStep) -> str:
@@ -189,7 +189,7 @@ def _key(step: PodStep) -> str:
     Probes and hooks have their own keys, so that they do not block stopping the container.
     """
     match step:
-        case AskProbe(name, kind):
+        case RunProbe(name, kind):
             return f"{name}/{kind}"
         case PostStart(name):
             return f"{name}/{POST_START}"

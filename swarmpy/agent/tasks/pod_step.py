@@ -12,33 +12,33 @@ from collections.abc import Iterator
 
 from swarmpy.agent.tasks import pod_status
 from swarmpy.core.container.pod_container import (
+    back_off_deadline_ms,
     count_restart,
     has_failed,
     is_done,
     is_restart_due,
-    until_ms,
 )
-from swarmpy.core.container.probe import Kind, probe_of
+from swarmpy.core.container.probe import ProbeKind, probe_of
 from swarmpy.core.container.state import Container
 from swarmpy.core.container.step import (
     POST_START,
-    AskProbe,
     AwaitExit,
-    Nothing,
+    Idle,
+    ObservedState,
     PostStart,
     Prepare,
     Remove,
     Report,
     Restart,
-    Seen,
+    RunProbe,
     Start,
     Step,
     Stop,
     Wait,
-    drained_ms,
-    grace_of,
+    drain_deadline_ms,
+    should_stop,
+    stop_grace_period_s,
     wait_for_mounts,
-    wanted_stopped,
 )
 from swarmpy.core.model.pod import SANDBOX, all_containers
 from swarmpy.core.model.requests import has_gpus
@@ -60,56 +60,58 @@ from swarmpy.pb.types_pb2 import (
 )
 
 
-def next_pod_step(task: Task, seen: Seen, now_ms: int) -> Step:
+def next_pod_step(task: Task, observed: ObservedState, now_ms: int) -> Step:
     """Return the next step for a pod. Reported task states never go backwards."""
-    state = seen.status.state
+    state = observed.status.state
     if state < TASK_STATE_ACCEPTED:
-        return pod_status.report(task, seen, TASK_STATE_ACCEPTED, now_ms)
-    if seen.engine_unreachable:
-        return Wait(seen.retry_at_ms)
+        return pod_status.report(task, observed, TASK_STATE_ACCEPTED, now_ms)
+    if observed.engine_unreachable:
+        return Wait(observed.retry_at_ms)
     if state > TASK_STATE_RUNNING:
-        return _after_its_end(task, seen)
-    if wanted_stopped(task):
-        return _toward_its_end(task, seen, now_ms)
-    return _toward_running(task, seen, now_ms)
+        return _clean_up(task, observed)
+    if should_stop(task):
+        return _shut_down(task, observed, now_ms)
+    return _toward_running(task, observed, now_ms)
 
 
 # --- starting and running
 
 
-def _toward_running(task: Task, seen: Seen, now_ms: int) -> Step:
-    was_started = seen.status.state >= TASK_STATE_STARTING
-    if seen.refused:
+def _toward_running(task: Task, observed: ObservedState, now_ms: int) -> Step:
+    was_started = observed.status.state >= TASK_STATE_STARTING
+    if observed.refused:
         ending = TASK_STATE_FAILED if was_started else TASK_STATE_REJECTED
-        return pod_status.report(task, seen, ending, now_ms, error=seen.refused)
+        return pod_status.report(task, observed, ending, now_ms, error=observed.refused)
     if was_started:
-        lost = _what_is_lost(task, seen)
+        lost = _lost_container_error(task, observed)
         if lost:
-            return pod_status.report(task, seen, TASK_STATE_FAILED, now_ms, error=lost)
-        return _while_wanted(task, seen, now_ms)
-    return _before_its_start(task, seen, now_ms) or _while_wanted(task, seen, now_ms)
+            return pod_status.report(task, observed, TASK_STATE_FAILED, now_ms, error=lost)
+        return _reconcile_containers(task, observed, now_ms)
+    return _before_start(task, observed, now_ms) or _reconcile_containers(task, observed, now_ms)
 
 
-def _before_its_start(task: Task, seen: Seen, now_ms: int) -> Step | None:
+def _before_start(task: Task, observed: ObservedState, now_ms: int) -> Step | None:
     """Return the next step before any container starts, or None if they may start."""
-    state = seen.status.state
-    if any(spec.name not in seen.pod.containers for spec in all_containers(task.spec)):
+    state = observed.status.state
+    if any(spec.name not in observed.pod.containers for spec in all_containers(task.spec)):
         if state < TASK_STATE_PREPARING:
-            return pod_status.report(task, seen, TASK_STATE_PREPARING, now_ms)
-        return Prepare() if seen.has_dependencies else Nothing()
+            return pod_status.report(task, observed, TASK_STATE_PREPARING, now_ms)
+        return Prepare() if observed.has_dependencies else Idle()
     if state < TASK_STATE_READY:
-        return pod_status.report(task, seen, TASK_STATE_READY, now_ms)
+        return pod_status.report(task, observed, TASK_STATE_READY, now_ms)
     if task.desired_state < TASK_STATE_RUNNING:
-        return Nothing()
+        return Idle()
     if now_ms < task.start_after_ms:
         return Wait(task.start_after_ms)
-    has_begun = any(one.run_id for name, one in seen.pod.containers.items() if name != SANDBOX)
-    return None if has_begun else wait_for_mounts(task, seen, now_ms)
+    has_begun = any(
+        entry.run_id for name, entry in observed.pod.containers.items() if name != SANDBOX
+    )
+    return None if has_begun else wait_for_mounts(task, observed, now_ms)
 
 
-def _what_is_lost(task: Task, seen: Seen) -> str:
+def _lost_container_error(task: Task, observed: ObservedState) -> str:
     """Return an error message if a started pod has lost a container or its sandbox."""
-    containers = seen.pod.containers
+    containers = observed.pod.containers
     for spec in all_containers(task.spec):
         if spec.name not in containers:
             return f"container {spec.name} no longer exists"
@@ -119,21 +121,21 @@ def _what_is_lost(task: Task, seen: Seen) -> str:
     return "the pod sandbox has exited" if has_ended else ""
 
 
-def _while_wanted(task: Task, seen: Seen, now_ms: int) -> Step:
+def _reconcile_containers(task: Task, observed: ObservedState, now_ms: int) -> Step:
     """Report any status change first, then run a due step, or else wait for the next one."""
-    statuses = pod_status.statuses_now(task, seen, now_ms)
+    statuses = pod_status.current_statuses(task, observed, now_ms)
     ending = _outcome(task, statuses)
     if ending is not None:
-        return pod_status.report_end(seen, ending, statuses, now_ms)
-    now_true = pod_status.status_of(task, seen, statuses, now_ms)
-    if now_true != seen.status:
-        return Report(now_true)
+        return pod_status.report_end(observed, ending, statuses, now_ms)
+    current = pod_status.status_of(task, observed, statuses, now_ms)
+    if current != observed.status:
+        return Report(current)
     due: list[int] = []
     for spec, status in zip(all_containers(task.spec), statuses, strict=True):
         if status.init and is_done(task.spec, status):
             continue
-        if spec.name not in seen.pod.busy:
-            step = _of_container(task, seen, spec, status, now_ms, due)
+        if spec.name not in observed.pod.busy:
+            step = _container_step(task, observed, spec, status, now_ms, due)
             if step is not None:
                 return step
         if status.init:
@@ -141,59 +143,67 @@ def _while_wanted(task: Task, seen: Seen, now_ms: int) -> Step:
     return Wait(min(due)) if due else AwaitExit()
 
 
-def _of_container(
-    task: Task, seen: Seen, spec: ContainerSpec, status: ContainerStatus, now_ms: int,
+def _container_step(
+    task: Task, observed: ObservedState, spec: ContainerSpec, status: ContainerStatus, now_ms: int,
     due: list[int],
 ) -> Step | None:  # fmt: skip
     """Return the step that is due for one container. Append future deadlines to `due`."""
     if status.state == CONTAINER_STATE_WAITING:
         return Restart(spec.name) if status.run_id else Start(spec.name)
     if status.state == CONTAINER_STATE_RUNNING:
-        return _while_it_runs(seen, spec, status, now_ms, due)
+        return _running_container_step(observed, spec, status, now_ms, due)
     if is_restart_due(task.spec, status, now_ms):
-        return pod_status.report_one(task, seen, count_restart(status), now_ms)
+        return pod_status.report_container(task, observed, count_restart(status), now_ms)
     if status.back_off_until_ms:
-        due.append(until_ms(status, now_ms))
+        due.append(back_off_deadline_ms(status, now_ms))
     return None
 
 
-def _while_it_runs(
-    seen: Seen, spec: ContainerSpec, status: ContainerStatus, now_ms: int, due: list[int]
+def _running_container_step(
+    observed: ObservedState,
+    spec: ContainerSpec,
+    status: ContainerStatus,
+    now_ms: int,
+    due: list[int],
 ) -> Step | None:
     if status.killed_because:
-        return Stop(_kill_grace_s(spec, seen, status), container=spec.name)
+        return Stop(_kill_grace_s(spec, observed, status), container=spec.name)
     if spec.HasField("post_start") and not status.post_started:
-        if f"{spec.name}/{POST_START}" in seen.pod.busy:
+        if f"{spec.name}/{POST_START}" in observed.pod.busy:
             return None
         return PostStart(spec.name, status.run_id)
-    return _probe(seen, spec, status, now_ms, due)
+    return _probe(observed, spec, status, now_ms, due)
 
 
 def _probe(
-    seen: Seen, spec: ContainerSpec, status: ContainerStatus, now_ms: int, due: list[int]
+    observed: ObservedState,
+    spec: ContainerSpec,
+    status: ContainerStatus,
+    now_ms: int,
+    due: list[int],
 ) -> Step | None:
     """Run the startup probe until it passes, and the readiness and liveness probes after that."""
-    kinds = (Kind.READINESS, Kind.LIVENESS) if status.started else (Kind.STARTUP,)
+    kinds = (ProbeKind.READINESS, ProbeKind.LIVENESS) if status.started else (ProbeKind.STARTUP,)
     for kind in kinds:
         probe = probe_of(spec, kind)
-        if probe is None or f"{spec.name}/{kind}" in seen.pod.busy:
+        if probe is None or f"{spec.name}/{kind}" in observed.pod.busy:
             continue
-        state = seen.pod.probe(spec.name, kind, status.run_id)
+        state = observed.pod.probe(spec.name, kind, status.run_id)
         at_ms = state.due_ms(probe, status.started_at_ms, now_ms)
         if at_ms <= now_ms:
-            return AskProbe(spec.name, kind, status.run_id)
+            return RunProbe(spec.name, kind, status.run_id)
         due.append(at_ms)
     return None
 
 
-def _kill_grace_s(spec: ContainerSpec, seen: Seen, status: ContainerStatus) -> float:
+def _kill_grace_s(spec: ContainerSpec, observed: ObservedState, status: ContainerStatus) -> float:
     """Return the grace period for killing a container. The failed probe can override it."""
-    for kind in (Kind.STARTUP, Kind.LIVENESS):
+    for kind in (ProbeKind.STARTUP, ProbeKind.LIVENESS):
         probe = probe_of(spec, kind)
-        failed = seen.pod.probe(spec.name, kind, status.run_id).verdict is False
+        failed = observed.pod.probe(spec.name, kind, status.run_id).passing is False
         if probe is not None and failed and probe.grace_s:
             return probe.grace_s
-    return grace_of(spec)
+    return stop_grace_period_s(spec)
 
 
 # --- termination
@@ -203,54 +213,54 @@ def _outcome(task: Task, statuses: list[ContainerStatus]) -> ContainerStatus | N
     """Return the container whose exit terminates the task, or None if the task continues."""
     inits = [status for status in statuses if status.init]
     mains = [status for status in statuses if not status.init]
-    bad = next((one for one in inits if has_failed(task.spec, one)), None)
-    if bad is not None:
-        return bad
-    ended = [one for one in mains if is_done(task.spec, one)]
-    ends_alone = task.spec.container_restart == CONTAINER_RESTART_UNSPECIFIED
-    if not ended or (not ends_alone and len(ended) < len(mains)):
+    failed_init = next((entry for entry in inits if has_failed(task.spec, entry)), None)
+    if failed_init is not None:
+        return failed_init
+    ended = [entry for entry in mains if is_done(task.spec, entry)]
+    first_exit_ends_task = task.spec.container_restart == CONTAINER_RESTART_UNSPECIFIED
+    if not ended or (not first_exit_ends_task and len(ended) < len(mains)):
         return None
-    return next((one for one in ended if has_failed(task.spec, one)), ended[0])
+    return next((entry for entry in ended if has_failed(task.spec, entry)), ended[0])
 
 
-def _toward_its_end(task: Task, seen: Seen, now_ms: int) -> Step:
+def _shut_down(task: Task, observed: ObservedState, now_ms: int) -> Step:
     """Wait until all nodes have removed the pod from their routes, then stop all containers."""
-    running = list(_running(seen))
+    running = list(_running(observed))
     if not running:
-        return pod_status.report(task, seen, TASK_STATE_SHUTDOWN, now_ms)
-    drained_at_ms = drained_ms(task, seen, now_ms)
+        return pod_status.report(task, observed, TASK_STATE_SHUTDOWN, now_ms)
+    drained_at_ms = drain_deadline_ms(task, observed, now_ms)
     if now_ms < drained_at_ms:
         return Wait(drained_at_ms)
-    return _stop_next(task, seen, running)
+    return _stop_next(task, observed, running)
 
 
-def _after_its_end(task: Task, seen: Seen) -> Step:
+def _clean_up(task: Task, observed: ObservedState) -> Step:
     """Keep the containers for their logs until the task is removed, as in task_step.py."""
-    running = list(_running(seen))
+    running = list(_running(observed))
     if running:
-        return _stop_next(task, seen, running)
-    sandbox = seen.pod.containers.get(SANDBOX)
+        return _stop_next(task, observed, running)
+    sandbox = observed.pod.containers.get(SANDBOX)
     if sandbox is not None and sandbox.running:
-        return AwaitExit() if SANDBOX in seen.pod.busy else Stop(0.0, container=SANDBOX)
-    if not seen.pod.containers:
-        return Nothing()
-    final = pod_status.at_its_end(task, seen)
-    if final != seen.status and final.state <= TASK_STATE_REJECTED:
+        return AwaitExit() if SANDBOX in observed.pod.busy else Stop(0.0, container=SANDBOX)
+    if not observed.pod.containers:
+        return Idle()
+    final = pod_status.final_status(task, observed)
+    if final != observed.status and final.state <= TASK_STATE_REJECTED:
         return Report(final)
-    never_ran = all(one.exit is None for one in seen.pod.containers.values())
+    never_ran = all(entry.exit is None for entry in observed.pod.containers.values())
     is_idle = never_ran and has_gpus(task.spec)
-    return Remove() if is_idle or task.desired_state == TASK_STATE_REMOVE else Nothing()
+    return Remove() if is_idle or task.desired_state == TASK_STATE_REMOVE else Idle()
 
 
-def _stop_next(task: Task, seen: Seen, running: list[Container]) -> Step:
-    graces = {spec.name: grace_of(spec) for spec in all_containers(task.spec)}
+def _stop_next(task: Task, observed: ObservedState, running: list[Container]) -> Step:
+    graces = {spec.name: stop_grace_period_s(spec) for spec in all_containers(task.spec)}
     for container in running:
-        if container.name not in seen.pod.busy:
+        if container.name not in observed.pod.busy:
             return Stop(graces.get(container.name, 0.0), container=container.name)
     return AwaitExit()
 
 
-def _running(seen: Seen) -> Iterator[Container]:
-    for name, container in seen.pod.containers.items():
+def _running(observed: ObservedState) -> Iterator[Container]:
+    for name, container in observed.pod.containers.items():
         if container.running and name != SANDBOX:
             yield container

@@ -20,7 +20,7 @@ from swarmpy.rpc.address import join_address
 from swarmpy.rpc.http_get import http_get
 
 OUTPUT_MAX_BYTES = 8192
-WORDS_MAX = 200
+MESSAGE_MAX_CHARS = 200
 """The maximum number of characters of output in an error message."""
 
 
@@ -35,11 +35,11 @@ class Target:
     host: str
     """The node's own address."""
 
-    def at(self, port: int) -> tuple[str, int]:
+    def address_of(self, port: int) -> tuple[str, int]:
         """Return the host and port at which a container port is reachable."""
         if self.container.address:
             return self.container.address, port
-        bound = next((one.host_port for one in self.ports if one.target == port), port)
+        bound = next((binding.host_port for binding in self.ports if binding.target == port), port)
         return self.host, bound
 
 
@@ -51,7 +51,7 @@ async def attempt(runtime: Runtime, target: Target, action: Probe | Hook, timeou
     except TimeoutError:
         return f"no response within {timeout_s:g} s"
     except (SwarmPyError, OSError, ValueError, asyncio.IncompleteReadError) as error:
-        return _words(error)
+        return _error_message(error)
 
 
 async def _attempt(runtime: Runtime, target: Target, action: Probe | Hook) -> str:
@@ -59,9 +59,11 @@ async def _attempt(runtime: Runtime, target: Target, action: Probe | Hook) -> st
         case "exec":
             return await _exec(runtime, target, action.exec)
         case "http_get":
-            asked = action.http_get
-            host, port = (asked.host, asked.port) if asked.host else target.at(asked.port)
-            return await http_get(host, port, asked)
+            request = action.http_get
+            host, port = (
+                (request.host, request.port) if request.host else target.address_of(request.port)
+            )
+            return await http_get(host, port, request)
         case "tcp_socket":
             assert isinstance(action, Probe), "hooks have no such action"
             return await _tcp(target, action.tcp_socket.port)
@@ -73,43 +75,43 @@ async def _attempt(runtime: Runtime, target: Target, action: Probe | Hook) -> st
 
 
 async def _exec(runtime: Runtime, target: Target, action: ExecAction) -> str:
-    said = b""
+    captured = b""
     running = runtime.exec(
         target.task_id, list(action.command), None, tty=False, container=target.container.name
     )
     async with aclosing(running) as outputs:
         async for output in outputs:
-            said = (said + output.stdout + output.stderr)[:OUTPUT_MAX_BYTES]
+            captured = (captured + output.stdout + output.stderr)[:OUTPUT_MAX_BYTES]
             if output.exited:
-                words = " ".join(said.decode(errors="replace").split())[:WORDS_MAX]
+                text = " ".join(captured.decode(errors="replace").split())[:MESSAGE_MAX_CHARS]
                 code = output.exit_code
-                return "" if code == 0 else f"exit code {code}" + (f": {words}" if words else "")
+                return "" if code == 0 else f"exit code {code}" + (f": {text}" if text else "")
     return "the command ended without an exit code"
 
 
 async def _tcp(target: Target, port: int) -> str:
-    _, writer = await asyncio.open_connection(*target.at(port))
+    _, writer = await asyncio.open_connection(*target.address_of(port))
     writer.close()
     return ""
 
 
 async def _grpc(target: Target, action: GrpcAction) -> str:
-    channel = grpc.aio.insecure_channel(join_address(*target.at(action.port)))
+    channel = grpc.aio.insecure_channel(join_address(*target.address_of(action.port)))
     try:
-        answer = await health_pb2_grpc.HealthStub(channel).Check(
+        response = await health_pb2_grpc.HealthStub(channel).Check(
             health_pb2.HealthCheckRequest(service=action.service)
         )
     except grpc.aio.AioRpcError as error:
-        return f"gRPC {error.code().name}: {error.details()}"[:WORDS_MAX]
+        return f"gRPC {error.code().name}: {error.details()}"[:MESSAGE_MAX_CHARS]
     finally:
         await channel.close(None)
-    status: int = answer.status
+    status: int = response.status
     if status == health_pb2.HealthCheckResponse.SERVING:
         return ""
     return f"gRPC health status {health_pb2.HealthCheckResponse.ServingStatus.Name(status)}"
 
 
-def _words(error: BaseException) -> str:
+def _error_message(error: BaseException) -> str:
     if isinstance(error, SwarmPyError):
         return error.message
     if isinstance(error, asyncio.IncompleteReadError):

@@ -54,5 +54,5 @@ class StartGate:
             conflicts, node_id=task.node_id, wanted_tasks=wanted, live_nodes=self.live_nodes
         ):
             return reason
-        earlier = next((one for one in starting if one not in wanted), None)
+        earlier = next((task_id for task_id in starting if task_id not in wanted), None)
         return "" if earlier is None else f"waiting for task {earlier} to stop"

@@ -9,14 +9,14 @@ import structlog
 
 from swarmpy.agent.tasks.prober import Target, attempt
 from swarmpy.core.container.state import Container
-from swarmpy.core.container.step import grace_of
+from swarmpy.core.container.step import stop_grace_period_s
 from swarmpy.core.model.pod import SANDBOX, all_containers, is_pod
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 
 log = structlog.get_logger()
 
-LEAST_GRACE_S = 2.0
+MIN_GRACE_S = 2.0
 """The minimum time between the stop signal and SIGKILL, however long the hook took."""
 UNKNOWN_GRACE_S = 60.0
 """For a container that does not record its grace period and whose spec is lost. Longer than the
@@ -30,9 +30,9 @@ async def run_pre_stop(
     if not spec.HasField("pre_stop"):
         return grace_s
     began = clock.monotonic()
-    if why := await attempt(runtime, target, spec.pre_stop, grace_s):
-        log.warning("pre_stop_failed", task=target.task_id, container=spec.name, reason=why)
-    return max(LEAST_GRACE_S, grace_s - (clock.monotonic() - began))
+    if error := await attempt(runtime, target, spec.pre_stop, grace_s):
+        log.warning("pre_stop_failed", task=target.task_id, container=spec.name, reason=error)
+    return max(MIN_GRACE_S, grace_s - (clock.monotonic() - began))
 
 
 def by_task(containers: Sequence[Container]) -> dict[str, list[Container]]:
@@ -56,7 +56,7 @@ async def stop_task(
     Raises:
         EngineUnavailable: a container could not be stopped; the others have been.
     """
-    ports = next((one.ports for one in containers if one.ports), ())
+    ports = next((candidate.ports for candidate in containers if candidate.ports), ())
 
     async def stop(container: Container) -> None:
         own = _spec_of(container, spec)
@@ -64,10 +64,12 @@ async def stop_task(
             grace_s = container.stop_grace_s or UNKNOWN_GRACE_S
         else:
             target = Target(container.task_id, container, ports, host)
-            grace_s = await run_pre_stop(runtime, clock, target, own, grace_of(own))
+            grace_s = await run_pre_stop(runtime, clock, target, own, stop_grace_period_s(own))
         await runtime.stop(container.task_id, grace_s, container.name)
 
-    running = [one for one in containers if one.running and one.name != SANDBOX]
+    running = [
+        candidate for candidate in containers if candidate.running and candidate.name != SANDBOX
+    ]
     for result in await asyncio.gather(*map(stop, running), return_exceptions=True):
         if result is not None:
             raise result
@@ -78,4 +80,6 @@ def _spec_of(container: Container, spec: TaskSpec | None) -> ContainerSpec | Non
         return None
     if not is_pod(spec):
         return spec.containers[0]
-    return next((one for one in all_containers(spec) if one.name == container.name), None)
+    return next(
+        (candidate for candidate in all_containers(spec) if candidate.name == container.name), None
+    )

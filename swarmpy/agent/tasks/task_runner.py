@@ -7,30 +7,30 @@ from dataclasses import dataclass, field
 
 import structlog
 
-from swarmpy.agent.network.overlays import Overlays
+from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.swarm_time import SwarmTime
-from swarmpy.agent.tasks.checkpoint import LocalTasks
-from swarmpy.agent.tasks.dependencies import HeldDependencies, prepare
-from swarmpy.agent.tasks.observer import TaskSight, watch
-from swarmpy.agent.tasks.pod_executor import PodHand
+from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
+from swarmpy.agent.tasks.dependencies import DependencyCache, prepare
+from swarmpy.agent.tasks.observer import TaskObserver, watch_container
+from swarmpy.agent.tasks.pod_executor import PodExecutor
 from swarmpy.agent.tasks.start_gate import StartGate
 from swarmpy.agent.tasks.task_step import next_step
 from swarmpy.core.container.step import (
-    AskProbe,
     AwaitExit,
     CheckMounts,
-    Nothing,
+    Idle,
     PostStart,
     Prepare,
     Remove,
     Report,
     Restart,
+    RunProbe,
     Start,
     Step,
     Stop,
     Wait,
-    wanted_stopped,
+    should_stop,
 )
 from swarmpy.core.model.pod import is_pod
 from swarmpy.interfaces import Clock, Runtime
@@ -47,21 +47,21 @@ from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-FOUND_AGAIN = frozenset({TASK_STATE_PREPARING, TASK_STATE_READY, TASK_STATE_STARTING})
+RECOVERABLE_STATES = frozenset({TASK_STATE_PREPARING, TASK_STATE_READY, TASK_STATE_STARTING})
 """States that are not checkpointed, because inspecting the container recovers them."""
 DISK_RETRY_S = 2.0
 """The delay before a failed disk write is retried."""
 
 
 @dataclass(frozen=True, slots=True)
-class Bench:
+class RunnerContext:
     """The dependencies that all task runners of a node share."""
 
     runtime: Runtime
-    local: LocalTasks
+    checkpoints: TaskCheckpoints
     reporter: Reporter
-    needs: HeldDependencies
-    overlays: Overlays
+    dependencies: DependencyCache
+    overlays: OverlaySync
     clock: Clock
     time: SwarmTime
     host: str = "127.0.0.1"
@@ -74,30 +74,30 @@ class Bench:
 class TaskRunner:
     """Manages one task from its assignment until its containers and checkpoint are removed."""
 
-    def __init__(self, task: Task, bench: Bench) -> None:
+    def __init__(self, task: Task, context: RunnerContext) -> None:
         """`task.status` is the last known status."""
         self._task = task
-        self._bench = bench
-        self._sight = TaskSight(task.id, task.status, bench.runtime, bench.time)
-        self._unwritten = False
-        self._forgotten = False
+        self._context = context
+        self._observer = TaskObserver(task.id, task.status, context.runtime, context.time)
+        self._dirty = False
+        self._unassigned = False
         self._starting = False
-        self._news = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._is_pod = is_pod(task.spec)
-        self._hand = PodHand(
+        self._pod_executor = PodExecutor(
             lambda: self._task,
-            self._sight,
-            bench.runtime,
-            bench.clock,
-            bench.host,
-            on_news=self.look_again,
-            on_answer=self._news.set,
+            self._observer,
+            context.runtime,
+            context.clock,
+            context.host,
+            on_change=self.wake,
+            on_result=self._wakeup.set,
         )
 
     @property
     def status(self) -> TaskStatus:
         """The last reported status."""
-        return self._sight.seen.status
+        return self._observer.observed.status
 
     @property
     def task(self) -> Task:
@@ -120,39 +120,39 @@ class TaskRunner:
     @property
     def is_starting(self) -> bool:
         """Whether a call that can start one of its containers is in progress."""
-        return self._starting or self._hand.is_starting
+        return self._starting or self._pod_executor.is_starting
 
     # --- input from the managers
 
     def assign(self, task: Task) -> None:
         """Apply a new assignment, and adopt its status if that is ahead of the local one."""
-        if self._forgotten:
+        if self._unassigned:
             return  # removal is under way; the next full set can assign the task again
-        if _as_wanted(task) != _as_wanted(self._task):
-            self._unwritten = True
+        if _desired_fields(task) != _desired_fields(self._task):
+            self._dirty = True
         self._task = task
         if task.status.state > self.status.state:
-            self._sight.note(status=task.status)
-        self.look_again()
+            self._observer.update(status=task.status)
+        self.wake()
 
-    def forget(self) -> None:
+    def unassign(self) -> None:
         """Stop and remove a task that is no longer assigned. `run` then returns."""
         wanted = Task()
         wanted.CopyFrom(self._task)
         wanted.desired_state = TASK_STATE_REMOVE
         self.assign(wanted)
-        self._forgotten = True
+        self._unassigned = True
 
-    def leave(self) -> None:
+    def mark_unrouted(self) -> None:
         """Record that no node routes new traffic to the task, so it may stop."""
-        self._sight.note(unrouted_at_ms=self._bench.time.now_ms())
-        self._news.set()
+        self._observer.update(unrouted_at_ms=self._context.time.now_ms())
+        self._wakeup.set()
 
-    def look_again(self) -> None:
+    def wake(self) -> None:
         """Invalidate the observed state and wake the runner."""
-        self._bench.changed.set()
-        self._sight.blur()
-        self._news.set()
+        self._context.changed.set()
+        self._observer.invalidate()
+        self._wakeup.set()
 
     # --- execution
 
@@ -161,91 +161,93 @@ class TaskRunner:
         async with TaskGroup() as watchers:
             watching: asyncio.Task[None] | None = None
             while True:
-                self._news.clear()
+                self._wakeup.clear()
                 step = await self._next_step()
-                if self._forgotten and step == Nothing():
+                if self._unassigned and step == Idle():
                     break
                 if self._is_pod:
-                    self._hand.watch_all(watchers)
+                    self._pod_executor.watch_all(watchers)
                 elif step == AwaitExit() and (watching is None or watching.done()):
                     watching = watchers.create_task(self._watch())
-                await self._do(step, watchers)
-            self._hand.let_go()
+                await self._execute(step, watchers)
+            self._pod_executor.cancel_all()
             if watching is not None:
                 watching.cancel()
-        await self._leave_no_trace()
+        await self._remove_checkpoint()
 
     async def _next_step(self) -> Step:
-        if self._unwritten:
-            self._unwritten = not self._written(self.status)
-        has_dependencies = not self._bench.needs.missing(self._task)
-        await self._sight.look(self._task, has_dependencies=has_dependencies)
-        return next_step(self._task, self._sight.seen, self._bench.time.now_ms())
+        if self._dirty:
+            self._dirty = not self._try_checkpoint(self.status)
+        has_dependencies = not self._context.dependencies.missing(self._task)
+        await self._observer.refresh(self._task, has_dependencies=has_dependencies)
+        return next_step(self._task, self._observer.observed, self._context.time.now_ms())
 
-    async def _do(self, step: Step, beside: TaskGroup) -> None:
-        runtime, sight, task_id = self._bench.runtime, self._sight, self._task.id
+    async def _execute(self, step: Step, group: TaskGroup) -> None:
+        runtime, observer, task_id = self._context.runtime, self._observer, self._task.id
         match step:
             case Report(status):
                 await self._report(status)
             case Prepare():
                 await self._prepare_unless_stopped()
-            case Start() | Stop() | Restart() | PostStart() | AskProbe() if step.container:
-                self._hand.begin(step, beside)
+            case Start() | Stop() | Restart() | PostStart() | RunProbe() if step.container:
+                self._pod_executor.begin(step, group)
             case CheckMounts():
-                await sight.check_mounts(self._bench.gate.wait_reason(self._task, runtime))
+                await observer.check_mounts(self._context.gate.wait_reason(self._task, runtime))
             case Start():
                 self._starting = True
-                await sight.change("start", runtime.start(task_id), may_refuse=True)
+                await observer.change("start", runtime.start(task_id), may_refuse=True)
                 self._starting = False
-            case Stop(grace_s, because):
-                sight.note(failed=because or sight.seen.failed)
-                await sight.change("stop", runtime.stop(task_id, grace_s))
+            case Stop(grace_s, reason):
+                observer.update(failed=reason or observer.observed.failed)
+                await observer.change("stop", runtime.stop(task_id, grace_s))
             case Remove():
-                await sight.change("remove", runtime.remove(task_id))
+                await observer.change("remove", runtime.remove(task_id))
             case Wait(until_ms):
-                await self._wait_for_news((until_ms - self._bench.time.now_ms()) / 1000)
+                await self._wait_for_wakeup((until_ms - self._context.time.now_ms()) / 1000)
             case _:
-                await self._wait_for_news(None)
+                await self._wait_for_wakeup(None)
 
     async def _prepare_unless_stopped(self) -> None:
         """Prepare the task, which can take minutes. Cancel that if the task should stop."""
         async with TaskGroup() as group:
             working = group.create_task(self._prepare())
-            working.add_done_callback(lambda _: self._news.set())
+            working.add_done_callback(lambda _: self._wakeup.set())
             while not working.done():
-                await self._news.wait()
-                self._news.clear()
-                if wanted_stopped(self._task):
+                await self._wakeup.wait()
+                self._wakeup.clear()
+                if should_stop(self._task):
                     working.cancel()
                     break
-        self._sight.blur()
+        self._observer.invalidate()
 
     async def _prepare(self) -> None:
-        bench = self._bench
-        preparing = prepare(bench.runtime, bench.needs, bench.overlays, self._task)
-        await self._sight.change("prepare", preparing, may_refuse=True)
+        context = self._context
+        preparing = prepare(context.runtime, context.dependencies, context.overlays, self._task)
+        await self._observer.change("prepare", preparing, may_refuse=True)
 
     async def _watch(self) -> None:
-        container = self._sight.seen.container
+        container = self._observer.observed.container
         has_check = container is not None and container.healthy is not None
-        bench = self._bench
-        await watch(bench.runtime, bench.clock, self._task.id, self.look_again, has_check=has_check)
+        context = self._context
+        await watch_container(
+            context.runtime, context.clock, self._task.id, self.wake, has_check=has_check
+        )
 
-    async def _wait_for_news(self, timeout_s: float | None) -> None:
+    async def _wait_for_wakeup(self, timeout_s: float | None) -> None:
         try:
             async with asyncio.timeout(timeout_s):
-                await self._news.wait()
+                await self._wakeup.wait()
         except TimeoutError:
-            if not self._is_pod or self._sight.seen.engine_unreachable:
-                self._sight.blur()  # a pod's containers are watched; its timeouts are for probes
+            if not self._is_pod or self._observer.observed.engine_unreachable:
+                self._observer.invalidate()  # a pod's containers are watched; its timeouts are for probes
 
     # --- reporting
 
     async def _report(self, status: TaskStatus) -> None:
         """Checkpoint a status, then send it."""
-        is_found_again = status.state in FOUND_AGAIN and not status.containers
-        if not is_found_again and not self._written(status):
-            await self._wait_for_news(DISK_RETRY_S)
+        is_recoverable = status.state in RECOVERABLE_STATES and not status.containers
+        if not is_recoverable and not self._try_checkpoint(status):
+            await self._wait_for_wakeup(DISK_RETRY_S)
             return
         if status.state != self.status.state:
             log.info(
@@ -255,38 +257,38 @@ class TaskRunner:
                 state=TaskState.Name(status.state).removeprefix("TASK_STATE_").lower(),
                 error=status.error,
             )
-        self._sight.note(status=status)
-        self._bench.changed.set()
-        self._bench.reporter.report(self._task.id, status)
+        self._observer.update(status=status)
+        self._context.changed.set()
+        self._context.reporter.report(self._task.id, status)
 
-    def _written(self, status: TaskStatus) -> bool:
+    def _try_checkpoint(self, status: TaskStatus) -> bool:
         """Checkpoint the task with this status. Return whether the write succeeded."""
         record = Task()
         record.CopyFrom(self._task)
         record.status.CopyFrom(status)
         try:
-            self._bench.local.write(record)
+            self._context.checkpoints.write(record)
         except OSError as error:
             log.warning("task_not_written", task=self._task.id, error=str(error))
             return False
         return True
 
-    async def _leave_no_trace(self) -> None:
-        self._bench.reporter.forget(self._task.id)
+    async def _remove_checkpoint(self) -> None:
+        self._context.reporter.forget(self._task.id)
         while True:
             try:
-                self._bench.local.remove(self._task.id)
+                self._context.checkpoints.remove(self._task.id)
             except OSError as error:
                 log.warning("task_not_removed", task=self._task.id, error=str(error))
-                await self._bench.clock.sleep(DISK_RETRY_S)
+                await self._context.clock.sleep(DISK_RETRY_S)
             else:
                 return
 
 
-def _as_wanted(task: Task) -> Task:
+def _desired_fields(task: Task) -> Task:
     """Return the task without the fields that do not affect its desired state."""
     wanted = Task()
     wanted.CopyFrom(task)
-    for known in ("version", "updated_at_ms", "status", "pending_reason"):
-        wanted.ClearField(known)
+    for name in ("version", "updated_at_ms", "status", "pending_reason"):
+        wanted.ClearField(name)
     return wanted

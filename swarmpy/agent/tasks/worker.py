@@ -12,10 +12,10 @@ from typing import Any
 
 import structlog
 
-from swarmpy.agent.network.routes import Routes
+from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.tasks.stopping import by_task, stop_task
-from swarmpy.agent.tasks.task_runner import Bench, TaskRunner
-from swarmpy.agent.volumes import Volumes
+from swarmpy.agent.tasks.task_runner import RunnerContext, TaskRunner
+from swarmpy.agent.volumes import VolumeSync
 from swarmpy.core.container.state import Container
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, AssignmentRemoval, AssignmentSet
@@ -31,13 +31,13 @@ SWEEP_RETRY_S = 5.0
 class Worker:
     """Holds this node's assignments and their task runners."""
 
-    def __init__(self, bench: Bench, routes: Routes, volumes: Volumes) -> None:
-        self._bench = bench
+    def __init__(self, context: RunnerContext, routes: RouteSync, volumes: VolumeSync) -> None:
+        self._context = context
         self._routes = routes
         self._volumes = volumes
         self._runners: dict[str, TaskRunner] = {}
-        self._held: dict[str, dict[str, Any]] = {
-            **bench.needs.tables(),
+        self._tables: dict[str, dict[str, Any]] = {
+            **context.dependencies.tables(),
             "service_endpoints": routes.balancers,
             "guards": routes.guards,
             "routes": routes.http.routes,
@@ -56,17 +56,17 @@ class Worker:
         """Resume the checkpointed tasks and run new assignments, until cancelled."""
         async with TaskGroup() as group:
             self._group = group
-            for task in self._bench.local.load():
-                self._take_on(task)
+            for task in self._context.checkpoints.load():
+                self._start_runner(task)
                 if task.status.state >= TASK_STATE_ACCEPTED:
-                    self._bench.reporter.report(task.id, task.status)
-            self._bench.changed.set()
+                    self._context.reporter.report(task.id, task.status)
+            self._context.changed.set()
             await self._sweep()
 
     async def tasks_changed(self) -> list[Task]:
         """Wait until a task has changed since the last call, then return all tasks."""
-        await self._bench.changed.wait()
-        self._bench.changed.clear()
+        await self._context.changed.wait()
+        self._context.changed.clear()
         return self.tasks()
 
     def tasks(self) -> list[Task]:
@@ -84,27 +84,27 @@ class Worker:
 
     # --- input from the managers
 
-    def take_set(self, assigned: AssignmentSet) -> None:
+    def apply_set(self, assigned: AssignmentSet) -> None:
         """Replace all assignments with a full set."""
         self._version = assigned.version
-        for held in self._held.values():
-            held.clear()
-        self._routes.told = True
-        self._bench.gate.is_synced = True
-        self._routes.told_index = max(self._routes.told_index, assigned.routes_index)
-        tasks = self._take_items(assigned.items)
+        for objects in self._tables.values():
+            objects.clear()
+        self._routes.is_synced = True
+        self._context.gate.is_synced = True
+        self._routes.assigned_index = max(self._routes.assigned_index, assigned.routes_index)
+        tasks = self._apply_items(assigned.items)
         for task in tasks:
             status = self._runners[task.id].status
             if status.state > task.status.state:
-                self._bench.reporter.report(task.id, status)
+                self._context.reporter.report(task.id, status)
         assigned_ids = {task.id for task in tasks}
         for task_id, runner in self._runners.items():
             if task_id not in assigned_ids:
-                runner.forget()
-        self._bench.overlays.managers_told()
+                runner.unassign()
+        self._context.overlays.mark_synced()
         self._sweep_due.set()
 
-    def take_diff(self, diff: AssignmentDiff) -> None:
+    def apply_diff(self, diff: AssignmentDiff) -> None:
         """Apply an incremental change to the assignments.
 
         Raises:
@@ -116,25 +116,25 @@ class Worker:
                 f"but this node has version {self._version}"
             )
         self._version = diff.results_in
-        self._routes.told_index = max(self._routes.told_index, diff.routes_index)
-        networks = dict(self._held["networks"])
-        self._take_items(diff.changed)
+        self._routes.assigned_index = max(self._routes.assigned_index, diff.routes_index)
+        networks = dict(self._tables["networks"])
+        self._apply_items(diff.changed)
         for removal in diff.removed:
-            self._take_away(removal)
-        if networks != self._held["networks"]:
-            self._bench.overlays.refresh()
+            self._apply_removal(removal)
+        if networks != self._tables["networks"]:
+            self._context.overlays.refresh()
 
-    def take_left(self, task_ids: Iterable[str]) -> None:
+    def mark_unrouted(self, task_ids: Iterable[str]) -> None:
         """Record that no node routes new traffic to these tasks."""
         for task_id in task_ids:
             if task_id in self._runners:
-                self._runners[task_id].leave()
+                self._runners[task_id].mark_unrouted()
 
-    def take_live_nodes(self, node_ids: Collection[str]) -> None:
+    def set_live_nodes(self, node_ids: Collection[str]) -> None:
         """Record which nodes gossip considers alive."""
-        self._bench.gate.live_nodes = node_ids
+        self._context.gate.live_nodes = node_ids
 
-    def _take_items(self, items: Iterable[Assignment]) -> list[Task]:
+    def _apply_items(self, items: Iterable[Assignment]) -> list[Task]:
         """Store the assignments. Tasks come last, because they depend on the other objects."""
         tasks = []
         for item in items:
@@ -142,9 +142,9 @@ class Worker:
             if kind == "task":
                 tasks.append(item.task)
             elif kind is not None:
-                row = getattr(item, kind)
-                table = kind if kind in self._held else f"{kind}s"
-                self._held[table][row.id] = row
+                value = getattr(item, kind)
+                table = kind if kind in self._tables else f"{kind}s"
+                self._tables[table][value.id] = value
         self._routes.refresh()
         self._volumes.refresh()
         self.files_due.set()
@@ -152,36 +152,36 @@ class Worker:
             if task.id in self._runners:
                 self._runners[task.id].assign(task)
             else:
-                self._take_on(task)
+                self._start_runner(task)
         for runner in self._runners.values():
             if runner.status.state < TASK_STATE_READY:
-                runner.look_again()
+                runner.wake()
         return tasks
 
-    def _take_away(self, removal: AssignmentRemoval) -> None:
+    def _apply_removal(self, removal: AssignmentRemoval) -> None:
         if removal.table == "tasks":
             if removal.id in self._runners:
-                self._runners[removal.id].forget()
-        elif removal.table in self._held:
-            self._held[removal.table].pop(removal.id, None)
+                self._runners[removal.id].unassign()
+        elif removal.table in self._tables:
+            self._tables[removal.table].pop(removal.id, None)
             self._routes.refresh()
         else:
             log.warning("unknown_removal_table", table=removal.table)
 
     # --- execution
 
-    def _take_on(self, task: Task) -> None:
+    def _start_runner(self, task: Task) -> None:
         assert self._group is not None, "assignments arrive only while the worker runs"
-        self._bench.overlays.join(task)
-        runner = TaskRunner(task, self._bench)
-        self._runners[task.id] = self._bench.gate.tasks[task.id] = runner
+        self._context.overlays.add_task(task)
+        runner = TaskRunner(task, self._context)
+        self._runners[task.id] = self._context.gate.tasks[task.id] = runner
         self._group.create_task(self._run(task.id, runner), name=f"task {task.id}")
 
     async def _run(self, task_id: str, runner: TaskRunner) -> None:
         await runner.run()
-        del self._runners[task_id], self._bench.gate.tasks[task_id]
-        self._bench.overlays.leave(task_id)
-        self._bench.changed.set()
+        del self._runners[task_id], self._context.gate.tasks[task_id]
+        self._context.overlays.remove_task(task_id)
+        self._context.changed.set()
 
     async def _sweep(self) -> None:
         """After each full set, remove this node's containers that belong to no assigned task."""
@@ -196,17 +196,21 @@ class Worker:
     async def _remove_orphans(self) -> None:
         """Begin to remove each one separately, so that a long grace period delays no other."""
         assert self._group is not None, "the sweep runs while the worker does"
-        for task_id, containers in by_task(await self._bench.runtime.containers()).items():
+        for task_id, containers in by_task(await self._context.runtime.containers()).items():
             if task_id not in self._runners and task_id not in self._orphans:
                 self._orphans.add(task_id)
                 self._group.create_task(self._remove_orphan(task_id, containers))
 
     async def _remove_orphan(self, task_id: str, containers: list[Container]) -> None:
-        bench = self._bench
-        log.warning("orphan_removed", task=task_id, running=any(one.running for one in containers))
+        context = self._context
+        log.warning(
+            "orphan_removed",
+            task=task_id,
+            running=any(container.running for container in containers),
+        )
         try:
-            await stop_task(bench.runtime, bench.clock, bench.host, containers)
-            await bench.runtime.remove(task_id)
+            await stop_task(context.runtime, context.clock, context.host, containers)
+            await context.runtime.remove(task_id)
         except (SwarmPyError, OSError) as error:
             await self._sweep_later(error)
         finally:
@@ -214,5 +218,5 @@ class Worker:
 
     async def _sweep_later(self, error: Exception) -> None:
         log.warning("sweep_postponed", error=str(error))
-        await self._bench.clock.sleep(SWEEP_RETRY_S)
+        await self._context.clock.sleep(SWEEP_RETRY_S)
         self._sweep_due.set()

@@ -8,17 +8,19 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import Format, FormatOption, one_of, with_flags
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.flags.base import Format, FormatOption, parse_choice, with_flags
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.serialize import plain, word
+from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.auth.audit import LIMIT_DEFAULT, LIMIT_MAX
 from swarmpy.pb.audit_pb2 import AuditEntry, AuditOutcome, AuditQuery
 
-app = verb()
+app = command_app()
 
-OUTCOMES = {word(AuditOutcome.DESCRIPTOR, value): value for value in AuditOutcome.values()}
+OUTCOMES = {
+    enum_value_name(AuditOutcome.DESCRIPTOR, value): value for value in AuditOutcome.values()
+}
 OBJECTS_SHOWN = 3
 
 
@@ -64,12 +66,12 @@ def _objects(entry: AuditEntry) -> str:
 
 
 _COLUMNS: Columns[AuditEntry] = {
-    "TIME": lambda entry: time.moment(entry.at_ms),
+    "TIME": lambda entry: time.format_timestamp(entry.at_ms),
     "USER": _user,
     "SOURCE": lambda entry: entry.source,
     "VERB": lambda entry: entry.verb + (" (dry run)" if entry.dry_run else ""),
     "OBJECT": _objects,
-    "OUTCOME": lambda entry: word(AuditOutcome.DESCRIPTOR, entry.outcome),
+    "OUTCOME": lambda entry: enum_value_name(AuditOutcome.DESCRIPTOR, entry.outcome),
     "MESSAGE": lambda entry: entry.error,
 }
 
@@ -85,7 +87,7 @@ def audit(flags: AuditFlags) -> None:
         source=flags.source,
         verb=flags.verb,
         object=flags.object,
-        outcome=one_of(OUTCOMES, flags.outcome, "--outcome") if flags.outcome else None,
+        outcome=parse_choice(OUTCOMES, flags.outcome, "--outcome") if flags.outcome else None,
         limit=flags.limit,
     )
     with SyncClient.connect() as client:

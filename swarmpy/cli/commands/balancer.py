@@ -13,8 +13,8 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
 from swarmpy.cli.flags.parse import attachment, pairs
-from swarmpy.cli.flags.ports import suffix
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.flags.ports import protocol_suffix
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.protocol import PROTOCOLS, TCP
@@ -27,7 +27,7 @@ from swarmpy.pb.specs_pb2 import (
     TaskWeight,
 )
 
-app = noun(
+app = group_app(
     "Manage load balancers.\n\nA load balancer provides one DNS name and "
     "virtual IP for all ready tasks that match a label selector."
 )
@@ -39,10 +39,10 @@ _PORT = re.compile(
 _WEIGHT = re.compile(r"([^=]+)=(.*):(\d{1,9})")
 AFFINITY_S = 10_800
 """The Kubernetes default for the session affinity timeout."""
-_NAMED = Annotated[str, typer.Argument(metavar="BALANCER")]
+BalancerArgument = Annotated[str, typer.Argument(metavar="BALANCER")]
 
 
-def _port(text: str) -> BalancedPort:
+def _parse_port(text: str) -> BalancedPort:
     """Parse `[PUBLISHED@]PORT[:TARGET][/udp|/sctp]`; TARGET is a port number or name."""
     match = _PORT.fullmatch(text)
     if match is None:
@@ -60,7 +60,7 @@ def _port(text: str) -> BalancedPort:
     )
 
 
-def _weight(text: str) -> TaskWeight:
+def _parse_weight(text: str) -> TaskWeight:
     """Parse `LABEL=VALUE:WEIGHT`."""
     match = _WEIGHT.fullmatch(text)
     if match is None:
@@ -68,14 +68,14 @@ def _weight(text: str) -> TaskWeight:
     return TaskWeight(label=match[1], value=match[2], weight=int(match[3]))
 
 
-def port_text(ports: Iterable[BalancedPort]) -> str:
+def format_ports(ports: Iterable[BalancedPort]) -> str:
     """Format ports in the syntax of --port: `8080@80:http, 53/udp`."""
     return ", ".join(
-        (f"{one.published}@" if one.published else "")
-        + str(one.port)
-        + (f":{one.target_name or one.target}" if one.target_name or one.target else "")
-        + suffix(one.protocol)
-        for one in ports
+        (f"{port.published}@" if port.published else "")
+        + str(port.port)
+        + (f":{port.target_name or port.target}" if port.target_name or port.target else "")
+        + protocol_suffix(port.protocol)
+        for port in ports
     )
 
 
@@ -86,7 +86,7 @@ _COLUMNS: Columns[LoadBalancerSummary] = {
         f"{key}={value}" for key, value in sorted(row.load_balancer.spec.selector.items())
     ),
     "TASKS": lambda row: str(row.tasks_ready),
-    "PORTS": lambda row: port_text(row.load_balancer.ports),
+    "PORTS": lambda row: format_ports(row.load_balancer.ports),
     "AGE": lambda row: time.age(row.load_balancer.created_at_ms),
     "MESSAGE": lambda row: row.trouble,
 }
@@ -183,9 +183,9 @@ def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: Balancer
         name=name,
         labels=pairs(flags.label),
         selector=pairs(flags.selector),
-        ports=[_port(text) for text in flags.port],
+        ports=[_parse_port(text) for text in flags.port],
         networks=[attachment(text) for text in flags.network],
-        weights=[_weight(text) for text in flags.weight],
+        weights=[_parse_weight(text) for text in flags.weight],
         unready=flags.unready,
         external_name=flags.external_name,
         external_addresses=flags.external_address,
@@ -197,25 +197,26 @@ def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: Balancer
     if flags.dns:
         spec.mode = ENDPOINT_MODE_DNS
     with SyncClient.connect() as client:
-        render.say(client.create_load_balancer(spec).id)
+        render.echo(client.create_load_balancer(spec).id)
 
 
 @app.command("select")
 def select(
-    balancer: _NAMED, selector: Annotated[list[str], typer.Argument(metavar="LABEL=VALUE...")]
+    balancer: BalancerArgument,
+    selector: Annotated[list[str], typer.Argument(metavar="LABEL=VALUE...")],
 ) -> None:
     """Replace the selector of a load balancer.
 
     Use this to switch a blue-green deployment. Established connections are not interrupted.
     """
-    with _changed(balancer) as spec:
+    with _edit_spec(balancer) as spec:
         spec.ClearField("selector")
         spec.selector.update(pairs(selector))
 
 
 @app.command("weigh")
 def weigh(
-    balancer: _NAMED,
+    balancer: BalancerArgument,
     weights: Annotated[list[str] | None, typer.Argument(metavar="[LABEL=VALUE:WEIGHT...]")] = None,
 ) -> None:
     """Set the traffic weights of a load balancer.
@@ -224,20 +225,23 @@ def weigh(
     have weight 1. Without arguments, the weights are cleared. Established connections are not
     interrupted.
     """
-    with _changed(balancer) as spec:
+    with _edit_spec(balancer) as spec:
         spec.ClearField("weights")
-        spec.weights.extend(map(_weight, weights or []))
+        spec.weights.extend(map(_parse_weight, weights or []))
 
 
 @contextlib.contextmanager
-def _changed(balancer: str) -> Iterator[LoadBalancerSpec]:
+def _edit_spec(reference: str) -> Iterator[LoadBalancerSpec]:
     """Yield a load balancer's spec to edit, then update it and print its ready task count."""
     with SyncClient.connect() as client:
-        row = client.load_balancer(balancer).load_balancer
-        yield row.spec
-        client.update_load_balancer(row.spec, version=row.version)
-        now = client.load_balancer(row.id)
-    render.say(f"{row.spec.name}: {now.tasks_ready} tasks" + (now.trouble and f"; {now.trouble}"))
+        current = client.load_balancer(reference).load_balancer
+        yield current.spec
+        client.update_load_balancer(current.spec, version=current.version)
+        updated = client.load_balancer(current.id)
+    render.echo(
+        f"{current.spec.name}: {updated.tasks_ready} tasks"
+        + (updated.trouble and f"; {updated.trouble}")
+    )
 
 
 @app.command("ls")
@@ -251,7 +255,7 @@ def ls(flags: ListFlags) -> None:
 
 @app.command("inspect")
 @with_flags
-def inspect(balancer: _NAMED, flags: InspectFlags) -> None:
+def inspect(balancer: BalancerArgument, flags: InspectFlags) -> None:
     """Display detailed information on a load balancer."""
     with SyncClient.connect() as client:
         render.inspect(client.load_balancer(balancer), flags.output)
@@ -263,4 +267,4 @@ def rm(balancers: Annotated[list[str], typer.Argument(metavar="BALANCER...")]) -
     with SyncClient.connect() as client:
         for balancer in balancers:
             client.remove_load_balancer(balancer)
-            render.say(balancer)
+            render.echo(balancer)

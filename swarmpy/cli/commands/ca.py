@@ -8,7 +8,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.parse import duration_s
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.core.auth.ca_rotation import pending_nodes, trusted_roots
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import TimedOut, Unavailable
@@ -22,7 +22,7 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 
-app = verb()
+app = command_app()
 
 POLL_S = 0.5
 NAMES_MAX = 10

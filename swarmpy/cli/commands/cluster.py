@@ -9,16 +9,16 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import InspectFlags, Texts, many, none, with_flags
+from swarmpy.cli.flags.base import InspectFlags, StringList, empty_list, repeatable, with_flags
 from swarmpy.cli.flags.cluster import ClusterFlags
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.local import unlock_key
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import plain
 from swarmpy.core.auth.pod_security import LEVELS, enforces_pod_security
 from swarmpy.errors import InvalidInput
 
-app = noun("Manage swarm settings.")
+app = group_app("Manage swarm settings.")
 
 
 @app.command("inspect")
@@ -56,13 +56,15 @@ class UpdateFlags(ClusterFlags):
         ),
     ] = 1
     share_host: Annotated[
-        Texts,
-        many(
+        StringList,
+        repeatable(
             "HOST",
             "Allow every namespace to route this host; '*' stands for routes without a host.",
         ),
-    ] = none()
-    unshare_host: Annotated[Texts, many("HOST", "Stop sharing this host.")] = none()
+    ] = empty_list()
+    unshare_host: Annotated[StringList, repeatable("HOST", "Stop sharing this host.")] = (
+        empty_list()
+    )
     default_pod_security: Annotated[
         str,
         typer.Option(
@@ -94,9 +96,9 @@ def update(flags: UpdateFlags) -> None:
                 settings.shared_hosts.extend(shown["shared_hosts"] or [""])
             client.update_cluster(settings)
             for name in changes:
-                render.say(f"✔ {name}: {json.dumps(shown[name])}")
+                render.echo(f"✔ {name}: {json.dumps(shown[name])}")
         if flags.default_pod_security:
-            _warn_of_old_managers(client)
+            _warn_about_old_managers(client)
         if flags.autolock is not None:
             _set_autolock(client, autolock=flags.autolock)
 
@@ -115,7 +117,7 @@ def _shared_hosts(client: SyncClient, flags: UpdateFlags) -> list[str]:
     return sorted(hosts.difference(map(str.lower, flags.unshare_host)))
 
 
-def _warn_of_old_managers(client: SyncClient) -> None:
+def _warn_about_old_managers(client: SyncClient) -> None:
     for node in client.nodes().nodes:
         if node.HasField("manager") and not enforces_pod_security(node):
             render.warn(
@@ -128,12 +130,12 @@ def _set_autolock(client: SyncClient, *, autolock: bool) -> None:
     key = client.unlock_key()
     if not autolock:
         client.update_cluster(autolock=False)
-        render.say("✔ autolock is off: managers restart without an unlock key")
+        render.echo("✔ autolock is off: managers restart without an unlock key")
         return
     if key:
-        render.say("autolock is already on")
+        render.echo("autolock is already on")
     else:
         with unlock_key.new_key() as key:
             client.update_cluster(autolock=True, unlock_key=key)
-        render.say("✔ autolock is on")
+        render.echo("✔ autolock is on")
     unlock_key.show(key)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from swarmpy import SyncClient
 from swarmpy.cli.config_secret import FileResource, add_commands
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.core.model.file_versions import sizes
 from swarmpy.pb.objects_pb2 import Config
 
-app = noun("Manage configs.\n\nCONFIG is an ID, a unique ID prefix or a name.")
+app = group_app("Manage configs.\n\nCONFIG is an ID, a unique ID prefix or a name.")
 
 add_commands(
     app,

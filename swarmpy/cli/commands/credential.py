@@ -11,14 +11,14 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, with_flags
-from swarmpy.cli.flags.parse import read_given
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.flags.parse import read_input_file
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import AccountCredential
 
-app = noun("Manage account credentials.\n\nCreate one with swarmpy kubectl create token.")
+app = group_app("Manage account credentials.\n\nCreate one with swarmpy kubectl create token.")
 
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
 _IN_KUBECONFIG = re.compile(rb"client-certificate-data\W+([A-Za-z0-9+/]+)")
@@ -73,12 +73,12 @@ def revoke(
         revoked = client.revoke_credential(
             "" if is_file else credential, account=account, certificate_pem=pem
         )
-    render.say(revoked.credential.id)
+    render.echo(revoked.credential.id)
 
 
 def _certificate_in(file: str) -> bytes:
     """Return the client certificate in a file. Its private key is never sent."""
-    data = read_given(file)
+    data = read_input_file(file)
     embedded = _IN_KUBECONFIG.findall(data)
     if len(embedded) > 1:
         raise InvalidInput(

@@ -8,14 +8,14 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.service import name_of
-from swarmpy.cli.flags.base import ADDS, InspectFlags, ListFlags, WaitFlags, with_flags
+from swarmpy.cli.commands.service import default_service_name
+from swarmpy.cli.flags.base import ACCEPT_ADD_SUFFIX, InspectFlags, ListFlags, WaitFlags, with_flags
 from swarmpy.cli.flags.cron import CreateFlags, UpdateFlags, apply_cron_flags
 from swarmpy.cli.flags.service_spec import apply_change, apply_flags
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.progress import wait
-from swarmpy.cli.output.serialize import word
+from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.table import Columns
 from swarmpy.pb.control_pb2 import CronJobSummary
 from swarmpy.pb.objects_pb2 import JobState, Service
@@ -27,7 +27,7 @@ from swarmpy.pb.specs_pb2 import (
     TaskSpec,
 )
 
-app = noun("Manage cron jobs.\n\nCRONJOB is an ID, a unique ID prefix or a name.")
+app = group_app("Manage cron jobs.\n\nCRONJOB is an ID, a unique ID prefix or a name.")
 
 CronJobArgument = Annotated[str, typer.Argument(metavar="CRONJOB")]
 
@@ -55,14 +55,14 @@ def create(
         replicated_job=ReplicatedJobMode(completions=1), task=TaskSpec(containers=[container])
     )
     apply_flags(job, flags)
-    spec = CronJobSpec(name=name or name_of(image), schedule=schedule, job=job)
+    spec = CronJobSpec(name=name or default_service_name(image), schedule=schedule, job=job)
     apply_cron_flags(spec, flags)
     with SyncClient.connect() as client:
         cron_job = client.create_cron_job(spec)
-        render.say(f"{cron_job.id} {cron_job.spec.name}")
+        render.echo(f"{cron_job.id} {cron_job.spec.name}")
 
 
-@app.command("update", context_settings=ADDS)
+@app.command("update", context_settings=ACCEPT_ADD_SUFFIX)
 @with_flags
 def update(cron_job: CronJobArgument, flags: UpdateFlags) -> None:
     """Update a cron job. Runs that have already started are not affected."""
@@ -72,10 +72,10 @@ def update(cron_job: CronJobArgument, flags: UpdateFlags) -> None:
         apply_cron_flags(spec, flags)
         apply_change(spec.job, flags)
 
-    _change(cron_job, change)
+    _update_spec(cron_job, change)
 
 
-def _next(row: CronJobSummary) -> str:
+def _next_run(row: CronJobSummary) -> str:
     if row.cron_job.removing:
         return "removing"
     return f"in {time.remaining(row.next_ms)}" if row.next_ms else "suspended"
@@ -87,9 +87,9 @@ _COLUMNS: Columns[CronJobSummary] = {
     "SCHEDULE": lambda row: row.cron_job.spec.schedule,
     "ZONE": lambda row: row.cron_job.spec.time_zone or "UTC",
     "LAST": lambda row: time.age(row.cron_job.last_scheduled_at_ms),
-    "NEXT": _next,
+    "NEXT": _next_run,
     "ACTIVE": lambda row: str(row.active),
-    "IMAGE": lambda row: ", ".join(one.image for one in row.cron_job.spec.job.task.containers),
+    "IMAGE": lambda row: ", ".join(item.image for item in row.cron_job.spec.job.task.containers),
 }
 
 
@@ -99,7 +99,7 @@ def ls(flags: ListFlags) -> None:
     """List cron jobs."""
     with SyncClient.connect() as client:
         cron_jobs = client.cron_jobs()
-    render.listing(cron_jobs, _COLUMNS, lambda one: one.cron_job.id, flags)
+    render.listing(cron_jobs, _COLUMNS, lambda summary: summary.cron_job.id, flags)
 
 
 @app.command("inspect")
@@ -113,21 +113,23 @@ def inspect(cron_job: CronJobArgument, flags: InspectFlags) -> None:
 def _state(run: Service) -> str:
     if run.removing:
         return "removing"
-    return word(JobState.DESCRIPTOR, run.job.state) if run.job.state else "waiting"
+    return enum_value_name(JobState.DESCRIPTOR, run.job.state) if run.job.state else "waiting"
 
 
-def _took(run: Service) -> str:
+def _duration(run: Service) -> str:
     if not run.job.ended_at_ms:
         return ""
-    return time.span((run.job.ended_at_ms - run.job.started_at_ms) / 1000)
+    return time.format_duration((run.job.ended_at_ms - run.job.started_at_ms) / 1000)
 
 
 _RUN_COLUMNS: Columns[Service] = {
     "NAME": lambda row: row.spec.name,
-    "SCHEDULED": lambda row: time.moment(row.scheduled_at_ms) if row.scheduled_at_ms else "manual",
+    "SCHEDULED": lambda row: (
+        time.format_timestamp(row.scheduled_at_ms) if row.scheduled_at_ms else "manual"
+    ),
     "STATE": _state,
     "STARTED": lambda row: time.age(row.job.started_at_ms),
-    "DURATION": _took,
+    "DURATION": _duration,
     "MESSAGE": lambda row: row.job.message,
 }
 
@@ -147,20 +149,20 @@ def run(cron_job: CronJobArgument, flags: WaitFlags) -> None:
     """Run a cron job now and wait for it to complete."""
     with SyncClient.connect() as client:
         started = client.run_cron_job(cron_job)
-        render.say(f"{started.id} {started.spec.name}")
+        render.echo(f"{started.id} {started.spec.name}")
         wait(client, started, flags)
 
 
 @app.command("suspend")
 def suspend(cron_job: CronJobArgument) -> None:
     """Suspend a cron job. Active runs continue."""
-    _change(cron_job, lambda spec: setattr(spec, "suspend", True))
+    _update_spec(cron_job, lambda spec: setattr(spec, "suspend", True))
 
 
 @app.command("resume")
 def resume(cron_job: CronJobArgument) -> None:
     """Resume a cron job from its next scheduled time."""
-    _change(cron_job, lambda spec: setattr(spec, "suspend", False))
+    _update_spec(cron_job, lambda spec: setattr(spec, "suspend", False))
 
 
 @app.command("rm")
@@ -169,14 +171,14 @@ def rm(cron_jobs: Annotated[list[str], typer.Argument(metavar="CRONJOB...")]) ->
     with SyncClient.connect() as client:
         for cron_job in cron_jobs:
             client.remove_cron_job(cron_job)
-            render.say(cron_job)
+            render.echo(cron_job)
 
 
-def _change(reference: str, change: Callable[[CronJobSpec], None]) -> None:
+def _update_spec(reference: str, change: Callable[[CronJobSpec], None]) -> None:
     with SyncClient.connect() as client:
         found = client.cron_job(reference).summary.cron_job
         spec = CronJobSpec()
         spec.CopyFrom(found.spec)
         change(spec)
         client.update_cron_job(found.id, spec, version=found.version)
-        render.say(found.spec.name)
+        render.echo(found.spec.name)

@@ -8,18 +8,18 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import Format, FormatOption
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.serialize import plain, word
+from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.model.events import concerns
+from swarmpy.core.model.events import event_matches
 from swarmpy.pb.objects_pb2 import Event, EventLevel
 
-app = verb()
+app = command_app()
 
 _COLUMNS: Columns[Event] = {
-    "TIME": lambda event: time.moment(event.created_at_ms),
-    "LEVEL": lambda event: word(EventLevel.DESCRIPTOR, event.level),
+    "TIME": lambda event: time.format_timestamp(event.created_at_ms),
+    "LEVEL": lambda event: enum_value_name(EventLevel.DESCRIPTOR, event.level),
     "OBJECT": lambda event: f"{event.kind} {event.object_name or event.object_id}",
     "REASON": lambda event: event.reason,
     "MESSAGE": lambda event: event.message,
@@ -50,10 +50,10 @@ def events(
 def _follow(client: SyncClient, ref: str, seen: set[str], output: Format) -> None:
     for changes in client.watch(["events"]):
         for row in changes.rows:
-            if isinstance(row, Event) and row.id not in seen and concerns(row, ref):
+            if isinstance(row, Event) and row.id not in seen and event_matches(row, ref):
                 render.show_one(row, _COLUMNS, output, plain)
         if changes.resync:
             seen = {row.id for row in changes.rows}
         else:
-            seen.difference_update(gone.id for gone in changes.removed)
+            seen.difference_update(removed.id for removed in changes.removed)
             seen.update(row.id for row in changes.rows)

@@ -11,15 +11,15 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import Format, FormatOption, InspectFlags, ListFlags, with_flags
-from swarmpy.cli.flags.parse import pairs, read_given
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.flags.parse import pairs, read_input_file
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.events import task_name
-from swarmpy.core.routes.entry import weighted
-from swarmpy.core.routes.explain import in_words
-from swarmpy.core.routes.stats import sum_of
+from swarmpy.core.routes.entry import weighted_backends
+from swarmpy.core.routes.explain import describe_match
+from swarmpy.core.routes.stats import merge_reports
 from swarmpy.pb.control_pb2 import GetIngressResponse, RouteSummary, UrlExplanation
 from swarmpy.pb.http_pb2 import RouteSpec, UpstreamReport
 from swarmpy.pb.objects_pb2 import Task
@@ -27,88 +27,93 @@ from swarmpy.pb.specs_pb2 import AcmeSettings, ClusterSpec
 
 
 @dataclass(frozen=True, slots=True)
-class Rate:
+class TaskRate:
     """Request and failure rates of one task, summed over all ingress routers."""
 
     task: str
     requests_per_s: float
     failures_per_s: float
-    now: UpstreamReport
+    report: UpstreamReport
 
-    def plain(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """Return the values for JSON and YAML output."""
         return {
             "task": self.task,
             "requests_per_s": round(self.requests_per_s, 3),
             "failures_per_s": round(self.failures_per_s, 3),
-            **plain(self.now),
+            **plain(self.report),
         }
 
 
-def rates(before: GetIngressResponse, now: GetIngressResponse, interval_s: float) -> list[Rate]:
+def rates(before: GetIngressResponse, now: GetIngressResponse, interval_s: float) -> list[TaskRate]:
     """Return per-task rates between two samples, busiest first.
 
     A router's counters reset when it restarts, so negative differences are clamped to 0.
     """
     names = {task.id: task_name(task) for task in now.tasks}
     earlier = _by_id(before)
-    found = []
-    for upstream_id, one in _by_id(now).items():
+    result = []
+    for upstream_id, report in _by_id(now).items():
         old = earlier.get(upstream_id, UpstreamReport())
         task_id = upstream_id.partition(":")[0]
-        found.append(
-            Rate(
+        result.append(
+            TaskRate(
                 task=names.get(task_id, task_id),
-                requests_per_s=max(0, one.requests - old.requests) / interval_s,
-                failures_per_s=max(0, one.failures - old.failures) / interval_s,
-                now=one,
+                requests_per_s=max(0, report.requests - old.requests) / interval_s,
+                failures_per_s=max(0, report.failures - old.failures) / interval_s,
+                report=report,
             )
         )
-    return sorted(found, key=lambda rate: (-rate.requests_per_s, rate.task))
+    return sorted(result, key=lambda rate: (-rate.requests_per_s, rate.task))
 
 
-def _by_id(answer: GetIngressResponse) -> dict[str, UpstreamReport]:
-    whole = sum_of([node.report for node in answer.nodes])
-    return {one.upstream_id: one for one in whole.upstreams}
+def _by_id(response: GetIngressResponse) -> dict[str, UpstreamReport]:
+    total = merge_reports([node.report for node in response.nodes])
+    return {report.upstream_id: report for report in total.upstreams}
 
 
-app = noun(
+app = group_app(
     "Inspect HTTP routes and configure ACME.\n\nROUTE is an ID, a unique ID prefix or a name."
 )
 
 INTERVAL_S = 2.0
 
 
-def _asks(route: RouteSpec) -> str:
-    return "; ".join(map(in_words, route.matches)) or "everything"
+def _format_matches(route: RouteSpec) -> str:
+    return "; ".join(map(describe_match, route.matches)) or "everything"
 
 
-def _leads_to(route: RouteSpec) -> str:
+def _format_backends(route: RouteSpec) -> str:
     """Format a route's backends: `shop_web:80`, or `shop_web:80 90%, shop_next:80 10%`."""
-    shares = weighted(route.backends)
+    shares = weighted_backends(route.backends)
     total = sum(weight for _, weight in shares)
-    gets = [(one, f" {100 * weight / total:.3g}%" * (len(shares) > 1)) for one, weight in shares]
-    mirrors = [one for one in route.backends if one.mirror_percent]
-    gets += [(one, f" mirrors {one.mirror_percent}%") for one in mirrors]
-    return ", ".join(f"{one.service}:{one.port_name or one.port}{what}" for one, what in gets)
+    labelled = [
+        (backend, f" {100 * weight / total:.3g}%" * (len(shares) > 1)) for backend, weight in shares
+    ]
+    mirrors = [backend for backend in route.backends if backend.mirror_percent]
+    labelled += [(backend, f" mirrors {backend.mirror_percent}%") for backend in mirrors]
+    return ", ".join(
+        f"{backend.service}:{backend.port_name or backend.port}{share}"
+        for backend, share in labelled
+    )
 
 
 _COLUMNS: Columns[RouteSummary] = {
     "NAME": lambda row: row.route.spec.name,
-    "REQUESTS": lambda row: _asks(row.route.spec),
-    "SERVICE": lambda row: _leads_to(row.route.spec),
+    "REQUESTS": lambda row: _format_matches(row.route.spec),
+    "SERVICE": lambda row: _format_backends(row.route.spec),
     "TASKS": lambda row: str(row.tasks_ready),
     "TLS": lambda row: row.route.spec.tls.WhichOneof("certificate") or "",
     "AGE": lambda row: time.age(row.route.created_at_ms),
     "MESSAGE": lambda row: "; ".join(row.troubles),
 }
-_RATES: Columns[Rate] = {
+_RATE_COLUMNS: Columns[TaskRate] = {
     "TASK": lambda row: row.task,
     "REQUESTS/S": lambda row: f"{row.requests_per_s:.1f}",
     "FAILURES/S": lambda row: f"{row.failures_per_s:.1f}",
-    "IN FLIGHT": lambda row: str(row.now.in_flight),
-    "FIRST BYTE": lambda row: _milliseconds(row.now.latency_s),
-    "EJECTED": lambda row: row.now.ejected,
+    "IN FLIGHT": lambda row: str(row.report.in_flight),
+    "FIRST BYTE": lambda row: _milliseconds(row.report.latency_s),
+    "EJECTED": lambda row: row.report.ejected,
 }
 
 
@@ -128,7 +133,7 @@ def ls(
     """List routes in the order in which they are matched."""
     with SyncClient.connect() as client:
         routes = client.routes(stack=stack)
-    render.listing(routes, _COLUMNS, lambda one: one.route.id, flags)
+    render.listing(routes, _COLUMNS, lambda summary: summary.route.id, flags)
 
 
 @app.command("inspect")
@@ -150,14 +155,14 @@ def top(output: FormatOption = Format.TABLE) -> None:
         before = next(samples)
         if output is not Format.TABLE or not render.is_live():
             rows = rates(before, next(samples), INTERVAL_S)
-            render.show(rows, _RATES, output, lambda row: row.plain())
+            render.show(rows, _RATE_COLUMNS, output, lambda row: row.to_dict())
             return
-        with render.live_table(list(_RATES)) as update:
+        with render.live_table(list(_RATE_COLUMNS)) as update:
             for now in samples:
                 rows = rates(before, now, INTERVAL_S)
                 before = now
                 update(
-                    [[column(row) for column in _RATES.values()] for row in rows],
+                    [[column(row) for column in _RATE_COLUMNS.values()] for row in rows],
                     f"{len(now.nodes)} routers, {len(now.silent_ids)} not responding",
                 )
 
@@ -193,28 +198,28 @@ def explain(
 
 
 def _print(explanation: UrlExplanation) -> None:
-    render.say(explanation.summary)
+    render.echo(explanation.summary)
     if explanation.certificate:
-        render.say(f"certificate for {explanation.certificate}")
+        render.echo(f"certificate for {explanation.certificate}")
     for other in explanation.routes[1:]:
-        render.say(f"  {other.name} also matches, on {in_words(other.matches[0])}")
+        render.echo(f"  {other.name} also matches, on {describe_match(other.matches[0])}")
     if not explanation.routes:
         return
-    weights = {one.pool_id: one.weight for one in explanation.routes[0].shares}
+    weights = {item.pool_id: item.weight for item in explanation.routes[0].shares}
     names = _names(explanation.tasks)
-    reports = {one.upstream_id: one for one in explanation.upstreams}
+    reports = {item.upstream_id: item for item in explanation.upstreams}
     for pool in explanation.pools:
-        render.say(f"\n{pool.name} ({100 * weights[pool.id] / sum(weights.values()):.3g}%)")
+        render.echo(f"\n{pool.name} ({100 * weights[pool.id] / sum(weights.values()):.3g}%)")
         for upstream in pool.upstreams:
             name = names.get(upstream.task_id, upstream.task_id)
-            render.say(f"  {name}  {_standing(reports.get(upstream.id))}")
+            render.echo(f"  {name}  {_upstream_status(reports.get(upstream.id))}")
 
 
 def _names(tasks: Iterable[Task]) -> Mapping[str, str]:
     return {task.id: task_name(task) for task in tasks}
 
 
-def _standing(report: UpstreamReport | None) -> str:
+def _upstream_status(report: UpstreamReport | None) -> str:
     if report is None or not report.requests:
         return "no requests yet"
     if report.ejected:
@@ -243,8 +248,8 @@ def acme(
     """Configure the ACME issuer for routes with `tls: acme`."""
     settings = AcmeSettings(directory=directory, email=email)
     if ca_file is not None:
-        settings.ca_certificates_pem = read_given(str(ca_file))
+        settings.ca_certificates_pem = read_input_file(str(ca_file))
     with SyncClient.connect() as client:
         client.update_cluster(ClusterSpec(acme=settings))
-    whom = directory or "Let's Encrypt"
-    render.say(f"✔ certificates will be requested from {whom}")
+    issuer = directory or "Let's Encrypt"
+    render.echo(f"✔ certificates will be requested from {issuer}")

@@ -8,12 +8,12 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands import token
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 
 USES = 100
 TTL_S = 3600.0
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -30,7 +30,7 @@ def join_token(
     """
     if rotate and role in token.ROLES:
         with SyncClient.connect() as client:
-            for known in client.tokens():
-                if known.role == token.ROLES[role]:
-                    client.revoke_token(known.id)
+            for existing in client.tokens():
+                if existing.role == token.ROLES[role]:
+                    client.revoke_token(existing.id)
     token.create(role, TTL_S, USES, quiet)

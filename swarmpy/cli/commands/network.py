@@ -13,15 +13,21 @@ from swarmpy import SyncClient
 from swarmpy.cli.diagnose.network_doctor import doctor
 from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
 from swarmpy.cli.flags.parse import pairs
-from swarmpy.cli.lazy import noun
-from swarmpy.cli.local.socket import node_id_here
+from swarmpy.cli.lazy import group_app
+from swarmpy.cli.local.socket import local_node_id
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.events import task_name
 from swarmpy.core.network.dual_stack import DualStack
-from swarmpy.core.network.host_subnets import clashes
-from swarmpy.core.network.overlay import MTU_OPTION, OVERLAY, attachment, is_encrypted, is_the_same
+from swarmpy.core.network.host_subnets import subnet_conflicts
+from swarmpy.core.network.overlay import (
+    MTU_OPTION,
+    OVERLAY,
+    attachment,
+    is_encrypted,
+    is_same_attachment,
+)
 from swarmpy.errors import AlreadyExists, InvalidInput, NotFound
 from swarmpy.pb.control_pb2 import TaskUse
 from swarmpy.pb.objects_pb2 import Network
@@ -34,18 +40,18 @@ def top(flags: ListFlags) -> None:
     with SyncClient.connect() as client:
         tasks = {task.id: task for task in client.tasks()}
         hosts = {node.id: node.description.hostname for node in client.nodes().nodes}
-        uses = [use for use in client.measure_tasks() if use.task_id in tasks]
+        usages = [usage for usage in client.measure_tasks() if usage.task_id in tasks]
     columns: Columns[TaskUse] = {
-        "TASK": lambda use: task_name(tasks[use.task_id]),
-        "NODE": lambda use: hosts.get(tasks[use.task_id].node_id, ""),
-        "RECEIVED/S": lambda use: decimal(round(use.received_bytes_per_s)),
-        "SENT/S": lambda use: decimal(round(use.sent_bytes_per_s)),
+        "TASK": lambda usage: task_name(tasks[usage.task_id]),
+        "NODE": lambda usage: hosts.get(tasks[usage.task_id].node_id, ""),
+        "RECEIVED/S": lambda usage: decimal(round(usage.received_bytes_per_s)),
+        "SENT/S": lambda usage: decimal(round(usage.sent_bytes_per_s)),
     }
-    uses.sort(key=lambda use: -use.received_bytes_per_s - use.sent_bytes_per_s)
-    render.listing(uses, columns, lambda use: use.task_id, flags)
+    usages.sort(key=lambda usage: -usage.received_bytes_per_s - usage.sent_bytes_per_s)
+    render.listing(usages, columns, lambda usage: usage.task_id, flags)
 
 
-app = noun(
+app = group_app(
     "Manage networks and check connectivity between nodes.\n\nNETWORK is an "
     "ID, a unique ID prefix or a name."
 )
@@ -120,13 +126,13 @@ def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: NetworkF
         attachable=flags.attachable,
         labels=pairs(flags.label),
     )
-    _read_subnets(flags.subnet, spec)
-    _read_options(flags.opt, spec)
+    _apply_subnets(flags.subnet, spec)
+    _apply_options(flags.opt, spec)
     with SyncClient.connect() as client:
-        render.say(client.create_network(spec).id)
+        render.echo(client.create_network(spec).id)
 
 
-def _read_subnets(subnets: Sequence[str], spec: NetworkSpec) -> None:
+def _apply_subnets(subnets: Sequence[str], spec: NetworkSpec) -> None:
     for subnet in subnets:
         name = "ipv6_subnet" if ":" in subnet else "subnet"
         if getattr(spec, name):
@@ -137,7 +143,7 @@ def _read_subnets(subnets: Sequence[str], spec: NetworkSpec) -> None:
         setattr(spec, name, subnet)
 
 
-def _read_options(options: Sequence[str], spec: NetworkSpec) -> None:
+def _apply_options(options: Sequence[str], spec: NetworkSpec) -> None:
     for text in options:
         key, _, value = text.partition("=")
         if key in {"mtu", MTU_OPTION} and value.isdigit():
@@ -178,17 +184,17 @@ def inspect(
         {
             "task": task.id,
             "service": task.service_name,
-            "address": held.address.partition("/")[0],
-            **_ipv6(row, held.address.partition("/")[0]),
+            "address": assigned.address.partition("/")[0],
+            **_ipv6(row, assigned.address.partition("/")[0]),
             "node": nodes[task.node_id].hostname,
             "encryption": nodes[task.node_id].encryption if is_encrypted(row.spec) else "",
         }
         for task in tasks
-        for held in task.addresses
-        if held.network_id == row.id and task.node_id in nodes
+        for assigned in task.addresses
+        if assigned.network_id == row.id and task.node_id in nodes
     ]
-    shown = plain(row) | {"attached": attached, "clashes": clashes([row], found)}
-    render.inspect(shown, flags.output)
+    details = plain(row) | {"attached": attached, "clashes": subnet_conflicts([row], found)}
+    render.inspect(details, flags.output)
 
 
 def _ipv6(network: Network, address: str) -> dict[str, str]:
@@ -221,19 +227,19 @@ def attach(
     Prints the value to pass to docker run --network. Repeating the command prints the same value.
     Remove the attachment with `swarmpy service rm NAME`.
     """
-    where = node or node_id_here()
-    if not where:
+    node_ref = node or local_node_id()
+    if not node_ref:
         raise InvalidInput("this host is not a swarm node", remedy="specify a node with --node")
     with SyncClient.connect() as client:
-        wanted = attachment(name, _find(client.networks(), network).spec, client.node(where).id)
+        spec = attachment(name, _find(client.networks(), network).spec, client.node(node_ref).id)
         try:
-            client.create_service(wanted)
+            client.create_service(spec)
         except AlreadyExists:
-            if not is_the_same(client.service(name).spec, wanted):
+            if not is_same_attachment(client.service(name).spec, spec):
                 raise
         client.wait_done(service=name)
-        task = max(client.tasks(service=name), key=lambda one: one.created_at_ms)
-    render.say(f"container:{task.status.container_id}")
+        task = max(client.tasks(service=name), key=lambda item: item.created_at_ms)
+    render.echo(f"container:{task.status.container_id}")
 
 
 @app.command("rm")
@@ -242,7 +248,7 @@ def rm(networks: Annotated[list[str], typer.Argument(metavar="NETWORK...")]) -> 
     with SyncClient.connect() as client:
         for network in networks:
             client.remove_network(network)
-            render.say(network)
+            render.echo(network)
 
 
 app.command("doctor")(doctor)

@@ -10,21 +10,21 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.commands.token import ROLES
 from swarmpy.cli.flags.base import (
-    ADDS,
+    ACCEPT_ADD_SUFFIX,
     InspectFlags,
     ListFlags,
-    Texts,
-    many,
-    none,
-    one_of,
+    StringList,
+    empty_list,
+    parse_choice,
+    repeatable,
     with_flags,
 )
 from swarmpy.cli.flags.parse import duration_s, pairs, taint
-from swarmpy.cli.lazy import noun
-from swarmpy.cli.local.socket import node_id_here
+from swarmpy.cli.lazy import group_app
+from swarmpy.cli.local.socket import local_node_id
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.prompts import ask_about_local_data
-from swarmpy.cli.output.serialize import plain, word
+from swarmpy.cli.output.prompts import confirm_drain
+from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
@@ -45,7 +45,7 @@ from swarmpy.pb.types_pb2 import (
     NodeState,
 )
 
-app = noun("Manage nodes.\n\nNODE is an ID, a unique ID prefix or a hostname.")
+app = group_app("Manage nodes.\n\nNODE is an ID, a unique ID prefix or a hostname.")
 
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE")]
 NodesArgument = Annotated[list[str], typer.Argument(metavar="NODE...")]
@@ -59,29 +59,29 @@ AVAILABILITIES = {
 @dataclass(frozen=True, slots=True)
 class _Row:
     node: Node
-    leads: bool
+    is_leader: bool
     reachable: bool
-    is_here: bool
+    is_local: bool
     gossip: NodeGossip | None
 
     @property
-    def heard(self) -> str:
+    def gossip_state(self) -> str:
         """The node's gossip state and its age, for example "alive 12m"."""
         if self.gossip is None:
             return ""
-        state = word(GossipState.DESCRIPTOR, self.gossip.state)
-        return f"{state} {time.span(self.gossip.age_s)}"
+        state = enum_value_name(GossipState.DESCRIPTOR, self.gossip.state)
+        return f"{state} {time.format_duration(self.gossip.age_s)}"
 
     @property
     def availability(self) -> str:
         if self.node.in_maintenance:
             return "maintenance"
-        return word(Availability.DESCRIPTOR, self.node.spec.availability)
+        return enum_value_name(Availability.DESCRIPTOR, self.node.spec.availability)
 
     @property
     def role(self) -> str:
-        role = word(NodeRole.DESCRIPTOR, self.node.role)
-        if self.leads:
+        role = enum_value_name(NodeRole.DESCRIPTOR, self.node.role)
+        if self.is_leader:
             return f"{role} (leader)"
         if self.node.HasField("manager") and not self.reachable:
             return f"{role} (unreachable)"
@@ -89,10 +89,10 @@ class _Row:
 
 
 _COLUMNS: Columns[_Row] = {
-    "ID": lambda row: row.node.id + (" *" if row.is_here else ""),
+    "ID": lambda row: row.node.id + (" *" if row.is_local else ""),
     "HOSTNAME": lambda row: row.node.description.hostname,
     "STATE": lambda row: _state(row.node),
-    "GOSSIP": lambda row: row.heard,
+    "GOSSIP": lambda row: row.gossip_state,
     "AVAILABILITY": lambda row: row.availability,
     "ROLE": lambda row: row.role,
     "ADDRESS": lambda row: row.node.status.address,
@@ -102,7 +102,7 @@ _COLUMNS: Columns[_Row] = {
 
 
 def _state(node: Node) -> str:
-    state = word(NodeState.DESCRIPTOR, node.status.state)
+    state = enum_value_name(NodeState.DESCRIPTOR, node.status.state)
     if is_incompatible(node):
         return f"{state} (incompatible version)"
     if node.status.engine_silence:
@@ -115,26 +115,26 @@ def _state(node: Node) -> str:
 def ls(flags: ListFlags) -> None:
     """List nodes in the swarm. The local node is marked with *."""
     with SyncClient.connect() as client:
-        answer = client.nodes()
-    here = node_id_here()
-    gossip = {one.node_id: one for one in answer.gossip}
+        response = client.nodes()
+    local_id = local_node_id()
+    gossip = {entry.node_id: entry for entry in response.gossip}
     rows = [
         _Row(
             node,
-            leads=node.id == answer.leader_id,
-            reachable=node.id in answer.manager_ids_reachable,
-            is_here=node.id == here,
+            is_leader=node.id == response.leader_id,
+            reachable=node.id in response.manager_ids_reachable,
+            is_local=node.id == local_id,
             gossip=gossip.get(node.id),
         )
-        for node in sorted(answer.nodes, key=lambda node: (-node.role, node.description.hostname))
+        for node in sorted(response.nodes, key=lambda node: (-node.role, node.description.hostname))
     ]
-    render.listing(rows, _COLUMNS, lambda row: row.node.id, flags, _plainly)
-    for node in filter(is_incompatible, answer.nodes):
+    render.listing(rows, _COLUMNS, lambda row: row.node.id, flags, _to_dict)
+    for node in filter(is_incompatible, response.nodes):
         render.warn(f"{node.status.incompatibility}; {UPGRADE_REMEDY}")
 
 
-def _plainly(row: _Row) -> dict[str, object]:
-    extra = {"leader": row.leads, "self": row.is_here, "gossip": _gossip(row.gossip)}
+def _to_dict(row: _Row) -> dict[str, object]:
+    extra = {"leader": row.is_leader, "self": row.is_local, "gossip": _gossip_to_dict(row.gossip)}
     return {**plain(row.node), **extra}
 
 
@@ -151,17 +151,17 @@ def ps(node: NodeArgument, flags: ListFlags) -> None:
 def inspect(node: NodeArgument, flags: InspectFlags) -> None:
     """Display detailed information on a node, including its gossip state."""
     with SyncClient.connect() as client:
-        found, answer = client.node(node), client.nodes()
-    gossip = next((one for one in answer.gossip if one.node_id == found.id), None)
-    shown = {**plain(found), "gossip": _gossip(gossip)}
-    render.inspect(shown, flags.output)
+        found, response = client.node(node), client.nodes()
+    gossip = next((entry for entry in response.gossip if entry.node_id == found.id), None)
+    details = {**plain(found), "gossip": _gossip_to_dict(gossip)}
+    render.inspect(details, flags.output)
 
 
-def _gossip(said: NodeGossip | None) -> dict[str, object] | None:
+def _gossip_to_dict(gossip: NodeGossip | None) -> dict[str, object] | None:
     """Return the gossip state, with the table hash in hex so that nodes are easy to compare."""
-    if said is None:
+    if gossip is None:
         return None
-    return {**plain(said), "table_hash": f"{said.table_hash:016x}"}
+    return {**plain(gossip), "table_hash": f"{gossip.table_hash:016x}"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,23 +172,23 @@ class UpdateFlags:
         str, typer.Option(metavar="active|pause|drain", help="Availability of the node.")
     ] = ""
     role: Annotated[str, typer.Option(metavar="worker|manager", help="Role of the node.")] = ""
-    label: Annotated[Texts, many("KEY=VALUE", "Add or update a node label.", "--label", "-l")] = (
-        none()
-    )
-    label_rm: Annotated[Texts, many("KEY", "Remove a node label.")] = none()
+    label: Annotated[
+        StringList, repeatable("KEY=VALUE", "Add or update a node label.", "--label", "-l")
+    ] = empty_list()
+    label_rm: Annotated[StringList, repeatable("KEY", "Remove a node label.")] = empty_list()
     taint: Annotated[
-        Texts,
-        many(
+        StringList,
+        repeatable(
             "KEY[=VALUE]:EFFECT",
             "Add a taint that repels tasks without a matching toleration. EFFECT is "
             "no-schedule, prefer-no-schedule or no-execute, which also evicts running "
             "tasks.",
         ),
-    ] = none()
-    taint_rm: Annotated[Texts, many("KEY", "Remove a taint.")] = none()
+    ] = empty_list()
+    taint_rm: Annotated[StringList, repeatable("KEY", "Remove a taint.")] = empty_list()
 
 
-@app.command("update", context_settings=ADDS)
+@app.command("update", context_settings=ACCEPT_ADD_SUFFIX)
 @with_flags
 def update(node: NodeArgument, flags: UpdateFlags) -> None:
     """Update a node's availability, role, labels or taints.
@@ -199,22 +199,24 @@ def update(node: NodeArgument, flags: UpdateFlags) -> None:
         raise typer.BadParameter("nothing to change; see swarmpy node update --help")
     availability = AVAILABILITY_UNSPECIFIED
     if flags.availability:
-        availability = one_of(AVAILABILITIES, flags.availability, "--availability")
-    taints = [taint(one) for one in flags.taint]
+        availability = parse_choice(AVAILABILITIES, flags.availability, "--availability")
+    taints = [taint(text) for text in flags.taint]
     with SyncClient.connect() as client:
         if availability == AVAILABILITY_DRAIN:
-            ask_about_local_data(client, [node])
+            confirm_drain(client, [node])
         if availability or flags.role or flags.label or flags.label_rm:
             client.update_node(
                 node,
                 availability=availability,
-                role=one_of(ROLES, flags.role, "--role") if flags.role else NODE_ROLE_UNSPECIFIED,
+                role=parse_choice(ROLES, flags.role, "--role")
+                if flags.role
+                else NODE_ROLE_UNSPECIFIED,
                 labels_add=pairs(flags.label),
                 labels_remove=flags.label_rm,
             )
         if taints or flags.taint_rm:
             client.taint_node(node, add=taints, remove=flags.taint_rm)
-    render.say(f"{node} updated")
+    render.echo(f"{node} updated")
 
 
 @app.command("promote")
@@ -246,10 +248,10 @@ def drain(
     Their tasks are rescheduled on other nodes, and they receive no new tasks.
     """
     with SyncClient.connect() as client:
-        ask_about_local_data(client, nodes, force=force)
+        confirm_drain(client, nodes, force=force)
         for node in nodes:
             client.update_node(node, availability=AVAILABILITY_DRAIN)
-            render.say(
+            render.echo(
                 f"{node} is draining; to undo, run: swarmpy node update {node} "
                 "--availability active"
             )
@@ -277,13 +279,15 @@ def maintenance(
     with SyncClient.connect() as client:
         if clear:
             client.maintain_node(node, 0, 0)
-            render.say(f"{node} has no maintenance window")
+            render.echo(f"{node} has no maintenance window")
             return
-        ask_about_local_data(client, [node], force=True)
+        confirm_drain(client, [node], force=True)
         starts_ms = time.parse(begin) if begin else time.now_ms()
         ends_ms = starts_ms + round(duration_s(lasts) * 1000)
         client.maintain_node(node, starts_ms, ends_ms)
-        render.say(f"{node} is drained from {time.moment(starts_ms)} to {time.moment(ends_ms)}")
+        render.echo(
+            f"{node} is drained from {time.format_timestamp(starts_ms)} to {time.format_timestamp(ends_ms)}"
+        )
 
 
 @app.command("rm")
@@ -297,11 +301,11 @@ def rm(
     with SyncClient.connect() as client:
         for node in nodes:
             client.remove_node(node, force=force)
-            render.say(node)
+            render.echo(node)
 
 
 def _set_role(nodes: list[str], role: NodeRole.ValueType) -> None:
     with SyncClient.connect() as client:
         for node in nodes:
             client.update_node(node, role=role)
-            render.say(f"{node} will become a {word(NodeRole.DESCRIPTOR, role)}")
+            render.echo(f"{node} will become a {enum_value_name(NodeRole.DESCRIPTOR, role)}")

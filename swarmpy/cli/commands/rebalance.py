@@ -8,7 +8,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import Format, FormatOption
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
@@ -16,7 +16,7 @@ from swarmpy.core.model.events import node_name, task_name
 from swarmpy.pb.control_pb2 import TaskMove
 from swarmpy.pb.objects_pb2 import Node
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -36,11 +36,11 @@ def rebalance(
         moves = client.rebalance(dry_run=dry_run, most=most)
         nodes = {node.id: node for node in client.nodes().nodes}
     if output is Format.TABLE and not moves:
-        render.say("no move would improve the balance")
+        render.echo("no move would improve the balance")
         return
     render.show(moves, _columns(nodes), output, plain)
     if output is Format.TABLE and not dry_run:
-        render.say("tasks move as fast as their disruption budgets allow; see swarmpy events")
+        render.echo("tasks move as fast as their disruption budgets allow; see swarmpy events")
 
 
 def _columns(nodes: dict[str, Node]) -> Columns[TaskMove]:

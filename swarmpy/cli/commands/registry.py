@@ -9,12 +9,12 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, with_flags
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
 from swarmpy.pb.objects_pb2 import RegistryCredential
 
-app = noun(
+app = group_app(
     "Manage registry credentials.\n\nA password is sent only to nodes that "
     "have a task with an image from that registry."
 )
@@ -46,7 +46,7 @@ def login(
         password = typer.prompt("Password", hide_input=True, err=True)
     with SyncClient.connect() as client:
         row = client.login_registry(registry, username, password)
-    render.say(f"{row.registry} as {row.username}")
+    render.echo(f"{row.registry} as {row.username}")
 
 
 @app.command("ls")
@@ -64,4 +64,4 @@ def rm(registries: Annotated[list[str], typer.Argument(metavar="REGISTRY...")]) 
     with SyncClient.connect() as client:
         for registry in registries:
             client.logout_registry(registry)
-            render.say(registry)
+            render.echo(registry)

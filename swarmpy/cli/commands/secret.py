@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from swarmpy import SyncClient
 from swarmpy.cli.config_secret import FileResource, add_commands
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.pb.objects_pb2 import Secret
 
-app = noun(
+app = group_app(
     "Manage secrets.\n\nSECRET is an ID, a unique ID prefix or a name. "
     "Only the tasks that use a secret can read its data."
 )

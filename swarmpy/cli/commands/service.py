@@ -8,12 +8,19 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import ADDS, InspectFlags, ListFlags, WaitFlags, one_of, with_flags
-from swarmpy.cli.flags.ports import port_text
+from swarmpy.cli.flags.base import (
+    ACCEPT_ADD_SUFFIX,
+    InspectFlags,
+    ListFlags,
+    WaitFlags,
+    parse_choice,
+    with_flags,
+)
+from swarmpy.cli.flags.ports import format_ports
 from swarmpy.cli.flags.resolve_image import digests_of
 from swarmpy.cli.flags.service import ServiceFlags, UpdateFlags
 from swarmpy.cli.flags.service_spec import apply_change, apply_flags
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.logs import LogFlags, print_logs
 from swarmpy.cli.output.progress import wait
@@ -21,8 +28,8 @@ from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.core.container.images import resolvable_images
-from swarmpy.core.model.service import is_job, recorded
-from swarmpy.core.update.status import why_halted
+from swarmpy.core.model.service import is_job, recorded_job_status
+from swarmpy.core.update.status import update_pause_reason
 from swarmpy.pb.control_pb2 import ListServicesResponse, ServiceTally
 from swarmpy.pb.objects_pb2 import JOB_STATE_FAILED, Revision, Service
 from swarmpy.pb.specs_pb2 import (
@@ -38,7 +45,7 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.types_pb2 import UpdateConfig
 
-app = noun("Manage services.\n\nSERVICE is an ID, a unique ID prefix or a name.")
+app = group_app("Manage services.\n\nSERVICE is an ID, a unique ID prefix or a name.")
 
 ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE")]
 
@@ -68,7 +75,7 @@ def create(
 ) -> None:
     """Create a service and wait for it to converge."""
     spec = ServiceSpec(
-        name=name or name_of(image),
+        name=name or default_service_name(image),
         task=TaskSpec(containers=[ContainerSpec(name="main", image=image, args=argv or [])]),
         update=UpdateConfig(parallelism=1, monitor_s=MONITOR_S),
         rollback=UpdateConfig(parallelism=1, monitor_s=MONITOR_S),
@@ -76,10 +83,10 @@ def create(
     _set_mode(spec, mode)
     apply_flags(spec, flags)
     with SyncClient.connect() as client:
-        _say_and_wait(client, client.create_service(spec), flags)
+        _print_and_wait(client, client.create_service(spec), flags)
 
 
-@app.command("update", context_settings=ADDS)
+@app.command("update", context_settings=ACCEPT_ADD_SUFFIX)
 @with_flags
 def update(
     service: ServiceArgument,
@@ -102,7 +109,7 @@ def update(
             updated = client.rollback(found.id)
         else:
             updated = _update(client, found, spec, flags)
-        _say_and_wait(client, updated, flags)
+        _print_and_wait(client, updated, flags)
 
 
 def _update(client: SyncClient, found: Service, spec: ServiceSpec, flags: UpdateFlags) -> Service:
@@ -120,8 +127,8 @@ def _update(client: SyncClient, found: Service, spec: ServiceSpec, flags: Update
     )
 
 
-def _say_and_wait(client: SyncClient, service: Service, flags: WaitFlags) -> None:
-    render.say(service.id if flags.quiet else f"{service.id} {service.spec.name}")
+def _print_and_wait(client: SyncClient, service: Service, flags: WaitFlags) -> None:
+    render.echo(service.id if flags.quiet else f"{service.id} {service.spec.name}")
     wait(client, service, flags)
 
 
@@ -134,10 +141,10 @@ def scale(
 
     For a replicated job, REPLICAS is the number of completions.
     """
-    wanted = [_scale(text) for text in scales]
+    sizes = [_parse_scale(text) for text in scales]
     with SyncClient.connect() as client:
-        for scaled, size in [(client.scale(service, size), size) for service, size in wanted]:
-            render.say(f"{scaled.spec.name} scaled to {size}")
+        for scaled, size in [(client.scale(service, size), size) for service, size in sizes]:
+            render.echo(f"{scaled.spec.name} scaled to {size}")
             wait(client, scaled, flags)
 
 
@@ -159,14 +166,14 @@ def rollback(
 ) -> None:
     """Revert a service to its previous spec or to a given revision."""
     with SyncClient.connect() as client:
-        returned = client.rollback(service, revision=to)
-        render.say(f"{returned.id} {returned.spec.name}")
-        wait(client, returned, flags)
+        rolled_back = client.rollback(service, revision=to)
+        render.echo(f"{rolled_back.id} {rolled_back.spec.name}")
+        wait(client, rolled_back, flags)
 
 
 _REVISION_COLUMNS: Columns[Revision] = {
     "REVISION": lambda row: str(row.number),
-    "IMAGE": lambda row: ", ".join(one.image for one in row.spec.task.containers),
+    "IMAGE": lambda row: ", ".join(container.image for container in row.spec.task.containers),
     "REASON": lambda row: row.reason,
     "AGE": lambda row: time.age(row.created_at_ms),
     "BY": lambda row: row.deployed_by,
@@ -186,7 +193,7 @@ def history(service: ServiceArgument, flags: ListFlags) -> None:
 def pause(service: ServiceArgument) -> None:
     """Pause updates of a service until it is resumed."""
     with SyncClient.connect() as client:
-        render.say(client.pause(service).spec.name)
+        render.echo(client.pause(service).spec.name)
 
 
 @app.command("resume")
@@ -198,7 +205,7 @@ def resume(service: ServiceArgument, flags: WaitFlags) -> None:
     """
     with SyncClient.connect() as client:
         resumed = client.resume(service)
-        render.say(resumed.spec.name)
+        render.echo(resumed.spec.name)
         wait(client, resumed, flags)
 
 
@@ -208,7 +215,7 @@ def restart(service: ServiceArgument, flags: WaitFlags) -> None:
     """Restart a service with a rolling update. A job runs again."""
     with SyncClient.connect() as client:
         restarted = client.restart(service)
-        render.say(f"{restarted.id} {restarted.spec.name}")
+        render.echo(f"{restarted.id} {restarted.spec.name}")
         wait(client, restarted, flags)
 
 
@@ -217,8 +224,8 @@ def restart(service: ServiceArgument, flags: WaitFlags) -> None:
 def ls(flags: ListFlags) -> None:
     """List services."""
     with SyncClient.connect() as client:
-        answer = client.services()
-    show_services(answer, flags)
+        response = client.services()
+    show_services(response, flags)
 
 
 @app.command("ps")
@@ -231,7 +238,7 @@ def ps(
     """List the tasks of a service by slot, including replaced tasks."""
     with SyncClient.connect() as client:
         tasks = client.tasks(service=service, ended=True)
-        show_tasks(client, tasks, flags, of=client.service(service))
+        show_tasks(client, tasks, flags, service=client.service(service))
 
 
 @app.command("inspect")
@@ -267,12 +274,12 @@ def rm(
     Unless --detach is given, the names can be reused when the command returns.
     """
     with SyncClient.connect() as client:
-        ending = []
+        removed_ids = []
         for service in services:
-            ending.append(client.remove_service(service, volumes=volumes))
-            render.say(service)
+            removed_ids.append(client.remove_service(service, volumes=volumes))
+            render.echo(service)
         if not flags.detach:
-            client.wait_gone(services=ending, timeout_s=flags.timeout)
+            client.wait_gone(services=removed_ids, timeout_s=flags.timeout)
 
 
 @dataclass(frozen=True, slots=True)
@@ -281,12 +288,12 @@ class _Row:
     tally: ServiceTally
 
 
-def _running(row: _Row) -> str:
+def _replicas(row: _Row) -> str:
     tally = row.tally
     if not is_job(row.service):
-        halted = " (updates paused)" if why_halted(row.service) else ""
-        return f"{tally.running}/{tally.wanted}{halted}"
-    is_failed = recorded(row.service).state == JOB_STATE_FAILED
+        paused = " (updates paused)" if update_pause_reason(row.service) else ""
+        return f"{tally.running}/{tally.wanted}{paused}"
+    is_failed = recorded_job_status(row.service).state == JOB_STATE_FAILED
     state = "failed" if is_failed else f"{tally.running} running"
     return f"{tally.completed}/{tally.wanted} completed, {state}"
 
@@ -295,19 +302,21 @@ _COLUMNS: Columns[_Row] = {
     "ID": lambda row: row.service.id,
     "NAME": lambda row: row.service.spec.name,
     "MODE": lambda row: str(row.service.spec.WhichOneof("mode")).replace("_", "-"),
-    "REPLICAS": _running,
-    "IMAGE": lambda row: ", ".join(one.image for one in row.service.spec.task.containers),
-    "PORTS": lambda row: port_text(row.service.ports),
+    "REPLICAS": _replicas,
+    "IMAGE": lambda row: ", ".join(
+        container.image for container in row.service.spec.task.containers
+    ),
+    "PORTS": lambda row: format_ports(row.service.ports),
     "AGE": lambda row: time.age(row.service.created_at_ms),
 }
 
 
-def show_services(answer: ListServicesResponse, flags: ListFlags) -> None:
+def show_services(response: ListServicesResponse, flags: ListFlags) -> None:
     """Print services with their running and desired task counts."""
-    tallies = {tally.service_id: tally for tally in answer.tallies}
+    tallies = {tally.service_id: tally for tally in response.tallies}
     rows = [
         _Row(service, tallies[service.id])
-        for service in sorted(answer.services, key=lambda service: service.spec.name)
+        for service in sorted(response.services, key=lambda service: service.spec.name)
     ]
     render.listing(
         rows,
@@ -322,7 +331,7 @@ def show_services(answer: ListServicesResponse, flags: ListFlags) -> None:
     )
 
 
-def name_of(image: str) -> str:
+def default_service_name(image: str) -> str:
     """Return the default service name for an image: `web` for `registry/team/web:1`."""
     return image.rpartition("/")[2].partition("@")[0].partition(":")[0]
 
@@ -336,10 +345,10 @@ def _set_mode(spec: ServiceSpec, mode: str) -> None:
         "replicated-job": ServiceSpec(replicated_job=ReplicatedJobMode(completions=1)),
         "global-job": ServiceSpec(global_job=GlobalJobMode()),
     }
-    spec.MergeFrom(one_of(modes, mode, "--mode"))
+    spec.MergeFrom(parse_choice(modes, mode, "--mode"))
 
 
-def _scale(text: str) -> tuple[str, int]:
+def _parse_scale(text: str) -> tuple[str, int]:
     service, _, replicas = text.rpartition("=")
     if not service or not replicas.isdecimal():
         raise typer.BadParameter(

@@ -23,28 +23,28 @@ from swarmpy.cli.flags.stack import (
     ProfilesOption,
     ReasonOption,
     StackArgument,
-    load,
+    load_compose_files,
 )
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import show_changes
 from swarmpy.cli.output.progress import wait
-from swarmpy.cli.output.serialize import word
+from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
-from swarmpy.core.container.images import has_registry, use
+from swarmpy.core.container.images import has_registry, replace_image
 from swarmpy.errors import NotFound, SwarmPyError
-from swarmpy.manifest.export.stack import written_stack
+from swarmpy.manifest.export.stack import export_stack_file
 from swarmpy.manifest.load import LoadedStack
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.runtime.docker.build import build_image
 
-app = noun("Manage stacks.\n\nSTACK is the name of a stack.")
+app = group_app("Manage stacks.\n\nSTACK is the name of a stack.")
 
 
-CHANGES = 2
+CHANGES_EXIT_CODE = 2
 """Exit code of a plan that would change something."""
 
 
@@ -77,7 +77,7 @@ class DeployFlags(WaitFlags):
 def _build(loaded: LoadedStack) -> None:
     """Build the manifest's images and update its containers to use the results."""
     for build in loaded.builds:
-        use(loaded.spec, build.image, build_image(build))
+        replace_image(loaded.spec, build.image, build_image(build))
         if not has_registry(build.image):
             render.warn(f"{build.image} names no registry, so it exists only on this host's engine")
 
@@ -98,18 +98,18 @@ def deploy(
     if flags.dry_run:
         plan(name, files, profiles, flags.resolve_image)
         return
-    loaded = load(files, name, profiles)
+    loaded = load_compose_files(files, name, profiles)
     apply_mode(loaded.spec, flags.resolve_image)
     if not flags.no_build:
         _build(loaded)
     with SyncClient.connect() as client:
         digests = stack_digests(client, loaded.spec, flags.resolve_image)
-        answer = client.deploy(
+        response = client.deploy(
             loaded.spec, reason=flags.reason, check_index=flags.check_index, image_digests=digests
         )
-        for change in answer.changes:
-            render.say(f"{change.action:9} {change.kind} {change.name}")
-        wait(client, answer, flags)
+        for change in response.changes:
+            render.echo(f"{change.action:9} {change.kind} {change.name}")
+        wait(client, response, flags)
 
 
 _COLUMNS: Columns[StackSummary] = {
@@ -127,7 +127,7 @@ def ls(flags: ListFlags) -> None:
     """List stacks."""
     with SyncClient.connect() as client:
         stacks = client.stacks()
-    render.listing(stacks, _COLUMNS, lambda one: one.stack.name, flags)
+    render.listing(stacks, _COLUMNS, lambda summary: summary.stack.name, flags)
 
 
 @app.command("ps")
@@ -146,8 +146,8 @@ def ps(
 def services(stack: StackArgument, flags: ListFlags) -> None:
     """List the services in a stack."""
     with SyncClient.connect() as client:
-        answer = client.services(stack=stack)
-    show_services(answer, flags)
+        response = client.services(stack=stack)
+    show_services(response, flags)
 
 
 @app.command("rm")
@@ -167,7 +167,7 @@ def rm(
     with SyncClient.connect() as client:
         for stack in stacks:
             client.remove_stack(stack, volumes=volumes)
-            render.say(stack)
+            render.echo(stack)
         if not flags.detach:
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
 
@@ -185,19 +185,19 @@ def plan(
 
     Exit codes: 0 no changes, 2 changes, 1 error.
     """
-    with _errors_are_1():
-        loaded = load(files, name, profiles)
+    with _exit_1_on_error():
+        loaded = load_compose_files(files, name, profiles)
         with SyncClient.connect() as client:
-            answer = _plan(client, loaded.spec, resolve_image)
-    differs = show_changes(answer.changes)
-    for one in answer.forecasts:
-        render.say(f"tasks of {one.service}: {_in_words(one)}")
+            response = _plan(client, loaded.spec, resolve_image)
+    differs = show_changes(response.changes)
+    for forecast in response.forecasts:
+        render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
     if differs:
-        index = answer.index
-        render.say(
+        index = response.index
+        render.echo(
             f"index {index}: to apply exactly this plan, use stack deploy --check-index {index}"
         )
-    _end(differs=differs)
+    _finish_plan(differs=differs)
 
 
 @app.command("diff")
@@ -213,12 +213,14 @@ def diff(
 
     Exit codes: 0 no differences, 2 differences, 1 error.
     """
-    with _errors_are_1(), SyncClient.connect() as client:
+    with _exit_1_on_error(), SyncClient.connect() as client:
         if files or not name:
-            answer = _plan(client, load(files, name, profiles).spec, resolve_image)
+            response = _plan(client, load_compose_files(files, name, profiles).spec, resolve_image)
         else:
-            answer = client.return_stack(name, _last(client, name).number, dry_run=True)
-    _end(differs=show_changes(answer.changes))
+            response = client.return_stack(
+                name, _latest_revision(client, name).number, dry_run=True
+            )
+    _finish_plan(differs=show_changes(response.changes))
 
 
 def _plan(client: SyncClient, spec: StackSpec, resolve_image: str) -> DeployStackResponse:
@@ -232,7 +234,7 @@ _REVISION_COLUMNS: Columns[StackRevision] = {
     "REASON": lambda row: row.reason,
     "AGE": lambda row: time.age(row.created_at_ms),
     "BY": lambda row: row.deployed_by,
-    "OUTCOME": lambda row: word(RevisionOutcome.DESCRIPTOR, row.outcome),
+    "OUTCOME": lambda row: enum_value_name(RevisionOutcome.DESCRIPTOR, row.outcome),
     "MESSAGE": lambda row: row.outcome_message,
 }
 
@@ -257,15 +259,15 @@ def export(
     """Export a deployed stack as a Compose file. Secret data is not included."""
     with SyncClient.connect() as client:
         rows = {row.number: row for row in client.stack_revisions(stack)}
-        found = rows.get(revision) if revision else _last(client, stack)
+        found = rows.get(revision) if revision else _latest_revision(client, stack)
         if found is None:
             remedy = f"swarmpy stack history {stack}"
             raise NotFound(f"stack {stack!r} has no revision {revision}", remedy=remedy)
         for config, row_id in zip(found.spec.configs, found.config_ids, strict=True):
-            held = client.config(row_id).spec
-            config.data = held.data
-            config.entries.update(held.entries)
-    _print(found.spec)
+            stored = client.config(row_id).spec
+            config.data = stored.data
+            config.entries.update(stored.entries)
+    _print_compose(found.spec)
 
 
 @app.command("config")
@@ -273,12 +275,12 @@ def config(
     name: NameArgument = None, files: FilesOption = None, profiles: ProfilesOption = None
 ) -> None:
     """Print the final Compose file, after merging and interpolation."""
-    _print(load(files, name, profiles).spec)
+    _print_compose(load_compose_files(files, name, profiles).spec)
 
 
-def _print(spec: StackSpec) -> None:
-    text, missing = written_stack(spec)
-    render.say(text.rstrip())
+def _print_compose(spec: StackSpec) -> None:
+    text, missing = export_stack_file(spec)
+    render.echo(text.rstrip())
     for secret in spec.secrets:
         render.warn(
             f"the data of secret {secret.name} is omitted; put it in the file that the "
@@ -311,10 +313,10 @@ def rollback(
     """
     with SyncClient.connect() as client:
         number = to or _last_good(client, stack)
-        answer = client.return_stack(stack, number, reason=reason or f"back to {number}")
-        render.say(f"rolling back {stack} to revision {number}")
-        show_changes(answer.changes)
-        wait(client, answer, flags)
+        response = client.return_stack(stack, number, reason=reason or f"back to {number}")
+        render.echo(f"rolling back {stack} to revision {number}")
+        show_changes(response.changes)
+        wait(client, response, flags)
 
 
 def _last_good(client: SyncClient, stack: str) -> int:
@@ -327,7 +329,7 @@ def _last_good(client: SyncClient, stack: str) -> int:
     return target.number
 
 
-def _last(client: SyncClient, stack: str) -> StackRevision:
+def _latest_revision(client: SyncClient, stack: str) -> StackRevision:
     """Return the stack's latest revision. Raises NotFound."""
     revisions = client.stack_revisions(stack)
     if not revisions:
@@ -339,7 +341,7 @@ def _last(client: SyncClient, stack: str) -> StackRevision:
 
 
 @contextmanager
-def _errors_are_1() -> Iterator[None]:
+def _exit_1_on_error() -> Iterator[None]:
     """Exit with 1 on every error, because exit code 2 means "changes" for these commands."""
     try:
         yield
@@ -348,20 +350,24 @@ def _errors_are_1() -> Iterator[None]:
         raise typer.Exit(1) from error
 
 
-def _in_words(one: TaskForecast) -> str:
+def _format_forecast(forecast: TaskForecast) -> str:
     """Return "2 replaced, 1 started (node1 2, node2 1)", and why other tasks would be pending."""
-    counts = (("replaced", one.replaced), ("started", one.started), ("stopped", one.stopped))
-    words = ", ".join(f"{count} {what}" for what, count in counts if count)
-    nodes = ", ".join(f"{name} {count}" for name, count in sorted(one.nodes.items()))
-    waiting = one.replaced + one.started - sum(one.nodes.values())
+    counts = (
+        ("replaced", forecast.replaced),
+        ("started", forecast.started),
+        ("stopped", forecast.stopped),
+    )
+    summary_text = ", ".join(f"{count} {what}" for what, count in counts if count)
+    nodes = ", ".join(f"{name} {count}" for name, count in sorted(forecast.nodes.items()))
+    waiting = forecast.replaced + forecast.started - sum(forecast.nodes.values())
     return (
-        words
+        summary_text
         + (f" ({nodes})" if nodes else "")
-        + (f"; {waiting} pending: {one.reason}" if waiting else "")
+        + (f"; {waiting} pending: {forecast.reason}" if waiting else "")
     )
 
 
-def _end(*, differs: bool) -> None:
+def _finish_plan(*, differs: bool) -> None:
     if differs:
-        raise typer.Exit(CHANGES)
-    render.say("nothing would change")
+        raise typer.Exit(CHANGES_EXIT_CODE)
+    render.echo("nothing would change")

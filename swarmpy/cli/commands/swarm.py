@@ -6,9 +6,9 @@ from typing import Any
 
 import typer
 
-from swarmpy.cli.lazy import LazyGroup, load
+from swarmpy.cli.lazy import LazyGroup, load_command
 
-HERE = {
+SUBCOMMANDS = {
     "init": "Initialize a swarm.",
     "join": "Join a swarm as a worker or manager.",
     "join-token": "Create a join token and print the join command.",
@@ -20,18 +20,18 @@ HERE = {
 }
 
 
-class Swarm(LazyGroup):
-    about = HERE
+class SwarmGroup(LazyGroup):
+    summaries = SUBCOMMANDS
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name == "update":
-            return load(self.packages, "cluster").get_command(ctx, cmd_name)
+            return load_command(self.packages, "cluster").get_command(ctx, cmd_name)
         return super().get_command(ctx, cmd_name)
 
 
 app = typer.Typer(
     help="Manage the swarm with the command names of docker swarm.",
-    cls=Swarm,
+    cls=SwarmGroup,
     no_args_is_help=True,
     rich_markup_mode=None,
     pretty_exceptions_enable=False,
@@ -40,5 +40,5 @@ app = typer.Typer(
 
 
 @app.callback()
-def nothing_in_common() -> None:
+def no_group_options() -> None:
     pass

@@ -8,13 +8,13 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.logs import LogFlags, print_logs
 from swarmpy.cli.output.tasks import show_tasks
-from swarmpy.cli.output.terminal import run_inside
+from swarmpy.cli.output.terminal import exec_in_task
 
-app = noun(
+app = group_app(
     "Inspect tasks, fetch their logs and run commands in them.\n\nTASK is an "
     "ID, a unique ID prefix or SERVICE.SLOT."
 )
@@ -77,4 +77,4 @@ def exec_(
     if argv[0] == "--" and len(argv) > 1:
         argv = argv[1:]
     with SyncClient.connect() as client:
-        run_inside(client, task, argv, interactive=interactive, tty=tty, container=container)
+        exec_in_task(client, task, argv, interactive=interactive, tty=tty, container=container)

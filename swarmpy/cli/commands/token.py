@@ -9,14 +9,14 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, with_flags
 from swarmpy.cli.flags.parse import duration_s
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.serialize import word
+from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.table import Columns
 from swarmpy.pb.objects_pb2 import JoinToken
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NodeRole
 
-app = noun(
+app = group_app(
     "Manage join tokens.\n\nA token allows its holder to add nodes to the "
     "swarm. By default it is valid for one use and one hour."
 )
@@ -24,7 +24,7 @@ app = noun(
 ROLES = {"worker": NODE_ROLE_WORKER, "manager": NODE_ROLE_MANAGER}
 _COLUMNS: Columns[JoinToken] = {
     "ID": lambda token: token.id,
-    "ROLE": lambda token: word(NodeRole.DESCRIPTOR, token.role),
+    "ROLE": lambda token: enum_value_name(NodeRole.DESCRIPTOR, token.role),
     "USES LEFT": lambda token: str(token.uses_left),
     "EXPIRES IN": lambda token: time.remaining(token.expires_at_ms),
     "AGE": lambda token: time.age(token.created_at_ms),
@@ -64,20 +64,22 @@ def create(
     if node and (role != "worker" or uses != 1):
         raise typer.BadParameter("--node cannot be combined with --role or --uses")
     with SyncClient.connect() as client:
-        answer = client.create_token(ROLES[role], ttl_s=ttl, uses=uses, node=node)
+        response = client.create_token(ROLES[role], ttl_s=ttl, uses=uses, node=node)
     if quiet:
-        render.say(answer.secret)
+        render.echo(response.secret)
         return
-    address = next(iter(answer.join_addresses), "HOST:2377")
-    remaining = time.remaining(answer.token.expires_at_ms)
+    address = next(iter(response.join_addresses), "HOST:2377")
+    remaining = time.remaining(response.token.expires_at_ms)
     if node:
-        render.say(f"To restore node {answer.token.node_id}, run this on it within {remaining}:\n")
+        render.echo(
+            f"To restore node {response.token.node_id}, run this on it within {remaining}:\n"
+        )
     else:
         nodes = f"one {role}" if uses == 1 else f"up to {uses} {role}s"
-        render.say(f"To add {nodes} to this swarm, run this command within {remaining}:\n")
-    render.say(f"    swarmpy {'rejoin' if node else 'join'} {address} --token {answer.secret}\n")
-    render.say(
-        f"The token is shown only once. To revoke it: swarmpy token revoke {answer.token.id}"
+        render.echo(f"To add {nodes} to this swarm, run this command within {remaining}:\n")
+    render.echo(f"    swarmpy {'rejoin' if node else 'join'} {address} --token {response.secret}\n")
+    render.echo(
+        f"The token is shown only once. To revoke it: swarmpy token revoke {response.token.id}"
     )
 
 
@@ -96,4 +98,4 @@ def revoke(tokens: Annotated[list[str], typer.Argument(metavar="TOKEN_ID...")]) 
     with SyncClient.connect() as client:
         for token in tokens:
             client.revoke_token(token)
-            render.say(token)
+            render.echo(token)

@@ -9,14 +9,14 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.lazy import verb
-from swarmpy.cli.local.api_here import serve_here
-from swarmpy.cli.output.table import say
+from swarmpy.cli.lazy import command_app
+from swarmpy.cli.local.api_here import serve_local_api
+from swarmpy.cli.output.table import write_lines
 
-app = verb()
+app = command_app()
 
 SECRET_BYTES = 16
-DESKTOPS = frozenset({"DISPLAY", "WAYLAND_DISPLAY"})
+DISPLAY_VARIABLES = frozenset({"DISPLAY", "WAYLAND_DISPLAY"})
 """Environment variables that indicate a graphical session."""
 
 
@@ -36,10 +36,10 @@ def ui(
     """
     secret = secrets.token_urlsafe(SECRET_BYTES)
 
-    def ready(where: str) -> None:
-        address = f"http://{where}/{secret}/ui/"
-        say([address])
-        if browser and not DESKTOPS.isdisjoint(os.environ):
+    def ready(host_port: str) -> None:
+        address = f"http://{host_port}/{secret}/ui/"
+        write_lines([address])
+        if browser and not DISPLAY_VARIABLES.isdisjoint(os.environ):
             webbrowser.open(address)
 
-    serve_here(port, ready, below=secret)
+    serve_local_api(port, ready, path_prefix=secret)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import swarmpy
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 
-app = verb()
+app = command_app()
 
 
 @app.command()

@@ -9,11 +9,11 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import InspectFlags, ListFlags, one_of, with_flags
+from swarmpy.cli.flags.base import InspectFlags, ListFlags, parse_choice, with_flags
 from swarmpy.cli.flags.parse import pairs
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.serialize import plain, word
+from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.pb.control_pb2 import VolumeSummary
 from swarmpy.pb.specs_pb2 import (
@@ -26,7 +26,7 @@ from swarmpy.pb.specs_pb2 import (
     VolumeSpec,
 )
 
-app = noun("Manage volumes.\n\nVOLUME is an ID, a unique ID prefix or a name.")
+app = group_app("Manage volumes.\n\nVOLUME is an ID, a unique ID prefix or a name.")
 
 SCOPES = {
     "node": VOLUME_SCOPE_NODE,
@@ -49,7 +49,9 @@ class _Row:
     @property
     def candidates(self) -> str:
         ids = self.summary.volume.candidate_node_ids
-        return ", ".join(f"{self.hostnames[one]} ({one})" for one in ids if one in self.hostnames)
+        return ", ".join(
+            f"{self.hostnames[node_id]} ({node_id})" for node_id in ids if node_id in self.hostnames
+        )
 
     @property
     def used_by(self) -> str:
@@ -61,7 +63,7 @@ class _Row:
 _COLUMNS: Columns[_Row] = {
     "ID": lambda row: row.summary.volume.id,
     "NAME": lambda row: row.summary.volume.spec.name,
-    "SCOPE": lambda row: word(VolumeScope.DESCRIPTOR, row.summary.volume.spec.scope),
+    "SCOPE": lambda row: enum_value_name(VolumeScope.DESCRIPTOR, row.summary.volume.spec.scope),
     "DRIVER": lambda row: row.summary.volume.spec.driver or "local",
     "NODE": lambda row: row.nodes,
     "ALSO ON": lambda row: row.candidates,
@@ -126,12 +128,12 @@ def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: VolumeFl
         driver="" if flags.driver == "local" else flags.driver,
         options=pairs(flags.opt),
         labels=pairs(flags.label),
-        scope=one_of(SCOPES, flags.scope, "--scope"),
-        when_deleted=one_of(RETENTIONS, flags.when_deleted, "--when-deleted"),
-        when_scaled=one_of(RETENTIONS, flags.when_scaled, "--when-scaled"),
+        scope=parse_choice(SCOPES, flags.scope, "--scope"),
+        when_deleted=parse_choice(RETENTIONS, flags.when_deleted, "--when-deleted"),
+        when_scaled=parse_choice(RETENTIONS, flags.when_scaled, "--when-scaled"),
     )
     with SyncClient.connect() as client:
-        render.say(client.create_volume(spec).id)
+        render.echo(client.create_volume(spec).id)
 
 
 @app.command("ls")
@@ -149,8 +151,10 @@ def ls(
     """List volumes with their nodes and users."""
     with SyncClient.connect() as client:
         volumes = client.volumes(node=node, stack=stack)
-        hostnames = {one.id: one.description.hostname for one in client.nodes().nodes}
-    rows = [_Row(one, hostnames) for one in sorted(volumes, key=lambda one: one.volume.spec.name)]
+        hostnames = {item.id: item.description.hostname for item in client.nodes().nodes}
+    rows = [
+        _Row(item, hostnames) for item in sorted(volumes, key=lambda item: item.volume.spec.name)
+    ]
     render.listing(
         rows, _COLUMNS, lambda row: row.summary.volume.id, flags, lambda row: plain(row.summary)
     )
@@ -174,7 +178,7 @@ def reattach(
     swarmpy volume ls lists these nodes under ALSO ON. No data is copied or removed.
     """
     with SyncClient.connect() as client:
-        render.say(client.reattach_volume(volume, node).spec.name)
+        render.echo(client.reattach_volume(volume, node).spec.name)
 
 
 @app.command("rm")
@@ -193,4 +197,4 @@ def rm(
     with SyncClient.connect() as client:
         for volume in volumes:
             client.remove_volume(volume, force=force)
-            render.say(volume)
+            render.echo(volume)

@@ -9,12 +9,12 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import Format, FormatOption
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.core.model.events import task_name
 from swarmpy.pb.control_pb2 import Explanation, NodeVerdict, TaskExplanation
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -36,11 +36,11 @@ def why(
 
 
 def _print(explanation: Explanation, hostnames: Mapping[str, str]) -> None:
-    render.say(explanation.summary)
-    for alike in _grouped(explanation.tasks):
-        first = alike[0]
-        others = f" (and {len(alike) - 1} similar)" if len(alike) > 1 else ""
-        render.say(f"\n{task_name(first.task, hostnames)}{others}: {first.summary}")
+    render.echo(explanation.summary)
+    for group in _grouped(explanation.tasks):
+        first = group[0]
+        others = f" (and {len(group) - 1} similar)" if len(group) > 1 else ""
+        render.echo(f"\n{task_name(first.task, hostnames)}{others}: {first.summary}")
         for node in first.nodes:
             _print_node(node)
 
@@ -49,15 +49,17 @@ def _grouped(tasks: Iterable[TaskExplanation]) -> list[list[TaskExplanation]]:
     """Group tasks that have the same verdict on every node, as replicas of a service do."""
     groups: dict[bytes, list[TaskExplanation]] = {}
     for task in tasks:
-        judged = TaskExplanation(nodes=task.nodes, nearest_miss=task.nearest_miss)
-        key = judged.SerializeToString(deterministic=True) if task.nodes else task.task.id.encode()
+        verdicts = TaskExplanation(nodes=task.nodes, nearest_miss=task.nearest_miss)
+        key = (
+            verdicts.SerializeToString(deterministic=True) if task.nodes else task.task.id.encode()
+        )
         groups.setdefault(key, []).append(task)
     return list(groups.values())
 
 
 def _print_node(node: NodeVerdict) -> None:
-    render.say(f"  {'✔' if node.eligible else '✘'} {node.hostname or node.node_id}")
+    render.echo(f"  {'✔' if node.eligible else '✘'} {node.hostname or node.node_id}")
     width = max((len(verdict.filter) for verdict in node.filters), default=0)
     for verdict in node.filters:
         mark = "✔" if verdict.passed else "✘"
-        render.say(f"      {mark} {verdict.filter:{width}}  {verdict.reason}")
+        render.echo(f"      {mark} {verdict.filter:{width}}  {verdict.reason}")

@@ -26,84 +26,86 @@ _PORT_REMEDIES = {
         "to tasks on other nodes"
     ),
 }
-_LOST = {TUNNEL: "encrypted network traffic", CLIENTS: "published-port traffic"}
-NAMES_PORT = 53
-MTU_LEAST_BYTES = 1280
+_TUNNEL_TRAFFIC = {TUNNEL: "encrypted network traffic", CLIENTS: "published-port traffic"}
+DNS_PORT = 53
+MIN_MTU_BYTES = 1280
 """The minimum MTU of every path. Source: RFC 8200, section 5."""
 
 
 @dataclass(frozen=True, slots=True)
-class LinkFault:
+class NetworkProblem:
     """A connectivity problem and its remedy."""
 
-    what: str
+    description: str
     remedy: str
 
 
-def name_of(node_id: str, nodes: Mapping[str, Node]) -> str:
+def hostname_of(node_id: str, nodes: Mapping[str, Node]) -> str:
     node = nodes.get(node_id)
     return node_id if node is None else node.description.hostname or node_id
 
 
-def faults_of(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[LinkFault]:
+def path_problems(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[NetworkProblem]:
     """Yield the problems on the path between two nodes."""
-    way = f"{name_of(probe.from_id, nodes)} → {name_of(probe.to_id, nodes)}"
+    path = f"{hostname_of(probe.from_id, nodes)} → {hostname_of(probe.to_id, nodes)}"
     ends = [node_id for node_id in (probe.from_id, probe.to_id) if node_id in nodes]
     if any(nodes[end].description.missing_addresses for end in ends):
-        yield from (fault for end in ends for fault in address_faults(nodes[end]))
+        yield from (problem for end in ends for problem in address_problems(nodes[end]))
         return
-    if lack := _lacks(probe):
-        yield LinkFault(f"{way}: {lack}", GOSSIP_REMEDY)
+    if failure := _gossip_failure(probe):
+        yield NetworkProblem(f"{path}: {failure}", GOSSIP_REMEDY)
     for port in probe.ports:
         if not port.HasField("stream_s"):
-            yield LinkFault(f"{way}: {_port_in_words(port)}", _PORT_REMEDIES.get(port.purpose, ""))
-    if 0 < probe.mtu_bytes < MTU_LEAST_BYTES:
-        yield LinkFault(
-            f"{way}: path MTU is only {probe.mtu_bytes} bytes",
-            f"raise the MTU of this path to at least {MTU_LEAST_BYTES} bytes",
+            yield NetworkProblem(
+                f"{path}: {_describe_port_failure(port)}", _PORT_REMEDIES.get(port.purpose, "")
+            )
+    if 0 < probe.mtu_bytes < MIN_MTU_BYTES:
+        yield NetworkProblem(
+            f"{path}: path MTU is only {probe.mtu_bytes} bytes",
+            f"raise the MTU of this path to at least {MIN_MTU_BYTES} bytes",
         )
 
 
-def address_faults(node: Node) -> Iterator[LinkFault]:
+def address_problems(node: Node) -> Iterator[NetworkProblem]:
     """Yield a problem for each address that a node's host has lost; these explain all others."""
     for address in node.description.missing_addresses:
-        yield LinkFault(
+        yield NetworkProblem(
             f"{node.description.hostname or node.id}: its host no longer has the address {address}",
             "restore the address, or on that node: swarmpy start --advertise-addr NEW_ADDRESS",
         )
 
 
-def closed_on(node: Node) -> Iterator[LinkFault]:
+def closed_port_problems(node: Node) -> Iterator[NetworkProblem]:
     """Yield a problem for each port that a node reports it cannot listen on."""
     name = node.description.hostname or node.id
     for closed in node.status.closed_ports:
         port = port_name(closed.protocol, closed.port)
-        what = "DNS" if closed.port == NAMES_PORT else f"published port {port}"
-        yield LinkFault(
-            f"{name}: {what}: {closed.reason}",
-            "run swarmpy doctor on that node for details" if closed.port == NAMES_PORT else "",
+        subject = "DNS" if closed.port == DNS_PORT else f"published port {port}"
+        yield NetworkProblem(
+            f"{name}: {subject}: {closed.reason}",
+            "run swarmpy doctor on that node for details" if closed.port == DNS_PORT else "",
         )
 
 
-def narrow_ways(probes: Sequence[NodeProbe], nodes: Mapping[str, Node]) -> Iterator[str]:
+def low_mtu_notes(probes: Sequence[NodeProbe], nodes: Mapping[str, Node]) -> Iterator[str]:
     """Yield a note for each path whose MTU is lower than that of other paths."""
-    widest = max((probe.mtu_bytes for probe in probes), default=0)
+    max_mtu = max((probe.mtu_bytes for probe in probes), default=0)
     for probe in probes:
-        if MTU_LEAST_BYTES <= probe.mtu_bytes < widest:
-            way = f"{name_of(probe.from_id, nodes)} → {name_of(probe.to_id, nodes)}"
-            yield f"{way}: path MTU is {probe.mtu_bytes} bytes, {widest} elsewhere"
+        if MIN_MTU_BYTES <= probe.mtu_bytes < max_mtu:
+            path = f"{hostname_of(probe.from_id, nodes)} → {hostname_of(probe.to_id, nodes)}"
+            yield f"{path}: path MTU is {probe.mtu_bytes} bytes, {max_mtu} elsewhere"
 
 
-def by_remedy(faults: Iterable[LinkFault]) -> dict[str, list[str]]:
+def group_by_remedy(problems: Iterable[NetworkProblem]) -> dict[str, list[str]]:
     """Group problem descriptions by remedy, in order of first occurrence."""
     grouped: dict[str, list[str]] = {}
-    for fault in faults:
-        if fault.what not in grouped.setdefault(fault.remedy, []):
-            grouped[fault.remedy].append(fault.what)
+    for problem in problems:
+        if problem.description not in grouped.setdefault(problem.remedy, []):
+            grouped[problem.remedy].append(problem.description)
     return grouped
 
 
-def _lacks(probe: NodeProbe) -> str:
+def _gossip_failure(probe: NodeProbe) -> str:
     """Describe which gossip traffic is not delivered; "" if all of it is."""
     datagrams, streams = probe.HasField("datagram_s"), probe.HasField("stream_s")
     if datagrams and streams:
@@ -113,62 +115,70 @@ def _lacks(probe: NodeProbe) -> str:
     return "gossip is unreachable over TCP" if datagrams else "gossip is unreachable over UDP"
 
 
-def _port_in_words(port: PortProbe) -> str:
-    if port.purpose in _LOST:
-        return f"{_LOST[port.purpose]} does not arrive"
+def _describe_port_failure(port: PortProbe) -> str:
+    if port.purpose in _TUNNEL_TRAFFIC:
+        return f"{_TUNNEL_TRAFFIC[port.purpose]} does not arrive"
     name = {"api": "API port", "cluster": "cluster port"}.get(port.purpose, "port")
     return f"{name} {port.address}: {port.error}"
 
 
-_LOOK = "check that node's firewall with iptables -S and nft list ruleset"
-_WORDS = {
+_FIREWALL_HINT = "check that node's firewall with iptables -S and nft list ruleset"
+_LOCAL_CHECKS = {
     NAMES: "DNS query from network {about} to {address}",
     VIRTUAL: "connection from containers to service {about} at virtual IP {host}",
     PUBLISHED: "published port {address}",
 }
-_REMEDIES = {
+_LOCAL_REMEDIES = {
     NAMES: (
         "open port 53 (UDP and TCP) from containers to their own node, at their "
-        f"networks' gateway addresses; {_LOOK}"
+        f"networks' gateway addresses; {_FIREWALL_HINT}"
     ),
     VIRTUAL: (
         "allow that node to forward container traffic to virtual IPs and to other "
-        f"containers; {_LOOK}"
+        f"containers; {_FIREWALL_HINT}"
     ),
-    PUBLISHED: (f"open this port on that node, and from there to the service's tasks; {_LOOK}"),
+    PUBLISHED: (
+        f"open this port on that node, and from there to the service's tasks; {_FIREWALL_HINT}"
+    ),
 }
-_OTHER_NAMES = "stop the other DNS server on that address, or restart that node's daemon"
-_NOBODY = "make the service's tasks listen on the target port, and not only on 127.0.0.1"
+_OTHER_DNS_REMEDY = "stop the other DNS server on that address, or restart that node's daemon"
+_NO_LISTENER_REMEDY = (
+    "make the service's tasks listen on the target port, and not only on 127.0.0.1"
+)
 
 
-def is_own(probe: NodeProbe) -> bool:
+def is_local(probe: NodeProbe) -> bool:
     """Return whether the probe covers a single node rather than a path between two nodes."""
     return probe.from_id == probe.to_id
 
 
-def own_faults(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[LinkFault]:
+def local_problems(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[NetworkProblem]:
     """Yield the problems with one node's DNS, virtual IPs and published ports."""
     node = nodes.get(probe.from_id)
     if node is not None and node.description.missing_addresses:
-        yield from address_faults(node)
+        yield from address_problems(node)
         return
     for port in probe.ports:
         if not port.HasField("stream_s"):
             host = port.address.rpartition(":")[0]
-            what = _WORDS[port.purpose].format(about=port.about, address=port.address, host=host)
-            yield LinkFault(f"{name_of(probe.from_id, nodes)}: {what}: {port.error}", _remedy(port))
+            subject = _LOCAL_CHECKS[port.purpose].format(
+                about=port.about, address=port.address, host=host
+            )
+            yield NetworkProblem(
+                f"{hostname_of(probe.from_id, nodes)}: {subject}: {port.error}", _remedy(port)
+            )
 
 
-def left_out(probes: Iterable[NodeProbe], nodes: Mapping[str, Node]) -> Iterator[str]:
+def skipped_notes(probes: Iterable[NodeProbe], nodes: Mapping[str, Node]) -> Iterator[str]:
     """Yield a note for each node that skipped some of its local checks."""
     for probe in probes:
         if probe.untried:
-            yield f"{name_of(probe.from_id, nodes)}: skipped: {'; '.join(probe.untried)}"
+            yield f"{hostname_of(probe.from_id, nodes)}: skipped: {'; '.join(probe.untried)}"
 
 
 def _remedy(port: PortProbe) -> str:
     if port.purpose == NAMES and port.error not in {NO_ANSWER, REFUSED}:
-        return _OTHER_NAMES
+        return _OTHER_DNS_REMEDY
     if port.purpose == PUBLISHED and port.error == REFUSED:
-        return _NOBODY
-    return _REMEDIES[port.purpose]
+        return _NO_LISTENER_REMEDY
+    return _LOCAL_REMEDIES[port.purpose]

@@ -9,15 +9,15 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.diagnose.faults import (
-    LinkFault,
-    by_remedy,
-    closed_on,
-    faults_of,
-    is_own,
-    left_out,
-    name_of,
-    narrow_ways,
-    own_faults,
+    NetworkProblem,
+    closed_port_problems,
+    group_by_remedy,
+    hostname_of,
+    is_local,
+    local_problems,
+    low_mtu_notes,
+    path_problems,
+    skipped_notes,
 )
 from swarmpy.cli.flags.base import Format, FormatOption
 from swarmpy.cli.output import render
@@ -38,56 +38,61 @@ def doctor(output: FormatOption = Format.TABLE) -> None:
     Exit codes: 0 all checks passed, 1 a check failed.
     """
     with SyncClient.connect() as client:
-        answer = client.explain_network()
+        response = client.explain_network()
         nodes = {node.id: node for node in client.nodes().nodes}
     if output is Format.TABLE:
-        well = _print(answer, nodes)
+        healthy = _print(response, nodes)
     else:
-        render.dump([plain(probe) for probe in answer.probes], output)
-        well = not any(list(_faults(probe, nodes)) for probe in answer.probes)
-    if not well or answer.silent_ids:
+        render.dump([plain(probe) for probe in response.probes], output)
+        healthy = not any(list(_problems(probe, nodes)) for probe in response.probes)
+    if not healthy or response.silent_ids:
         raise typer.Exit(1)
 
 
-def _faults(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[LinkFault]:
-    return own_faults(probe, nodes) if is_own(probe) else faults_of(probe, nodes)
+def _problems(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[NetworkProblem]:
+    return local_problems(probe, nodes) if is_local(probe) else path_problems(probe, nodes)
 
 
-def _print(answer: ExplainNetworkResponse, nodes: Mapping[str, Node]) -> bool:
+def _print(response: ExplainNetworkResponse, nodes: Mapping[str, Node]) -> bool:
     """Print the problems. Return whether there are none, ignoring nodes that did not respond."""
-    for node_id in answer.silent_ids:
-        render.say(f"✘ {name_of(node_id, nodes)} did not report its probe results")
-    ways = [probe for probe in answer.probes if not is_own(probe)]
-    faults = [list(faults_of(probe, nodes)) for probe in ways]
-    own = [fault for one in answer.probes if is_own(one) for fault in own_faults(one, nodes)]
-    own += [
-        fault
+    for node_id in response.silent_ids:
+        render.echo(f"✘ {hostname_of(node_id, nodes)} did not report its probe results")
+    paths = [probe for probe in response.probes if not is_local(probe)]
+    problems = [list(path_problems(probe, nodes)) for probe in paths]
+    local = [
+        problem
+        for probe in response.probes
+        if is_local(probe)
+        for problem in local_problems(probe, nodes)
+    ]
+    local += [
+        problem
         for node in nodes.values()
         if node.status.state == NODE_STATE_READY
-        for fault in closed_on(node)
+        for problem in closed_port_problems(node)
     ]
-    for remedy, whats in by_remedy(chain(*faults, own)).items():
-        for what in whats:
-            render.say(f"✘ {what}")
+    for remedy, descriptions in group_by_remedy(chain(*problems, local)).items():
+        for description in descriptions:
+            render.echo(f"✘ {description}")
         if remedy:
-            render.say(f"  → {remedy}")
-    for note in (*narrow_ways(ways, nodes), *left_out(answer.probes, nodes)):
-        render.say(f"! {note}")
-    well = sum(not found for found in faults)
-    slowest = max((probe.datagram_s for probe in ways), default=0.0)
-    render.say(
-        f"{_mark(well == len(faults) and not answer.silent_ids)} {well} of "
-        f"{len(faults)} paths between nodes are healthy; the slowest response took "
+            render.echo(f"  → {remedy}")
+    for note in (*low_mtu_notes(paths, nodes), *skipped_notes(response.probes, nodes)):
+        render.echo(f"! {note}")
+    healthy = sum(not found for found in problems)
+    slowest = max((probe.datagram_s for probe in paths), default=0.0)
+    render.echo(
+        f"{_mark(healthy == len(problems) and not response.silent_ids)} {healthy} of "
+        f"{len(problems)} paths between nodes are healthy; the slowest response took "
         f"{slowest * 1000:.1f} ms"
     )
-    if tried := [port for one in answer.probes if is_own(one) for port in one.ports]:
-        answered = sum(port.HasField("stream_s") for port in tried)
-        render.say(
-            f"{_mark(answered == len(tried))} {answered} of {len(tried)} DNS, service "
+    if checks := [port for probe in response.probes if is_local(probe) for port in probe.ports]:
+        passed = sum(port.HasField("stream_s") for port in checks)
+        render.echo(
+            f"{_mark(passed == len(checks))} {passed} of {len(checks)} DNS, service "
             "and published port checks passed"
         )
-    return well == len(faults) and not own
+    return healthy == len(problems) and not local
 
 
-def _mark(is_well: bool) -> str:
-    return "✔" if is_well else "✘"
+def _mark(ok: bool) -> str:
+    return "✔" if ok else "✘"

@@ -19,40 +19,40 @@ from swarmpy.cli.output.table import Template
 T = TypeVar("T")
 
 
-def one_of(choices: Mapping[str, T], text: str, option: str) -> T:
+def parse_choice(choices: Mapping[str, T], text: str, option: str) -> T:
     """Return the value for `text`. Raises typer.BadParameter, listing the choices."""
     if text not in choices:
         raise typer.BadParameter(f"{text!r} is not one of {', '.join(choices)}", param_hint=option)
     return choices[text]
 
 
-def merge(present: MutableSequence[T], given: Iterable[T], key: Callable[[T], Any]) -> None:
+def merge(items: MutableSequence[T], given: Iterable[T], key: Callable[[T], Any]) -> None:
     """Append the items of `given`, replacing existing items that have the same key."""
     for item in given:
-        kept = [one for one in present if key(one) != key(item)]
-        del present[:]
-        present.extend([*kept, item])
+        kept = [existing for existing in items if key(existing) != key(item)]
+        del items[:]
+        items.extend([*kept, item])
 
 
-def drop(present: MutableSequence[T], keys: Iterable[Any], key: Callable[[T], Any]) -> None:
+def drop(items: MutableSequence[T], keys: Iterable[Any], key: Callable[[T], Any]) -> None:
     """Remove the items that have one of `keys`. Missing keys are ignored."""
-    for gone in keys:
-        for one in [one for one in present if key(one) == gone]:
-            present.remove(one)
+    for removed_key in keys:
+        for existing in [existing for existing in items if key(existing) == removed_key]:
+            items.remove(existing)
 
 
-Texts: TypeAlias = list[str]
+StringList: TypeAlias = list[str]
 
-ADDS = {"token_normalize_func": lambda word: word.removesuffix("-add")}
+ACCEPT_ADD_SUFFIX = {"token_normalize_func": lambda word: word.removesuffix("-add")}
 """Context settings that accept Docker's `-add` suffix: --label-add means --label."""
 
 
-def many(metavar: str, about: str, *names: str) -> Any:
+def repeatable(metavar: str, help_text: str, *names: str) -> Any:
     """Return a repeatable option. Use `empty_list()` as the default of its field."""
-    return typer.Option(*names, metavar=metavar, help=f"{about} Can be repeated.")
+    return typer.Option(*names, metavar=metavar, help=f"{help_text} Can be repeated.")
 
 
-def none() -> Any:
+def empty_list() -> Any:
     return field(default_factory=list)
 
 
@@ -62,39 +62,39 @@ def with_flags(command: Callable[..., None]) -> Callable[..., None]:
     Fields are annotated like Typer parameters: `Annotated[int, typer.Option(...)]`.
     """
     hints = get_type_hints(command, include_extras=True)
-    kind = hints.pop("flags")
-    field_hints = get_type_hints(kind, include_extras=True)
-    own = [
+    flags_class = hints.pop("flags")
+    field_hints = get_type_hints(flags_class, include_extras=True)
+    parameters = [
         parameter.replace(annotation=hints[name], kind=inspect.Parameter.KEYWORD_ONLY)
         for name, parameter in inspect.signature(command).parameters.items()
         if name != "flags"
     ]
     options = [
         inspect.Parameter(
-            one.name,
+            item.name,
             inspect.Parameter.KEYWORD_ONLY,
-            annotation=field_hints[one.name],
-            default=_default(one),
+            annotation=field_hints[item.name],
+            default=_default(item),
         )
-        for one in fields(kind)
+        for item in fields(flags_class)
     ]
 
     @functools.wraps(command)
-    def called(**values: Any) -> None:
-        flags = kind(**{one.name: values.pop(one.name) for one in fields(kind)})
+    def wrapper(**values: Any) -> None:
+        flags = flags_class(**{item.name: values.pop(item.name) for item in fields(flags_class)})
         command(**values, flags=flags)
 
-    del called.__wrapped__  # otherwise Typer would inspect the wrapped function
-    called.__signature__ = inspect.Signature([*own, *options])  # type: ignore[attr-defined]
-    called.__annotations__ = {one.name: one.annotation for one in [*own, *options]}
-    return called
+    del wrapper.__wrapped__  # otherwise Typer would inspect the wrapped function
+    wrapper.__signature__ = inspect.Signature([*parameters, *options])  # type: ignore[attr-defined]
+    wrapper.__annotations__ = {item.name: item.annotation for item in [*parameters, *options]}
+    return wrapper
 
 
-def _default(one: Field[Any]) -> Any:
-    if one.default is not MISSING:
-        return one.default
-    if one.default_factory is not MISSING:
-        return one.default_factory()
+def _default(flag: Field[Any]) -> Any:
+    if flag.default is not MISSING:
+        return flag.default
+    if flag.default_factory is not MISSING:
+        return flag.default_factory()
     return inspect.Parameter.empty
 
 
@@ -116,19 +116,19 @@ class Format:
         return self.name
 
     @classmethod
-    def read(cls, text: Format | str) -> Format:
+    def parse(cls, text: Format | str) -> Format:
         """Parse the value of --format. Typer also passes the default, which is a Format."""
-        known = {str(one): one for one in (cls.TABLE, cls.JSON, cls.YAML)}
-        return known.get(str(text)) or cls(str(text), Template.read(str(text)))
+        known = {str(builtin): builtin for builtin in (cls.TABLE, cls.JSON, cls.YAML)}
+        return known.get(str(text)) or cls(str(text), Template.parse(str(text)))
 
 
 Format.TABLE, Format.JSON, Format.YAML = Format("table"), Format("json"), Format("yaml")
 
 
-def _format_option(about: str, *names: str) -> Any:
+def _format_option(help_text: str, *names: str) -> Any:
     """Return a --format option."""
     return typer.Option(
-        "--format", *names, parser=Format.read, metavar="table|json|yaml|TEMPLATE", help=about
+        "--format", *names, parser=Format.parse, metavar="table|json|yaml|TEMPLATE", help=help_text
     )
 
 
@@ -144,9 +144,11 @@ class ListFlags:
     output: FormatOption = Format.TABLE
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Only display IDs.")] = False
     filter: Annotated[
-        Texts,
-        many("KEY=VALUE", "Filter the output (e.g. name=web, label=tier=front).", "--filter", "-f"),
-    ] = none()
+        StringList,
+        repeatable(
+            "KEY=VALUE", "Filter the output (e.g. name=web, label=tier=front).", "--filter", "-f"
+        ),
+    ] = empty_list()
     no_trunc: Annotated[bool, typer.Option("--no-trunc", hidden=True)] = False
     """Accepted for Docker compatibility: IDs and messages are never truncated."""
     no_resolve: Annotated[bool, typer.Option("--no-resolve", hidden=True)] = False

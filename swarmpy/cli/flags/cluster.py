@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.base import Texts, many, none, one_of
+from swarmpy.cli.flags.base import StringList, empty_list, parse_choice, repeatable
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.core.cluster.gossip_profile import PROFILES
 from swarmpy.core.scheduler.score import STRATEGIES
@@ -34,8 +34,8 @@ class ClusterFlags:
         ),
     ] = ""
     default_addr_pool: Annotated[
-        Texts, many("CIDR", "Address pool from which new networks get their subnets.")
-    ] = none()
+        StringList, repeatable("CIDR", "Address pool from which new networks get their subnets.")
+    ] = empty_list()
     task_history_limit: Annotated[
         int | None, typer.Option(min=1, help="Number of terminated tasks to keep per slot.")
     ] = None
@@ -62,7 +62,7 @@ class ClusterFlags:
             task_history=self.task_history_limit or 0,
         )
         if self.strategy:
-            settings.strategy = one_of(STRATEGIES, self.strategy, "--strategy")
+            settings.strategy = parse_choice(STRATEGIES, self.strategy, "--strategy")
         if self.dispatcher_heartbeat:
             settings.heartbeat_s = duration_s(self.dispatcher_heartbeat)
         if self.cert_expiry:

@@ -7,16 +7,16 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.base import Texts, many, merge, none, one_of
+from swarmpy.cli.flags.base import StringList, empty_list, merge, parse_choice, repeatable
 from swarmpy.cli.flags.files import (
-    FROM,
-    SHOWN,
+    ENV_FROM_SYNTAX,
+    FILE_REFERENCE_SYNTAX,
     config_reference,
     environment_source,
     secret_reference,
 )
 from swarmpy.cli.flags.mounts import mount
-from swarmpy.cli.flags.parse import duration_s, gpus, pairs, ulimit, variables, words
+from swarmpy.cli.flags.parse import duration_s, gpus, pairs, split_command, ulimit, variables
 from swarmpy.cli.flags.probes import hook, probe
 from swarmpy.pb.specs_pb2 import ContainerSpec, EnvironmentSource
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_IF_NOT_PRESENT, PULL_POLICY_NEVER
@@ -27,31 +27,39 @@ class ContainerFlags:
     """Omitted flags change nothing. Repeatable flags add entries, or replace them by key."""
 
     env: Annotated[
-        Texts,
-        many(
+        StringList,
+        repeatable(
             "KEY[=VALUE]",
             "Set an environment variable. Without a value, it is taken from your environment.",
             "--env",
             "-e",
         ),
-    ] = none()
+    ] = empty_list()
     env_file: Annotated[
-        Texts, many("PATH", "Read environment variables from a file of NAME=value lines.")
-    ] = none()
-    env_from: Annotated[Texts, many(FROM, "Set environment variables from a config or secret.")] = (
-        none()
-    )
+        StringList,
+        repeatable("PATH", "Read environment variables from a file of NAME=value lines."),
+    ] = empty_list()
+    env_from: Annotated[
+        StringList,
+        repeatable(ENV_FROM_SYNTAX, "Set environment variables from a config or secret."),
+    ] = empty_list()
     container_label: Annotated[
-        Texts,
-        many("KEY=VALUE", "Set a container label. Load balancers select tasks by these labels."),
-    ] = none()
-    mount: Annotated[Texts, many("SOURCE:TARGET[:ro]", "Mount a volume or a host path.")] = none()
+        StringList,
+        repeatable(
+            "KEY=VALUE", "Set a container label. Load balancers select tasks by these labels."
+        ),
+    ] = empty_list()
+    mount: Annotated[
+        StringList, repeatable("SOURCE:TARGET[:ro]", "Mount a volume or a host path.")
+    ] = empty_list()
     config: Annotated[
-        Texts, many(SHOWN, "Mount a config as a file, or its keys as a directory.")
-    ] = none()
+        StringList,
+        repeatable(FILE_REFERENCE_SYNTAX, "Mount a config as a file, or its keys as a directory."),
+    ] = empty_list()
     secret: Annotated[
-        Texts, many(SHOWN, "Mount a secret as a file, or its keys as a directory.")
-    ] = none()
+        StringList,
+        repeatable(FILE_REFERENCE_SYNTAX, "Mount a secret as a file, or its keys as a directory."),
+    ] = empty_list()
     entrypoint: Annotated[
         str,
         typer.Option(
@@ -67,7 +75,9 @@ class ContainerFlags:
             help="User, and optionally group, to run as.",
         ),
     ] = ""
-    group: Annotated[Texts, many("NAME|GID", "Add a supplementary user group.")] = none()
+    group: Annotated[StringList, repeatable("NAME|GID", "Add a supplementary user group.")] = (
+        empty_list()
+    )
     workdir: Annotated[
         str,
         typer.Option(
@@ -95,10 +105,14 @@ class ContainerFlags:
             help="Time to wait after the stop signal before killing the container.",
         ),
     ] = ""
-    cap_add: Annotated[Texts, many("NAME", "Add a Linux capability.", "--cap-add")] = none()
-    cap_drop: Annotated[Texts, many("NAME", "Drop a Linux capability.", "--cap-drop")] = none()
-    sysctl: Annotated[Texts, many("KEY=VALUE", "Set a kernel parameter.")] = none()
-    ulimit: Annotated[Texts, many("NAME=SOFT[:HARD]", "Set a ulimit.")] = none()
+    cap_add: Annotated[StringList, repeatable("NAME", "Add a Linux capability.", "--cap-add")] = (
+        empty_list()
+    )
+    cap_drop: Annotated[
+        StringList, repeatable("NAME", "Drop a Linux capability.", "--cap-drop")
+    ] = empty_list()
+    sysctl: Annotated[StringList, repeatable("KEY=VALUE", "Set a kernel parameter.")] = empty_list()
+    ulimit: Annotated[StringList, repeatable("NAME=SOFT[:HARD]", "Set a ulimit.")] = empty_list()
     oom_score_adj: Annotated[
         int | None,
         typer.Option(
@@ -107,13 +121,21 @@ class ContainerFlags:
             help="OOM score adjustment; the process with the highest score is killed first.",
         ),
     ] = None
-    host: Annotated[Texts, many("NAME:ADDRESS", "Add a host-to-IP mapping to /etc/hosts.")] = none()
-    dns: Annotated[Texts, many("ADDRESS", "Add a DNS server for names outside the swarm.")] = none()
-    dns_search: Annotated[Texts, many("DOMAIN", "Add a DNS search domain.")] = none()
-    dns_option: Annotated[Texts, many("OPTION", "Add a DNS resolver option.")] = none()
+    host: Annotated[
+        StringList, repeatable("NAME:ADDRESS", "Add a host-to-IP mapping to /etc/hosts.")
+    ] = empty_list()
+    dns: Annotated[
+        StringList, repeatable("ADDRESS", "Add a DNS server for names outside the swarm.")
+    ] = empty_list()
+    dns_search: Annotated[StringList, repeatable("DOMAIN", "Add a DNS search domain.")] = (
+        empty_list()
+    )
+    dns_option: Annotated[StringList, repeatable("OPTION", "Add a DNS resolver option.")] = (
+        empty_list()
+    )
     device: Annotated[
-        Texts, many("PATH[:PATH_INSIDE[:rwm]]", "Add a host device to the container.")
-    ] = none()
+        StringList, repeatable("PATH[:PATH_INSIDE[:rwm]]", "Add a host device to the container.")
+    ] = empty_list()
     gpus: Annotated[
         str,
         typer.Option(
@@ -123,7 +145,9 @@ class ContainerFlags:
     log_driver: Annotated[
         str, typer.Option(metavar="NAME", help="Logging driver of the container engine.")
     ] = ""
-    log_opt: Annotated[Texts, many("KEY=VALUE", "Set a logging driver option.")] = none()
+    log_opt: Annotated[StringList, repeatable("KEY=VALUE", "Set a logging driver option.")] = (
+        empty_list()
+    )
     pull: Annotated[
         str, typer.Option(metavar="missing|always|never", help="Image pull policy.")
     ] = ""
@@ -200,7 +224,7 @@ def apply_to_container(container: ContainerSpec, flags: ContainerFlags) -> None:
     container.environment.update(variables(flags.env, flags.env_file))
     container.labels.update(pairs(flags.container_label))
     if flags.entrypoint:
-        container.command[:] = words(flags.entrypoint)
+        container.command[:] = split_command(flags.entrypoint)
     _apply_files(container, flags)
     _apply_process(container, flags)
     _apply_host(container, flags)
@@ -208,20 +232,20 @@ def apply_to_container(container: ContainerSpec, flags: ContainerFlags) -> None:
     container.log_driver = flags.log_driver or container.log_driver
     container.log_options.update(pairs(flags.log_opt))
     if flags.pull:
-        container.pull_policy = one_of(PULL_POLICIES, flags.pull, "--pull")
+        container.pull_policy = parse_choice(PULL_POLICIES, flags.pull, "--pull")
     _apply_health(container, flags)
-    _apply_care(container, flags)
+    _apply_probes_and_hooks(container, flags)
 
 
 def _apply_files(container: ContainerSpec, flags: ContainerFlags) -> None:
-    merge(container.mounts, [mount(one) for one in flags.mount], lambda m: m.target)
-    merge(container.configs, [config_reference(one) for one in flags.config], lambda f: f.target)
-    merge(container.secrets, [secret_reference(one) for one in flags.secret], lambda f: f.target)
-    sources = [environment_source(one) for one in flags.env_from]
-    merge(container.environment_from, sources, _same_source)
+    merge(container.mounts, [mount(text) for text in flags.mount], lambda m: m.target)
+    merge(container.configs, [config_reference(text) for text in flags.config], lambda f: f.target)
+    merge(container.secrets, [secret_reference(text) for text in flags.secret], lambda f: f.target)
+    sources = [environment_source(text) for text in flags.env_from]
+    merge(container.environment_from, sources, _source_key)
 
 
-def _same_source(source: EnvironmentSource) -> tuple[str, str, str]:
+def _source_key(source: EnvironmentSource) -> tuple[str, str, str]:
     return source.variable, source.config.name, source.secret.name
 
 
@@ -246,7 +270,7 @@ def _apply_host(container: ContainerSpec, flags: ContainerFlags) -> None:
     host = container.host
     merge(host.groups, flags.group, str)
     host.sysctls.update(pairs(flags.sysctl))
-    merge(host.ulimits, [ulimit(one) for one in flags.ulimit], lambda limit: limit.name)
+    merge(host.ulimits, [ulimit(text) for text in flags.ulimit], lambda limit: limit.name)
     if flags.oom_score_adj is not None:
         host.oom_score = flags.oom_score_adj
     merge(container.extra_hosts, flags.host, str)
@@ -273,7 +297,7 @@ def _apply_health(container: ContainerSpec, flags: ContainerFlags) -> None:
         check.retries = flags.health_retries
 
 
-def _apply_care(container: ContainerSpec, flags: ContainerFlags) -> None:
+def _apply_probes_and_hooks(container: ContainerSpec, flags: ContainerFlags) -> None:
     for field in ("startup_probe", "readiness_probe", "liveness_probe"):
         if text := getattr(flags, field):
             getattr(container, field).CopyFrom(probe(text))

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.base import one_of
+from swarmpy.cli.flags.base import parse_choice
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.flags.service import ChangeFlags, SpecFlags
 from swarmpy.manifest.compose.service.cron import POLICIES
@@ -66,7 +66,7 @@ def apply_cron_flags(spec: CronJobSpec, flags: CronFlags) -> None:
     """Apply the flags to `spec`. Raises typer.BadParameter."""
     spec.time_zone = flags.time_zone or spec.time_zone
     if flags.concurrency:
-        spec.concurrency_policy = one_of(POLICIES, flags.concurrency, "--concurrency")
+        spec.concurrency_policy = parse_choice(POLICIES, flags.concurrency, "--concurrency")
     if flags.starting_deadline:
         spec.starting_deadline_s = duration_s(flags.starting_deadline)
     if flags.suspend is not None:

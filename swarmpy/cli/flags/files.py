@@ -9,14 +9,14 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.parse import long_form, pairs, read_given
+from swarmpy.cli.flags.parse import long_form, pairs, read_input_file
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.dotenv import read_dotenv
 from swarmpy.pb.specs_pb2 import EnvironmentSource
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
 
-SHOWN = "NAME[:/PATH][,key=KEY][,version=N][,live][,uid=N][,gid=N][,mode=0440]"
-FROM = "config|secret:NAME[,key=KEY,variable=NAME][,prefix=TEXT][,optional]"
+FILE_REFERENCE_SYNTAX = "NAME[:/PATH][,key=KEY][,version=N][,live][,uid=N][,gid=N][,mode=0440]"
+ENV_FROM_SYNTAX = "config|secret:NAME[,key=KEY,variable=NAME][,prefix=TEXT][,optional]"
 
 FileArgument = Annotated[
     str,
@@ -69,19 +69,19 @@ LabelOption = Annotated[
 
 
 @dataclass(frozen=True, slots=True)
-class Given:
+class Content:
     """The content of a config or secret: either `data` or `entries`."""
 
     data: bytes
     entries: dict[str, bytes]
 
 
-def given_content(
+def read_content(
     file: str,
     from_file: Sequence[str] | None,
     from_literal: Sequence[str] | None,
     from_env_file: Sequence[str] | None,
-) -> Given:
+) -> Content:
     """Read the content from the FILE argument or the --from-* flags.
 
     Raises:
@@ -91,26 +91,26 @@ def given_content(
     entries: dict[str, bytes] = {}
     for text in from_file or ():
         key, equals, path = text.rpartition("=")
-        for one in _files(Path(path)) if not equals else [Path(path)]:
-            entries[key or one.name] = read_given(str(one))
+        for entry in _files(Path(path)) if not equals else [Path(path)]:
+            entries[key or entry.name] = read_input_file(str(entry))
     for key, value in pairs(list(from_literal or [])).items():
         entries[key] = value.encode()
     for path in from_env_file or ():
-        text = read_given(path).decode(errors="replace")
+        text = read_input_file(path).decode(errors="replace")
         for key, line in read_dotenv(text, path).items():
             entries[key] = (line or "").encode()
     if bool(file) == bool(entries):
         raise typer.BadParameter(
             "specify either FILE or keys (--from-file, --from-literal, --from-env-file)"
         )
-    return Given(read_given(file) if file else b"", entries)
+    return Content(read_input_file(file) if file else b"", entries)
 
 
 def _files(path: Path) -> list[Path]:
     """Return the files in `path` if it is a directory, otherwise `path` itself."""
     if not path.is_dir():
         return [path]
-    found = sorted(one for one in path.iterdir() if one.is_file())
+    found = sorted(entry for entry in path.iterdir() if entry.is_file())
     if not found:
         raise InvalidInput(f"{path}: the directory contains no files")
     return found
@@ -151,20 +151,20 @@ def file_reference(text: str, directory: str) -> FileReference:
                 reference.on_change = FILE_CHANGE_LIVE
             case _:
                 raise typer.BadParameter(
-                    f"invalid option '{key}={value}' in {text!r}: expected {SHOWN}"
+                    f"invalid option '{key}={value}' in {text!r}: expected {FILE_REFERENCE_SYNTAX}"
                 )
     reference.target = str(PurePosixPath(directory or "/", reference.target or reference.name))
     if not reference.name:
-        raise typer.BadParameter(f"invalid reference {text!r}: expected {SHOWN}")
+        raise typer.BadParameter(f"invalid reference {text!r}: expected {FILE_REFERENCE_SYNTAX}")
     return reference
 
 
 def environment_source(text: str) -> EnvironmentSource:
     """Parse `config:NAME,...` or `secret:NAME,...`."""
-    whole, *options = text.split(",")
-    kind, _, name = whole.partition(":")
+    head, *options = text.split(",")
+    kind, _, name = head.partition(":")
     if kind not in {"config", "secret"} or not name:
-        raise typer.BadParameter(f"invalid environment source {text!r}: expected {FROM}")
+        raise typer.BadParameter(f"invalid environment source {text!r}: expected {ENV_FROM_SYNTAX}")
     source = EnvironmentSource()
     reference = source.config if kind == "config" else source.secret
     reference.name = name
@@ -178,7 +178,9 @@ def environment_source(text: str) -> EnvironmentSource:
             case "optional" if not value:
                 source.optional = True
             case _:
-                raise typer.BadParameter(f"invalid option {option!r} in {text!r}: expected {FROM}")
+                raise typer.BadParameter(
+                    f"invalid option {option!r} in {text!r}: expected {ENV_FROM_SYNTAX}"
+                )
     if reference.key and not source.variable:
         source.variable = reference.key
     return source

@@ -10,10 +10,10 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.flags.parse import counts, duration_s
-from swarmpy.cli.output.prompts import ask_new_passphrase
+from swarmpy.cli.output.prompts import prompt_new_passphrase
 from swarmpy.client.address import API_PORT
 from swarmpy.core.dns.zone import DOMAIN
-from swarmpy.daemon.keys.key_choice import KeyWish
+from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import (
     CLUSTER_PORT,
     GOSSIP_PORT,
@@ -22,7 +22,7 @@ from swarmpy.daemon.settings import (
     default_state_dir,
     socket_path_of,
 )
-from swarmpy.security.node_key import passphrase_of_file
+from swarmpy.security.node_key import read_passphrase_file
 
 StateDirOption = Annotated[
     Path | None, typer.Option(help="State directory of the node.", show_default=False)
@@ -169,12 +169,12 @@ class NodeFlags:
             socket_path=self.socket or socket_path_of(state_dir),
         ).checked()
 
-    def key_wish(self) -> KeyWish:
+    def key_options(self) -> KeyOptions:
         """Return the requested key source, prompting for a passphrase if it needs one."""
         passphrase = ""
-        if self.key_source == "passphrase" and passphrase_of_file() is None:
-            passphrase = ask_new_passphrase("node passphrase")
-        return KeyWish(self.key_source, self.key_beside_data, passphrase)
+        if self.key_source == "passphrase" and read_passphrase_file() is None:
+            passphrase = prompt_new_passphrase("node passphrase")
+        return KeyOptions(self.key_source, self.key_beside_data, passphrase)
 
 
 def settings_of(state_dir: Path | None) -> Settings:

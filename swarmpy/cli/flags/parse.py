@@ -36,23 +36,23 @@ from swarmpy.pb.types_pb2 import (
     Toleration,
 )
 
-CONTENT_BYTES = 1 << 20
+MAX_CONTENT_BYTES = 1 << 20
 """Size limit of a config or secret, which is replicated to every manager."""
 
 
-def read_given(file: str) -> bytes:
+def read_input_file(file: str) -> bytes:
     """Read a file, or stdin for `-`. Raises InvalidInput if it is unreadable or too large."""
     try:
         if file == "-":
-            data = sys.stdin.buffer.read(CONTENT_BYTES + 1)
+            data = sys.stdin.buffer.read(MAX_CONTENT_BYTES + 1)
         else:
             with Path(file).open("rb") as opened:
-                data = opened.read(CONTENT_BYTES + 1)
+                data = opened.read(MAX_CONTENT_BYTES + 1)
     except OSError as error:
         raise InvalidInput(f"{file}: {error.strerror}") from error
-    if len(data) > CONTENT_BYTES:
+    if len(data) > MAX_CONTENT_BYTES:
         raise InvalidInput(
-            f"{file} is larger than {CONTENT_BYTES} bytes", remedy="put large files in a volume"
+            f"{file} is larger than {MAX_CONTENT_BYTES} bytes", remedy="put large files in a volume"
         )
     return data
 
@@ -138,7 +138,7 @@ def variables(texts: Sequence[str], files: Sequence[str] = ()) -> dict[str, str]
     """
     found: dict[str, str | None] = {}
     for path in files:
-        found.update(read_raw(read_given(path).decode(errors="replace"), path))
+        found.update(read_raw(read_input_file(path).decode(errors="replace"), path))
     for text in texts:
         key, equals, value = text.partition("=")
         if not key.strip():
@@ -146,16 +146,18 @@ def variables(texts: Sequence[str], files: Sequence[str] = ()) -> dict[str, str]
                 f"invalid environment variable {text!r}: expected KEY=VALUE or KEY"
             )
         found[key] = value if equals else None
-    known = {key: os.environ.get(key) if value is None else value for key, value in found.items()}
-    return {key: value for key, value in known.items() if value is not None}
+    resolved = {
+        key: os.environ.get(key) if value is None else value for key, value in found.items()
+    }
+    return {key: value for key, value in resolved.items() if value is not None}
 
 
-def words(text: str) -> list[str]:
+def split_command(text: str) -> list[str]:
     """Split a command line as a shell does."""
     try:
         return shlex.split(text)
-    except ValueError as wrong:
-        raise typer.BadParameter(f"{text!r}: {wrong}") from wrong
+    except ValueError as error:
+        raise typer.BadParameter(f"{text!r}: {error}") from error
 
 
 def long_form(text: str) -> Iterator[tuple[str, str]]:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 import typer
 
 from swarmpy.cli.flags.parse import long_form
-from swarmpy.core.model.protocol import KNOWN, PROTOCOLS, TCP, protocol_word
+from swarmpy.core.model.protocol import PROTOCOLS, SUPPORTED_PROTOCOLS_TEXT, TCP, format_protocol
 from swarmpy.manifest import units
 from swarmpy.pb.types_pb2 import (
     PROTOCOL_TCP,
@@ -43,7 +43,9 @@ def ports(text: str) -> list[PortConfig]:
         )
     address, published, target, protocol, mode = match.groups()
     if (protocol or TCP).lower() not in PROTOCOLS:
-        raise typer.BadParameter(f"invalid protocol {protocol!r} in {text!r}: expected {KNOWN}")
+        raise typer.BadParameter(
+            f"invalid protocol {protocol!r} in {text!r}: expected {SUPPORTED_PROTOCOLS_TEXT}"
+        )
     if (mode or "mesh").lower() not in _MODES:
         raise typer.BadParameter(
             f"invalid mode {mode!r} in {text!r}: expected mesh, host or routed"
@@ -54,13 +56,13 @@ def ports(text: str) -> list[PortConfig]:
         raise typer.BadParameter(f"invalid port {text!r}: both ranges must have the same length")
     return [
         PortConfig(
-            published=one_published,
-            target=one_target,
+            published=published_port,
+            target=target_port,
             protocol=PROTOCOLS[(protocol or TCP).lower()],
             mode=_MODES[(mode or "mesh").lower()],
             address=(address or "").strip("[]"),
         )
-        for one_published, one_target in zip(publish, targets, strict=True)
+        for published_port, target_port in zip(publish, targets, strict=True)
     ]
 
 
@@ -75,27 +77,27 @@ def _short_form(text: str) -> str:
     return f"{published}{known['target']}/{known['protocol'] or TCP}@{known['mode'] or 'mesh'}"
 
 
-def _port_range(digits: str, whole: str) -> Sequence[int]:
+def _port_range(digits: str, argument: str) -> Sequence[int]:
     found = units.port_range(digits)
     if found is None:
-        raise typer.BadParameter(f"invalid port {whole!r}: expected a number from 1 to 65535")
+        raise typer.BadParameter(f"invalid port {argument!r}: expected a number from 1 to 65535")
     return found
 
 
-def port_text(ports: Iterable[PortConfig]) -> str:
+def format_ports(ports: Iterable[PortConfig]) -> str:
     """Format ports as `8080:80, 53:53/udp, 443:443@host, 80@routed`."""
-    return ", ".join(_one(port) for port in ports)
+    return ", ".join(_format_port(port) for port in ports)
 
 
-def suffix(protocol: Protocol.ValueType) -> str:
+def protocol_suffix(protocol: Protocol.ValueType) -> str:
     """Return the protocol suffix of a port: "" for TCP, otherwise "/udp" or "/sctp"."""
-    return "" if protocol == PROTOCOL_TCP else f"/{protocol_word(protocol)}"
+    return "" if protocol == PROTOCOL_TCP else f"/{format_protocol(protocol)}"
 
 
-def _one(port: PortConfig) -> str:
-    protocol = suffix(port.protocol)
+def _format_port(port: PortConfig) -> str:
+    protocol = protocol_suffix(port.protocol)
     if port.mode == PUBLISH_MODE_ROUTED:
         return f"{port.target}{protocol}@routed"
     mode = "@host" if port.mode == PUBLISH_MODE_HOST else ""
-    where = f"[{port.address}]:" if ":" in port.address else port.address and f"{port.address}:"
-    return f"{where}{port.published or '?'}:{port.target}{protocol}{mode}"
+    address = f"[{port.address}]:" if ":" in port.address else port.address and f"{port.address}:"
+    return f"{address}{port.published or '?'}:{port.target}{protocol}{mode}"

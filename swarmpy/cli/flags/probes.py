@@ -15,8 +15,8 @@ import typer
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.pb.types_pb2 import ExecAction, GrpcAction, Hook, HttpAction, Probe, TcpAction
 
-SHAPE = "[KEY=VALUE,...]http:PORT/PATH, https:PORT/PATH, tcp:PORT, grpc:PORT or exec:COMMAND"
-HOOK_SHAPE = "http:PORT/PATH, https:PORT/PATH or exec:COMMAND"
+PROBE_SYNTAX = "[KEY=VALUE,...]http:PORT/PATH, https:PORT/PATH, tcp:PORT, grpc:PORT or exec:COMMAND"
+HOOK_SYNTAX = "http:PORT/PATH, https:PORT/PATH or exec:COMMAND"
 _KEYS: dict[str, tuple[str, Callable[[str], Any]]] = {
     "delay": ("initial_delay_s", duration_s),
     "period": ("period_s", duration_s),
@@ -29,8 +29,8 @@ _KEYS: dict[str, tuple[str, Callable[[str], Any]]] = {
 
 def probe(text: str) -> Probe:
     """Parse a probe: optional settings, then the action."""
-    read = Probe()
-    options, kind, what = _split(text)
+    result = Probe()
+    options, kind, argument = _split(text)
     for option in options:
         key, _, value = option.partition("=")
         if key not in _KEYS:
@@ -38,52 +38,52 @@ def probe(text: str) -> Probe:
             raise typer.BadParameter(
                 f"unknown option {option!r} in {text!r}: expected one of {known}"
             )
-        field, meaning = _KEYS[key]
+        field, convert = _KEYS[key]
         try:
-            setattr(read, field, meaning(value))
+            setattr(result, field, convert(value))
         except ValueError:
             raise typer.BadParameter(
                 f"invalid option {option!r} in {text!r}: expected a number"
             ) from None
     match kind:
         case "http" | "https":
-            read.http_get.CopyFrom(_http(kind, what, text))
+            result.http_get.CopyFrom(_http(kind, argument, text))
         case "tcp":
-            read.tcp_socket.CopyFrom(TcpAction(port=_port(what, text)))
+            result.tcp_socket.CopyFrom(TcpAction(port=_port(argument, text)))
         case "grpc":
-            port, _, service = what.partition("/")
-            read.grpc.CopyFrom(GrpcAction(port=_port(port, text), service=service))
+            port, _, service = argument.partition("/")
+            result.grpc.CopyFrom(GrpcAction(port=_port(port, text), service=service))
         case "exec":
-            read.exec.CopyFrom(_exec(what, text))
+            result.exec.CopyFrom(_exec(argument, text))
         case _:
-            raise typer.BadParameter(f"invalid probe {text!r}: expected {SHAPE}")
-    return read
+            raise typer.BadParameter(f"invalid probe {text!r}: expected {PROBE_SYNTAX}")
+    return result
 
 
 def hook(text: str) -> Hook:
-    options, kind, what = _split(text)
+    options, kind, argument = _split(text)
     if options or kind not in {"http", "https", "exec"}:
-        raise typer.BadParameter(f"invalid hook {text!r}: expected {HOOK_SHAPE}")
+        raise typer.BadParameter(f"invalid hook {text!r}: expected {HOOK_SYNTAX}")
     if kind == "exec":
-        return Hook(exec=_exec(what, text))
-    return Hook(http_get=_http(kind, what, text))
+        return Hook(exec=_exec(argument, text))
+    return Hook(http_get=_http(kind, argument, text))
 
 
 def _split(text: str) -> tuple[list[str], str, str]:
     """Return the options, the action type and the action's argument."""
-    head, _, what = text.partition(":")
+    head, _, argument = text.partition(":")
     *options, kind = head.split(",")
-    return options, kind, what
+    return options, kind, argument
 
 
-def _http(kind: str, what: str, text: str) -> HttpAction:
-    port, slash, path = what.partition("/")
+def _http(kind: str, argument: str, text: str) -> HttpAction:
+    port, slash, path = argument.partition("/")
     return HttpAction(port=_port(port, text), path=slash + path, tls=kind == "https")
 
 
-def _exec(what: str, text: str) -> ExecAction:
+def _exec(argument: str, text: str) -> ExecAction:
     try:
-        command = shlex.split(what)
+        command = shlex.split(argument)
     except ValueError as error:
         raise typer.BadParameter(f"{text!r}: {error}") from None
     if not command:
@@ -91,9 +91,9 @@ def _exec(what: str, text: str) -> ExecAction:
     return ExecAction(command=command)
 
 
-def _port(word: str, text: str) -> int:
-    if not word.isdecimal() or not 0 < int(word) < 65536:
+def _port(digits: str, text: str) -> int:
+    if not digits.isdecimal() or not 0 < int(digits) < 65536:
         raise typer.BadParameter(
-            f"invalid port {word!r} in {text!r}: expected a number from 1 to 65535"
+            f"invalid port {digits!r} in {text!r}: expected a number from 1 to 65535"
         )
-    return int(word)
+    return int(digits)

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import one_of
+from swarmpy.cli.flags.base import parse_choice
 from swarmpy.cli.output import render
 from swarmpy.pb.control_pb2 import ResolveImagesResponse
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -26,7 +26,7 @@ _DISABLES_PINNING = {"always": False, "changed": False, "never": True}
 
 def apply_mode(spec: StackSpec, mode: str) -> None:
     """Turn off digest pinning in `spec` if `mode` is "never". Raises typer.BadParameter."""
-    if one_of(_DISABLES_PINNING, mode, "--resolve-image"):
+    if parse_choice(_DISABLES_PINNING, mode, "--resolve-image"):
         for service in spec.services:
             service.no_resolve_image = True
 

@@ -7,19 +7,25 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.base import Texts, WaitFlags, many, none
+from swarmpy.cli.flags.base import StringList, WaitFlags, empty_list, repeatable
 from swarmpy.cli.flags.container import ContainerFlags
 
-PUBLISHED = "[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@host|@routed]"
+PUBLISH_SYNTAX = "[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@host|@routed]"
 
 
 @dataclass(frozen=True)
 class SpecFlags(ContainerFlags):
     """Flags that describe a service spec: scale, placement, resources and policies."""
 
-    label: Annotated[Texts, many("KEY=VALUE", "Set a service label.", "--label", "-l")] = none()
-    publish: Annotated[Texts, many(PUBLISHED, "Publish a port.", "--publish", "-p")] = none()
-    network: Annotated[Texts, many("NAME[:ALIAS]", "Attach to a network.")] = none()
+    label: Annotated[
+        StringList, repeatable("KEY=VALUE", "Set a service label.", "--label", "-l")
+    ] = empty_list()
+    publish: Annotated[
+        StringList, repeatable(PUBLISH_SYNTAX, "Publish a port.", "--publish", "-p")
+    ] = empty_list()
+    network: Annotated[StringList, repeatable("NAME[:ALIAS]", "Attach to a network.")] = (
+        empty_list()
+    )
     endpoint_mode: Annotated[
         str,
         typer.Option(
@@ -29,23 +35,25 @@ class SpecFlags(ContainerFlags):
         ),
     ] = ""
     constraint: Annotated[
-        Texts, many("EXPR", "Add a placement constraint (e.g. node.labels.disk==ssd).")
-    ] = none()
+        StringList, repeatable("EXPR", "Add a placement constraint (e.g. node.labels.disk==ssd).")
+    ] = empty_list()
     placement_pref: Annotated[
-        Texts,
-        many(
+        StringList,
+        repeatable(
             "spread=LABEL",
             "Spread tasks over the values of a label (e.g. spread=node.labels.zone).",
         ),
-    ] = none()
-    toleration: Annotated[Texts, many("KEY[=VALUE][:EFFECT]", "Tolerate a node taint.")] = none()
+    ] = empty_list()
+    toleration: Annotated[
+        StringList, repeatable("KEY[=VALUE][:EFFECT]", "Tolerate a node taint.")
+    ] = empty_list()
     depends_on: Annotated[
-        Texts,
-        many(
+        StringList,
+        repeatable(
             "SERVICE[:started|healthy|completed]",
             "Start the first tasks only after another service reaches a condition.",
         ),
-    ] = none()
+    ] = empty_list()
     replicas_max_per_node: Annotated[
         int | None, typer.Option(min=0, help="Maximum number of tasks per node; 0 is unlimited.")
     ] = None
@@ -89,8 +97,8 @@ class SpecFlags(ContainerFlags):
         typer.Option(metavar="SIZE", help="Reserve disk space on the engine's data filesystem."),
     ] = ""
     generic_resource: Annotated[
-        Texts, many("KIND=NUMBER", "Reserve a generic resource (e.g. gpu=1).")
-    ] = none()
+        StringList, repeatable("KIND=NUMBER", "Reserve a generic resource (e.g. gpu=1).")
+    ] = empty_list()
     limit_cpu: Annotated[str, typer.Option(metavar="CORES", help="Limit CPUs.")] = ""
     limit_memory: Annotated[str, typer.Option(metavar="SIZE", help="Limit memory.")] = ""
     memory_swap: Annotated[
@@ -272,32 +280,50 @@ class ChangeFlags(SpecFlags):
     args: Annotated[
         str, typer.Option(metavar="ARGUMENTS", help="New command arguments.", show_default=False)
     ] = ""
-    env_rm: Annotated[Texts, many("KEY", "Remove an environment variable.")] = none()
-    label_rm: Annotated[Texts, many("KEY", "Remove a service label.")] = none()
-    container_label_rm: Annotated[Texts, many("KEY", "Remove a container label.")] = none()
-    publish_rm: Annotated[
-        Texts, many("TARGET[/udp|/sctp]", "Remove a published port by its target port.")
-    ] = none()
-    mount_rm: Annotated[Texts, many("TARGET", "Remove a mount by its target path.")] = none()
-    config_rm: Annotated[Texts, many("NAME", "Remove a config.")] = none()
-    secret_rm: Annotated[Texts, many("NAME", "Remove a secret.")] = none()
-    network_rm: Annotated[Texts, many("NAME", "Detach from a network.")] = none()
-    constraint_rm: Annotated[Texts, many("EXPR", "Remove a placement constraint.")] = none()
-    placement_pref_rm: Annotated[Texts, many("spread=LABEL", "Remove a placement preference.")] = (
-        none()
+    env_rm: Annotated[StringList, repeatable("KEY", "Remove an environment variable.")] = (
+        empty_list()
     )
+    label_rm: Annotated[StringList, repeatable("KEY", "Remove a service label.")] = empty_list()
+    container_label_rm: Annotated[StringList, repeatable("KEY", "Remove a container label.")] = (
+        empty_list()
+    )
+    publish_rm: Annotated[
+        StringList, repeatable("TARGET[/udp|/sctp]", "Remove a published port by its target port.")
+    ] = empty_list()
+    mount_rm: Annotated[StringList, repeatable("TARGET", "Remove a mount by its target path.")] = (
+        empty_list()
+    )
+    config_rm: Annotated[StringList, repeatable("NAME", "Remove a config.")] = empty_list()
+    secret_rm: Annotated[StringList, repeatable("NAME", "Remove a secret.")] = empty_list()
+    network_rm: Annotated[StringList, repeatable("NAME", "Detach from a network.")] = empty_list()
+    constraint_rm: Annotated[StringList, repeatable("EXPR", "Remove a placement constraint.")] = (
+        empty_list()
+    )
+    placement_pref_rm: Annotated[
+        StringList, repeatable("spread=LABEL", "Remove a placement preference.")
+    ] = empty_list()
     generic_resource_rm: Annotated[
-        Texts, many("KIND", "Remove a generic resource reservation.")
-    ] = none()
-    group_rm: Annotated[Texts, many("NAME|GID", "Remove a supplementary user group.")] = none()
-    sysctl_rm: Annotated[Texts, many("KEY", "Remove a kernel parameter.")] = none()
-    ulimit_rm: Annotated[Texts, many("NAME", "Remove a ulimit.")] = none()
-    host_rm: Annotated[Texts, many("NAME", "Remove a host-to-IP mapping.")] = none()
-    dns_rm: Annotated[Texts, many("ADDRESS", "Remove a DNS server.")] = none()
-    dns_search_rm: Annotated[Texts, many("DOMAIN", "Remove a DNS search domain.")] = none()
-    dns_option_rm: Annotated[Texts, many("OPTION", "Remove a DNS resolver option.")] = none()
-    toleration_rm: Annotated[Texts, many("KEY", "Remove a toleration.")] = none()
-    depends_on_rm: Annotated[Texts, many("SERVICE", "Remove a dependency.")] = none()
+        StringList, repeatable("KIND", "Remove a generic resource reservation.")
+    ] = empty_list()
+    group_rm: Annotated[
+        StringList, repeatable("NAME|GID", "Remove a supplementary user group.")
+    ] = empty_list()
+    sysctl_rm: Annotated[StringList, repeatable("KEY", "Remove a kernel parameter.")] = empty_list()
+    ulimit_rm: Annotated[StringList, repeatable("NAME", "Remove a ulimit.")] = empty_list()
+    host_rm: Annotated[StringList, repeatable("NAME", "Remove a host-to-IP mapping.")] = (
+        empty_list()
+    )
+    dns_rm: Annotated[StringList, repeatable("ADDRESS", "Remove a DNS server.")] = empty_list()
+    dns_search_rm: Annotated[StringList, repeatable("DOMAIN", "Remove a DNS search domain.")] = (
+        empty_list()
+    )
+    dns_option_rm: Annotated[StringList, repeatable("OPTION", "Remove a DNS resolver option.")] = (
+        empty_list()
+    )
+    toleration_rm: Annotated[StringList, repeatable("KEY", "Remove a toleration.")] = empty_list()
+    depends_on_rm: Annotated[StringList, repeatable("SERVICE", "Remove a dependency.")] = (
+        empty_list()
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 import typer
 
-from swarmpy.cli.flags.base import drop, merge, one_of
+from swarmpy.cli.flags.base import drop, merge, parse_choice
 from swarmpy.cli.flags.container import apply_to_container
 from swarmpy.cli.flags.parse import (
     attachment,
@@ -19,14 +19,14 @@ from swarmpy.cli.flags.parse import (
     pairs,
     ratio,
     size_bytes,
+    split_command,
     spread,
     toleration,
-    words,
 )
 from swarmpy.cli.flags.ports import ports
 from swarmpy.cli.flags.service import ChangeFlags, SpecFlags
-from swarmpy.core.model.service import SCALED, resize
-from swarmpy.core.update.strategies import forget_batches, move_all_at_once
+from swarmpy.core.model.service import SCALABLE_MODES, resize
+from swarmpy.core.update.strategies import clear_batch_settings, set_update_all_at_once
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,
@@ -78,24 +78,26 @@ def apply_flags(spec: ServiceSpec, flags: SpecFlags) -> None:
         spec.no_resolve_image = flags.no_resolve_image
     if flags.revisions_kept is not None:
         spec.revisions_kept = flags.revisions_kept
-    merge(spec.depends_on, [dependency(one) for one in flags.depends_on], lambda one: one.service)
+    merge(
+        spec.depends_on, [dependency(item) for item in flags.depends_on], lambda item: item.service
+    )
     apply_to_container(spec.task.containers[0], flags)
     _apply_resources(spec, flags)
     _apply_placement(spec, flags)
     _apply_restart(spec, flags)
     _apply_update(spec, flags)
-    published = [one for text in flags.publish for one in ports(text)]
+    published = [item for text in flags.publish for item in ports(text)]
     merge(spec.endpoint.ports, published, lambda port: (port.target, port.protocol))
     if flags.endpoint_mode:
-        spec.endpoint.mode = one_of(ENDPOINT_MODES, flags.endpoint_mode, "--endpoint-mode")
-    merge(spec.task.networks, [attachment(one) for one in flags.network], lambda n: n.network)
-    _apply_number(spec, flags)
+        spec.endpoint.mode = parse_choice(ENDPOINT_MODES, flags.endpoint_mode, "--endpoint-mode")
+    merge(spec.task.networks, [attachment(item) for item in flags.network], lambda n: n.network)
+    _apply_scale(spec, flags)
     _apply_autoscale(spec, flags)
     _apply_job(spec, flags)
-    _apply_importance(spec, flags)
+    _apply_priority_and_disruption(spec, flags)
 
 
-def _apply_importance(spec: ServiceSpec, flags: SpecFlags) -> None:
+def _apply_priority_and_disruption(spec: ServiceSpec, flags: SpecFlags) -> None:
     if flags.priority is not None:
         spec.task.priority = flags.priority
     if flags.disruption_max_unavailable:
@@ -104,10 +106,10 @@ def _apply_importance(spec: ServiceSpec, flags: SpecFlags) -> None:
         spec.disruption.min_available.CopyFrom(budget(flags.disruption_min_available))
 
 
-def _apply_number(spec: ServiceSpec, flags: SpecFlags) -> None:
+def _apply_scale(spec: ServiceSpec, flags: SpecFlags) -> None:
     mode = spec.WhichOneof("mode")
     if flags.replicas is not None:
-        if mode not in SCALED:
+        if mode not in SCALABLE_MODES:
             raise typer.BadParameter(
                 "--replicas applies only to replicated services, stateful services and "
                 "replicated jobs"
@@ -199,9 +201,9 @@ def _apply_memory(spec: ServiceSpec, flags: SpecFlags) -> None:
 def _apply_placement(spec: ServiceSpec, flags: SpecFlags) -> None:
     placement = spec.task.placement
     merge(placement.constraints, flags.constraint, str)
-    merge(placement.spread, [spread(one) for one in flags.placement_pref], str)
-    tolerations = [toleration(one) for one in flags.toleration]
-    merge(placement.tolerations, tolerations, lambda one: (one.key, one.effect))
+    merge(placement.spread, [spread(item) for item in flags.placement_pref], str)
+    tolerations = [toleration(item) for item in flags.toleration]
+    merge(placement.tolerations, tolerations, lambda item: (item.key, item.effect))
     if flags.replicas_max_per_node is not None:
         placement.max_replicas_per_node = flags.replicas_max_per_node
 
@@ -209,11 +211,11 @@ def _apply_placement(spec: ServiceSpec, flags: SpecFlags) -> None:
 def _apply_restart(spec: ServiceSpec, flags: SpecFlags) -> None:
     restart = spec.task.restart
     if flags.container_restart:
-        spec.task.container_restart = one_of(
+        spec.task.container_restart = parse_choice(
             CONTAINER_RESTARTS, flags.container_restart, "--container-restart"
         )
     if flags.restart_condition:
-        restart.condition = one_of(RESTARTS, flags.restart_condition, "--restart-condition")
+        restart.condition = parse_choice(RESTARTS, flags.restart_condition, "--restart-condition")
     if flags.restart_delay:
         restart.delay_s = duration_s(flags.restart_delay)
     if flags.restart_max_attempts is not None:
@@ -224,7 +226,7 @@ def _apply_restart(spec: ServiceSpec, flags: SpecFlags) -> None:
 
 def _apply_update(spec: ServiceSpec, flags: SpecFlags) -> None:
     if flags.update_max_surge or flags.update_max_unavailable:
-        forget_batches(spec.update)
+        clear_batch_settings(spec.update)
     _apply_batches(spec.update, flags, "update")
     _apply_batches(spec.rollback, flags, "rollback")
     if flags.update_max_surge:
@@ -242,7 +244,7 @@ def _apply_batches(update: UpdateConfig, flags: SpecFlags, which: str) -> None:
         return getattr(flags, f"{which}_{name}")
 
     if order := given("order"):
-        update.order = one_of(ORDERS, order, f"--{which}-order")
+        update.order = parse_choice(ORDERS, order, f"--{which}-order")
         if update.max_unavailable.ratio == 1 and not update.HasField("max_surge"):
             _set_parallelism(update, 0)  # "all at once" is encoded differently for each order
     if given("parallelism") is not None:
@@ -252,7 +254,7 @@ def _apply_batches(update: UpdateConfig, flags: SpecFlags, which: str) -> None:
     if monitor := given("monitor"):
         update.monitor_s = duration_s(monitor)
     if action := given("failure_action"):
-        update.failure_action = one_of(FAILURE_ACTIONS, action, f"--{which}-failure-action")
+        update.failure_action = parse_choice(FAILURE_ACTIONS, action, f"--{which}-failure-action")
     if failures := given("max_failure_ratio"):
         update.max_failure_ratio = ratio(failures)
 
@@ -264,7 +266,7 @@ def _set_parallelism(update: UpdateConfig, count: int) -> None:
     if count:
         update.parallelism = count
     else:
-        move_all_at_once(update)
+        set_update_all_at_once(update)
 
 
 def apply_change(spec: ServiceSpec, flags: ChangeFlags) -> None:
@@ -274,12 +276,12 @@ def apply_change(spec: ServiceSpec, flags: ChangeFlags) -> None:
     container = spec.task.containers[0]
     container.image = flags.image or container.image
     if flags.args:
-        container.args[:] = words(flags.args)
+        container.args[:] = split_command(flags.args)
 
 
 def _remove(spec: ServiceSpec, flags: ChangeFlags) -> None:
     """Apply the --*-rm flags. Entries that do not exist are ignored."""
-    _forget(spec.labels, flags.label_rm)
+    _remove_keys(spec.labels, flags.label_rm)
     closed = [(port.target, port.protocol) for text in flags.publish_rm for port in ports(text)]
     drop(spec.endpoint.ports, closed, lambda port: (port.target, port.protocol))
     task = spec.task
@@ -288,18 +290,18 @@ def _remove(spec: ServiceSpec, flags: ChangeFlags) -> None:
     drop(task.placement.spread, [spread(text) for text in flags.placement_pref_rm], str)
     drop(task.placement.tolerations, flags.toleration_rm, lambda toleration: toleration.key)
     drop(spec.depends_on, flags.depends_on_rm, lambda wait: wait.service)
-    _forget(task.reservations.generic, flags.generic_resource_rm)
+    _remove_keys(task.reservations.generic, flags.generic_resource_rm)
     _remove_from_container(task.containers[0], flags)
 
 
 def _remove_from_container(container: ContainerSpec, flags: ChangeFlags) -> None:
-    _forget(container.environment, flags.env_rm)
-    _forget(container.labels, flags.container_label_rm)
+    _remove_keys(container.environment, flags.env_rm)
+    _remove_keys(container.labels, flags.container_label_rm)
     drop(container.mounts, flags.mount_rm, lambda mount: mount.target)
     drop(container.configs, flags.config_rm, lambda config: config.name)
     drop(container.secrets, flags.secret_rm, lambda secret: secret.name)
     drop(container.host.groups, flags.group_rm, str)
-    _forget(container.host.sysctls, flags.sysctl_rm)
+    _remove_keys(container.host.sysctls, flags.sysctl_rm)
     drop(container.host.ulimits, flags.ulimit_rm, lambda limit: limit.name)
     drop(container.extra_hosts, flags.host_rm, lambda line: line.partition(":")[0])
     drop(container.dns.servers, flags.dns_rm, str)
@@ -307,6 +309,6 @@ def _remove_from_container(container: ContainerSpec, flags: ChangeFlags) -> None
     drop(container.dns.options, flags.dns_option_rm, str)
 
 
-def _forget(present: MutableMapping[str, Any], keys: Iterable[str]) -> None:
+def _remove_keys(mapping: MutableMapping[str, Any], keys: Iterable[str]) -> None:
     for key in keys:
-        present.pop(key, None)
+        mapping.pop(key, None)

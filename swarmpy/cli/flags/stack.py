@@ -13,7 +13,7 @@ from swarmpy.cli.output import render
 from swarmpy.errors import SwarmPyError
 from swarmpy.manifest.load import LoadedStack, load_stack
 
-USUAL_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
+DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 
 StackArgument = Annotated[str, typer.Argument(metavar="STACK")]
 NameArgument = Annotated[
@@ -58,9 +58,11 @@ def _labels_of_services() -> list[dict[str, str]]:
     ]
 
 
-def load(files: list[Path] | None, name: str | None, profiles: list[str] | None) -> LoadedStack:
+def load_compose_files(
+    files: list[Path] | None, name: str | None, profiles: list[str] | None
+) -> LoadedStack:
     """Load the Compose files and print their warnings."""
-    paths = files or [path for path in map(Path, USUAL_FILES) if path.is_file()][:1]
+    paths = files or [path for path in map(Path, DEFAULT_FILES) if path.is_file()][:1]
     loaded = load_stack(
         paths,
         name=name,

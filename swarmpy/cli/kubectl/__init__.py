@@ -51,9 +51,9 @@ VERBS = {
     "explain": "List the supported fields of a resource type.",
     "api-resources": "List the supported resource types and their short names.",
 }
-BEFORE_FLAGS = ("-n", "--namespace", "-v", "--v", "--request-timeout")
+GLOBAL_FLAGS = ("-n", "--namespace", "-v", "--v", "--request-timeout")
 """Flags that take a value and may also appear before the verb."""
-REASONS = {
+STATUS_REASONS = {
     "NotFound": "NotFound",
     "AlreadyExists": "AlreadyExists",
     "Conflict": "Conflict",
@@ -62,7 +62,7 @@ REASONS = {
 """Error class name -> the Kubernetes status reason that scripts match on."""
 
 
-class Verbs(LazyGroup):
+class KubectlGroup(LazyGroup):
     """The kubectl command group. As in kubectl, errors exit with code 1, or 2 for `diff`."""
 
     packages = (
@@ -71,13 +71,13 @@ class Verbs(LazyGroup):
         "swarmpy.cli.kubectl.cluster",
         "swarmpy.cli.kubectl.debug",
     )
-    about = VERBS
+    summaries = VERBS
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Move flags that precede the verb after it, as in `kubectl -n shop get pods`."""
         before: list[str] = []
-        while args and args[0].startswith(BEFORE_FLAGS):
-            length = 2 if args[0] in BEFORE_FLAGS else 1
+        while args and args[0].startswith(GLOBAL_FLAGS):
+            length = 2 if args[0] in GLOBAL_FLAGS else 1
             before, args = [*before, *args[:length]], args[length:]
         return super().parse_args(ctx, [*args[:1], *before, *args[1:]])
 
@@ -90,18 +90,18 @@ class Verbs(LazyGroup):
         except SwarmPyError as error:
             if os.environ.get("SWARMPY_DEBUG"):
                 raise
-            reason = REASONS.get(type(error).__name__)
-            before = f"Error from server ({reason})" if reason else "error"
+            reason = STATUS_REASONS.get(type(error).__name__)
+            prefix = f"Error from server ({reason})" if reason else "error"
             for line in error.message.splitlines():
-                typer.echo(f"{before}: {line}", err=True)
+                typer.echo(f"{prefix}: {line}", err=True)
             if error.remedy:
                 typer.echo(f"hint: {error.remedy}", err=True)
-            differs_is_1 = ctx.invoked_subcommand == "diff"
-            raise typer.Exit(2 if differs_is_1 else 1) from error
+            is_diff = ctx.invoked_subcommand == "diff"
+            raise typer.Exit(2 if is_diff else 1) from error
 
 
 app = typer.Typer(
-    cls=Verbs, no_args_is_help=True, rich_markup_mode=None, pretty_exceptions_enable=False
+    cls=KubectlGroup, no_args_is_help=True, rich_markup_mode=None, pretty_exceptions_enable=False
 )
 
 

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from swarmpy.cli.kubectl.change import change_each
-from swarmpy.cli.kubectl.label import Marks, OverwriteOption
+from swarmpy.cli.kubectl.change import change_objects
+from swarmpy.cli.kubectl.label import MetadataUpdate, OverwriteOption
 from swarmpy.cli.kubectl.scope import (
     DEFAULT_NAMESPACE,
     NamespaceOption,
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.targets import read_targets
+from swarmpy.cli.kubectl.targets import parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.selectors import Selection
 
 app = verb()
 
-NOTED = frozenset(
+ANNOTATABLE_KINDS = frozenset(
     {"Deployment", "ReplicaSet", "ReplicationController", "DaemonSet", "StatefulSet", "Service"}
 )
 
@@ -33,11 +33,11 @@ def annotate(
 
     Example: annotate deploy web owner=ann old-
     """
-    marks = Marks.read(targets, "annotation", overwrite=overwrite)
-    for target in read_targets(marks.names):
-        if target.kind.name not in NOTED:
+    update = MetadataUpdate.parse(targets, "annotation", overwrite=overwrite)
+    for target in parse_targets(update.names):
+        if target.kind.name not in ANNOTATABLE_KINDS:
             raise InvalidInput(
                 f"annotations are not supported on {target.kind.plural}",
                 remedy="annotate a workload or a Service",
             )
-    change_each(marks.names, Wanted(namespace, selector), marks.put, "annotated")
+    change_objects(update.names, Selection(namespace, selector), update.apply, "annotated")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.table import lines, say
+from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.kubernetes.encode.kinds import KINDS
 
 app = verb()
@@ -13,7 +13,13 @@ app = verb()
 def api_resources() -> None:
     """List the supported resource types and their short names."""
     rows = [
-        [kind.plural, ",".join(kind.short), kind.api_version, str(kind.has_namespace), kind.name]
+        [
+            kind.plural,
+            ",".join(kind.short_names),
+            kind.api_version,
+            str(kind.has_namespace),
+            kind.name,
+        ]
         for kind in sorted(KINDS, key=lambda kind: (kind.group, kind.plural))
     ]
-    say(lines([["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND"], *rows])[0])
+    write_lines(align_rows([["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND"], *rows])[0])

@@ -9,7 +9,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
-from swarmpy.cli.kubectl.manifests import ApplyFlags, ask, dry
+from swarmpy.cli.kubectl.manifests import ApplyFlags, apply_manifests, dry_run_suffix
 from swarmpy.cli.kubectl.prune import prune
 from swarmpy.cli.kubectl.scope import SelectorOption
 from swarmpy.cli.kubectl.verb import Verb, verb
@@ -40,7 +40,7 @@ def apply(*, flags: PruneFlags) -> None:
             "--prune requires -l or --all, and they require --prune",
             remedy="use --prune -l app=web, or --prune --all",
         )
-    applied = ask(flags, APPLY_MODE_ANY)
+    applied = apply_manifests(flags, APPLY_MODE_ANY)
     if flags.prune:
         with SyncClient.connect() as client:
-            prune(client, applied, flags.selector, dry=dry(flags))
+            prune(client, applied, flags.selector, dry_run_note=dry_run_suffix(flags))

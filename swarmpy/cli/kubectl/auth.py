@@ -7,15 +7,15 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.kubectl.roles import named_resource
+from swarmpy.cli.kubectl.roles import resolve_resource
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.verb import Verb
-from swarmpy.cli.lazy import noun
-from swarmpy.cli.output.table import lines, say
+from swarmpy.cli.lazy import group_app
+from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.pb.access_pb2 import AccessQuestion
 
-app = noun("Inspect permissions and the current identity.")
+app = group_app("Inspect permissions and the current identity.")
 AsOption = Annotated[
     str,
     typer.Option(
@@ -48,20 +48,26 @@ def can_i(  # noqa: PLR0913, PLR0917  one for each flag
     if list_rules:
         _list_rules("" if everywhere else namespace, user)
         return
-    word, _, name = resource.partition("/")
-    plural = named_resource(word)[0]
-    in_one = not everywhere and (plural == "*" or find_kind(word).has_namespace)
+    resource_type, _, name = resource.partition("/")
+    plural = resolve_resource(resource_type)[0]
+    is_namespaced = not everywhere and (plural == "*" or find_kind(resource_type).has_namespace)
     question = AccessQuestion(
         verb=verb,
         resource="/".join(filter(None, (plural, subresource))),
-        namespace=namespace if in_one else "",
+        namespace=namespace if is_namespaced else "",
         name=name,
     )
     with SyncClient.connect() as client:
-        answer = client.check_access(question, account=user)
+        response = client.check_access(question, account=user)
     if not quiet:
-        say(["yes" if answer.allowed else f"no - no role of {answer.user} has {answer.missing}"])
-    if not answer.allowed:
+        write_lines(
+            [
+                "yes"
+                if response.allowed
+                else f"no - no role of {response.user} has {response.missing}"
+            ]
+        )
+    if not response.allowed:
         raise typer.Exit(1)
 
 
@@ -78,7 +84,7 @@ def _list_rules(namespace: str, user: str) -> None:
         for resource in rule.resources
         for group in rule.groups
     ]
-    say(lines([["Resources", "Resource Names", "Verbs"], *sorted(rows)], gap="   ")[0])
+    write_lines(align_rows([["Resources", "Resource Names", "Verbs"], *sorted(rows)], gap="   ")[0])
 
 
 @app.command("whoami", cls=Verb)
@@ -86,4 +92,4 @@ def whoami(user: AsOption = "") -> None:
     """Print the current user."""
     with SyncClient.connect() as client:
         name = client.check_access(account=user).user
-    say([name or "administrator (full access through the local daemon or a manager)"])
+    write_lines([name or "administrator (full access through the local daemon or a manager)"])

@@ -7,9 +7,9 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.flags.base import with_flags
-from swarmpy.cli.kubectl.making import MakingFlags, make, written
+from swarmpy.cli.kubectl.making import GeneratorFlags, build_object, create_object
 from swarmpy.cli.kubectl.scope import TargetsArgument
-from swarmpy.cli.kubectl.targets import read_targets
+from swarmpy.cli.kubectl.targets import parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 
 app = verb()
@@ -25,13 +25,13 @@ def autoscale(
         int, typer.Option(min=1, help="Target average CPU usage, in percent of the request.")
     ] = 80,
     *,
-    flags: MakingFlags,
+    flags: GeneratorFlags,
 ) -> None:
     """Create an autoscaler for a deployment.
 
     Example: autoscale deployment web --min=2 --max=10
     """
-    for target in read_targets(targets):
+    for target in parse_targets(targets):
         for name in target.names:
             reference = {
                 "apiVersion": target.kind.api_version,
@@ -44,4 +44,6 @@ def autoscale(
                 "maxReplicas": most,
                 "targetCPUUtilizationPercentage": cpu_percent,
             }
-            make(written("HorizontalPodAutoscaler", "autoscaling/v1", name, spec), flags)
+            create_object(
+                build_object("HorizontalPodAutoscaler", "autoscaling/v1", name, spec), flags
+            )

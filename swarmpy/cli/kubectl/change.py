@@ -7,29 +7,29 @@ import json
 from collections.abc import Callable, Sequence
 
 from swarmpy import SyncClient
-from swarmpy.cli.kubectl.objects import look, matching
-from swarmpy.cli.kubectl.targets import Target, read_targets
-from swarmpy.cli.output.table import say
+from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
+from swarmpy.cli.kubectl.targets import Target, parse_targets
+from swarmpy.cli.output.table import write_lines
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.selectors import Wanted
-from swarmpy.kubernetes.update.rewrite import rewrite
+from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.rewrite import write_back
 
-Change = Callable[[Kind, Object], None]
+Change = Callable[[ResourceType, Object], None]
 """Modifies an object in place. Raises InvalidInput if the change does not apply to it."""
 
 
-def change_each(words: Sequence[str], wanted: Wanted, change: Change, done: str) -> None:
+def change_objects(args: Sequence[str], selection: Selection, change: Change, outcome: str) -> None:
     """Apply `change` to each selected object. Print `outcome` after the name of each
     changed one.
     """
-    asked: list[Target] = read_targets(words)
+    targets: list[Target] = parse_targets(args)
     with SyncClient.connect() as client:
-        picture = look(client, asked, wanted, ["stacks"])
-        for kind, one in matching(picture, asked, wanted):
-            after = copy.deepcopy(one)
+        picture = fetch_snapshot(client, targets, selection, ["stacks"])
+        for kind, obj in select_objects(picture, targets, selection):
+            after = copy.deepcopy(obj)
             change(kind, after)
-            if after != one:
-                client.run(rewrite(client.client, picture, one, json.dumps(after), done))
-            said = done if after != one else "unchanged"
-            say([f"{kind.resource}/{one['metadata']['name']} {said}"])
+            if after != obj:
+                client.run(write_back(client.client, picture, obj, json.dumps(after), outcome))
+            result = outcome if after != obj else "unchanged"
+            write_lines([f"{kind.resource}/{obj['metadata']['name']} {result}"])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.table import say
+from swarmpy.cli.output.table import write_lines
 
 app = verb()
 
@@ -13,9 +13,9 @@ app = verb()
 def cluster_info() -> None:
     """Display the addresses of the managers."""
     with SyncClient.connect() as client:
-        answer = client.nodes()
-    managers = [node for node in answer.nodes if node.HasField("manager")]
-    for node in sorted(managers, key=lambda node: node.id != answer.leader_id):
-        role = "Control plane" if node.id == answer.leader_id else "Another manager"
+        response = client.nodes()
+    managers = [node for node in response.nodes if node.HasField("manager")]
+    for node in sorted(managers, key=lambda node: node.id != response.leader_id):
+        role = "Control plane" if node.id == response.leader_id else "Another manager"
         name, address = node.description.hostname, node.manager.api_address
-        say([f"{role} is running at {address} ({name})"])
+        write_lines([f"{role} is running at {address} ({name})"])

@@ -9,10 +9,10 @@ import typer
 
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NAMESPACE_VARIABLE
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.table import lines, say
+from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.errors import InvalidInput
 
-HERE = "this machine's daemon"
+LOCAL_CONTEXT = "this machine's daemon"
 
 app = verb()
 
@@ -24,13 +24,15 @@ def config(
     _current: Annotated[bool, typer.Option("--current", "--minify", hidden=True)] = False,
 ) -> None:
     """Display the current swarm and namespace. Both come from the environment, not from a file."""
-    swarm = os.environ.get("SWARMPY_HOST") or HERE
+    swarm = os.environ.get("SWARMPY_HOST") or LOCAL_CONTEXT
     match words:
         case ["current-context"]:
-            say([swarm])
+            write_lines([swarm])
         case ["get-contexts" | "view"]:
-            shown = os.environ.get(NAMESPACE_VARIABLE) or DEFAULT_NAMESPACE
-            say(lines([["CURRENT", "NAME", "NAMESPACE"], ["*", swarm, shown]])[0])
+            current_namespace = os.environ.get(NAMESPACE_VARIABLE) or DEFAULT_NAMESPACE
+            write_lines(
+                align_rows([["CURRENT", "NAME", "NAMESPACE"], ["*", swarm, current_namespace]])[0]
+            )
         case ["set-context", *_] if namespace:
             remedy = f"export {NAMESPACE_VARIABLE}={namespace}"
             raise InvalidInput("the namespace is set by an environment variable", remedy=remedy)

@@ -14,7 +14,7 @@ from swarmpy.cli.kubectl.pods import find_pods
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput, TaskRefused
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.selectors import Selection
 
 app = verb()
 
@@ -36,26 +36,26 @@ def cp(
 
     Examples: cp notes.txt web-0:/tmp/notes.txt; cp web-0:/var/log ./log
     """
-    inside, outside = _place(source), _place(target)
-    if (inside is None) == (outside is None):
+    remote_source, remote_target = _parse_remote_path(source), _parse_remote_path(target)
+    if (remote_source is None) == (remote_target is None):
         raise InvalidInput(
             "exactly one of SOURCE and TARGET must be in a container",
             remedy="write it as POD:/PATH",
         )
-    pod, path = inside or outside or ("", "")
+    pod, path = remote_source or remote_target or ("", "")
     if "/" in pod:
         namespace, _, pod = pod.partition("/")
     with SyncClient.connect() as client:
-        found = find_pods(client, pod, Wanted(namespace))[0]["metadata"]["uid"]
-        if inside:
-            _fetch(client, found, container, path, Path(target))
+        task_id = find_pods(client, pod, Selection(namespace))[0]["metadata"]["uid"]
+        if remote_source:
+            _download(client, task_id, container, path, Path(target))
         else:
-            _send(client, found, container, Path(source), path)
+            _upload(client, task_id, container, Path(source), path)
 
 
-def _place(typed: str) -> tuple[str, str] | None:
+def _parse_remote_path(text: str) -> tuple[str, str] | None:
     """Split POD:PATH into pod and path. Return None for a local path."""
-    pod, colon, path = typed.partition(":")
+    pod, colon, path = text.partition(":")
     return (pod, path) if colon and path and not pod.startswith((".", "/")) else None
 
 
@@ -63,36 +63,36 @@ def _run(
     client: SyncClient, task: str, container: str, argv: list[str], stdin: bytes | None = None
 ) -> bytes:
     """Run a command in the container and return its stdout. Raises TaskRefused if it fails."""
-    said, wrong = bytearray(), bytearray()
+    stdout, stderr = bytearray(), bytearray()
     for output in client.exec(task, argv, stdin=stdin, container=container):
-        said += output.stdout
-        wrong += output.stderr
-        _refuse_if_long(len(said))
+        stdout += output.stdout
+        stderr += output.stderr
+        _check_size(len(stdout))
         if output.error or (output.exited and output.exit_code):
-            words = wrong.decode(errors="replace").strip()
-            raise TaskRefused(output.error or words or f"{argv[0]} failed in the container")
-    return bytes(said)
+            message = stderr.decode(errors="replace").strip()
+            raise TaskRefused(output.error or message or f"{argv[0]} failed in the container")
+    return bytes(stdout)
 
 
-def _refuse_if_long(length: int) -> None:
+def _check_size(length: int) -> None:
     if length > BYTES_MAX:
         raise InvalidInput(
             f"the archive is larger than {BYTES_MAX >> 20} MiB", remedy="copy it in parts"
         )
 
 
-def _fetch(client: SyncClient, task: str, container: str, path: str, target: Path) -> None:
+def _download(client: SyncClient, task: str, container: str, path: str, target: Path) -> None:
     directory, _, name = path.rstrip("/").rpartition("/")
     argv = ["tar", "cf", "-", "-C", directory or "/", name]
-    packed = _run(client, task, container, argv)
-    place = target / name if target.is_dir() else target
-    with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
+    tar_data = _run(client, task, container, argv)
+    destination = target / name if target.is_dir() else target
+    with tarfile.open(fileobj=io.BytesIO(tar_data)) as archive:
         for member in archive:
-            renamed = member.replace(name=place.name + member.name.removeprefix(name))
-            archive.extract(renamed, place.parent, filter="data")
+            renamed = member.replace(name=destination.name + member.name.removeprefix(name))
+            archive.extract(renamed, destination.parent, filter="data")
 
 
-def _send(client: SyncClient, task: str, container: str, source: Path, path: str) -> None:
+def _upload(client: SyncClient, task: str, container: str, source: Path, path: str) -> None:
     if not source.exists():
         raise InvalidInput(f"{source} does not exist")
     try:
@@ -100,8 +100,8 @@ def _send(client: SyncClient, task: str, container: str, source: Path, path: str
         directory, name = path, source.resolve().name
     except TaskRefused:
         directory, _, name = path.rpartition("/")
-    packed = io.BytesIO()
-    with tarfile.open(fileobj=packed, mode="w") as archive:
+    tar_data = io.BytesIO()
+    with tarfile.open(fileobj=tar_data, mode="w") as archive:
         archive.add(source, arcname=name)
-    _refuse_if_long(packed.tell())
-    _run(client, task, container, ["tar", "xf", "-", "-C", directory or "/"], packed.getvalue())
+    _check_size(tar_data.tell())
+    _run(client, task, container, ["tar", "xf", "-", "-C", directory or "/"], tar_data.getvalue())

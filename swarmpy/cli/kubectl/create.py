@@ -10,12 +10,12 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.generators import CreateFlags, generate
-from swarmpy.cli.kubectl.making import MakingFlags, make
-from swarmpy.cli.kubectl.manifests import ask
+from swarmpy.cli.kubectl.making import GeneratorFlags, create_object
+from swarmpy.cli.kubectl.manifests import apply_manifests
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.serialize import as_yaml
-from swarmpy.core.auth.rbac import USER
+from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.kubeconfig import kubeconfig
 from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE
@@ -44,19 +44,19 @@ def create(
     if bool(flags.files) == bool(words):
         raise InvalidInput("expected either -f FILE, or KIND and NAME")
     if flags.files:
-        ask(flags, APPLY_MODE_CREATE)
+        apply_manifests(flags, APPLY_MODE_CREATE)
         return
     if words and words[0] == "token":
-        _show_token(words[1:], flags)
+        _print_token(words[1:], flags)
         return
     if words and words[:2] == ["secret", "docker-registry"]:
-        _log_in(flags)
+        _log_in_to_registry(flags)
         return
-    making = MakingFlags(flags.namespace or "default", flags.dry_run, flags.output)
-    make(generate(words or [], flags), making)
+    generator_flags = GeneratorFlags(flags.namespace or "default", flags.dry_run, flags.output)
+    create_object(generate(words or [], flags), generator_flags)
 
 
-def _log_in(flags: CreateFlags) -> None:
+def _log_in_to_registry(flags: CreateFlags) -> None:
     """Store registry credentials for all nodes. SwarmPy does not keep these in a Secret."""
     user, password = flags.docker_username, flags.docker_password
     if not (user and password):
@@ -70,23 +70,23 @@ def _log_in(flags: CreateFlags) -> None:
         typer.echo(f"every node would pull from {flags.docker_server} as {user} (dry run)")
         return
     with SyncClient.connect() as client:
-        row = client.login_registry(flags.docker_server, user, password)
-    typer.echo(f"every node pulls from {row.registry} as {user}; pods need no imagePullSecrets")
+        login = client.login_registry(flags.docker_server, user, password)
+    typer.echo(f"every node pulls from {login.registry} as {user}; pods need no imagePullSecrets")
 
 
-def _show_token(names: Sequence[str], flags: CreateFlags) -> None:
+def _print_token(names: Sequence[str], flags: CreateFlags) -> None:
     """Print a service account credential: a locally generated key and its certificate."""
     if len(names) != 1:
         raise InvalidInput("expected the name of one service account: create token NAME")
     if flags.dry_run:
         raise InvalidInput("create token does not support --dry-run", remedy="remove the flag")
-    account = f"{USER}{flags.namespace or DEFAULT_NAMESPACE}:{names[0]}"
+    account = f"{USER_PREFIX}{flags.namespace or DEFAULT_NAMESPACE}:{names[0]}"
     with SyncClient.connect() as client:
         identity = client.certify_account(account, ttl_s=flags.duration)
         if not flags.kubeconfig:
             typer.echo(identity.pem, nl=False)
             return
         nodes = client.nodes().nodes
-    managers = [row.status.address for row in nodes if row.role == NODE_ROLE_MANAGER]
+    managers = [node.status.address for node in nodes if node.role == NODE_ROLE_MANAGER]
     namespace = flags.namespace or DEFAULT_NAMESPACE
     typer.echo(as_yaml(kubeconfig(managers[0], names[0], namespace, identity)), nl=False)

@@ -9,18 +9,18 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
-from swarmpy.cli.kubectl.manifests import ManifestFlags, dry, remove_written
-from swarmpy.cli.kubectl.objects import look, matching
+from swarmpy.cli.kubectl.manifests import ManifestFlags, delete_manifests, dry_run_suffix
+from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, SelectorOption
-from swarmpy.cli.kubectl.targets import read_targets
+from swarmpy.cli.kubectl.targets import parse_targets
 from swarmpy.cli.kubectl.until import wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
-from swarmpy.cli.output.table import say
+from swarmpy.cli.output.table import write_lines
 from swarmpy.client.picture import Picture
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.kubernetes.encode.selectors import Wanted
-from swarmpy.kubernetes.update.delete import TABLES, Row, check_removal, remove
+from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.delete import TABLES, RowRef, check_removal, remove
 
 app = verb()
 
@@ -72,42 +72,44 @@ def delete(
     if flags.files:
         if flags.grace_period >= 0:
             render.warn("--grace-period has no effect with -f: each pod keeps its own grace period")
-        remove_written(flags, wait=flags.waits, ignore_missing=flags.ignore_not_found)
+        delete_manifests(flags, wait=flags.waits, ignore_missing=flags.ignore_not_found)
     else:
         _remove_named(targets or [], flags)
 
 
-def _remove_named(words: list[str], flags: DeleteFlags) -> None:
-    asked = read_targets(words)
-    if not (flags.selector or flags.every or all(target.names for target in asked)):
+def _remove_named(args: list[str], flags: DeleteFlags) -> None:
+    parsed_targets = parse_targets(args)
+    if not (flags.selector or flags.every or all(target.names for target in parsed_targets)):
         raise InvalidInput("no name was specified", remedy="give a name, -l or --all")
-    wanted = Wanted(flags.namespace or DEFAULT_NAMESPACE, flags.selector)
+    selection = Selection(flags.namespace or DEFAULT_NAMESPACE, flags.selector)
     grace_s = flags.grace_period if flags.grace_period >= 0 else None
-    going: list[Row] = []
+    pending: list[RowRef] = []
     with SyncClient.connect() as client:
-        picture = look(client, asked, wanted, TABLES)
+        picture = fetch_snapshot(client, parsed_targets, selection, TABLES)
         try:
-            found = matching(picture, asked, wanted)
+            found = select_objects(picture, parsed_targets, selection)
         except NotFound:
             if flags.ignore_not_found:
                 return
             raise
-        for kind, one in found:
+        for kind, obj in found:
             if flags.dry_run:
-                client.run(check_removal(client.client, picture, kind, one))
+                client.run(check_removal(client.client, picture, kind, obj))
             else:
                 removal = remove(
-                    client.client, picture, kind, one, grace_s=grace_s, warn=render.warn
+                    client.client, picture, kind, obj, grace_s=grace_s, warn=render.warn
                 )
-                going.extend(client.run(removal))
-            say([f'{kind.resource} "{one["metadata"]["name"]}" deleted{dry(flags)}'])
-        if going and flags.waits:
-            _wait(client, going, flags.timeout)
+                pending.extend(client.run(removal))
+            write_lines(
+                [f'{kind.resource} "{obj["metadata"]["name"]}" deleted{dry_run_suffix(flags)}']
+            )
+        if pending and flags.waits:
+            _wait(client, pending, flags.timeout)
 
 
-def _wait(client: SyncClient, going: list[Row], timeout_s: float) -> None:
+def _wait(client: SyncClient, pending: list[RowRef], timeout_s: float) -> None:
     def are_gone(now: Picture) -> bool:
-        return all(row_id not in now.tables[table] for table, row_id in going)
+        return all(row_id not in now.tables[table] for table, row_id in pending)
 
-    tables = sorted({table for table, _ in going})
-    wait_until(client, tables, are_gone, timeout_s=timeout_s, what="deleted")
+    tables = sorted({table for table, _ in pending})
+    wait_until(client, tables, are_gone, timeout_s=timeout_s, description="deleted")

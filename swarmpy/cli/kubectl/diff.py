@@ -6,7 +6,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
-from swarmpy.cli.kubectl.manifests import ManifestFlags, load
+from swarmpy.cli.kubectl.manifests import ManifestFlags, load_manifests
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.changes import show_changes
 
@@ -20,7 +20,7 @@ def diff(*, flags: ManifestFlags) -> None:
 
     Exit codes: 0 no differences, 1 differences found, 2 error.
     """
-    request = load(flags).asked.request()
+    request = load_manifests(flags).builder.request()
     request.dry_run = True
     with SyncClient.connect() as client:
         changes = client.apply_objects(request).changes

@@ -9,10 +9,10 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import DEFAULT_TIMEOUT
 from swarmpy.cli.flags.parse import duration_s
-from swarmpy.cli.kubectl.nodes import NodesArgument, each_node
+from swarmpy.cli.kubectl.nodes import NodesArgument, for_each_node
 from swarmpy.cli.kubectl.until import wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.prompts import ask_about_local_data
+from swarmpy.cli.output.prompts import confirm_drain
 from swarmpy.client.picture import Picture
 from swarmpy.core.model.task import is_live
 from swarmpy.pb.objects_pb2 import Node
@@ -47,14 +47,14 @@ def drain(
     """Mark nodes as unschedulable, evict their pods and wait until they are empty."""
 
     def drain_node(client: SyncClient, node: Node) -> str:
-        ask_about_local_data(client, [node.id], force=local_data)
+        confirm_drain(client, [node.id], force=local_data)
         client.update_node(node.id, availability=AVAILABILITY_DRAIN)
 
         def is_empty(now: Picture) -> bool:
             return not any(task.node_id == node.id and is_live(task) for task in now.tasks.values())
 
-        what = f"{node.description.hostname} drained"
-        wait_until(client, ("tasks",), is_empty, timeout_s=timeout, what=what)
+        description = f"{node.description.hostname} drained"
+        wait_until(client, ("tasks",), is_empty, timeout_s=timeout, description=description)
         return "drained"
 
-    each_node(nodes, drain_node)
+    for_each_node(nodes, drain_node)

@@ -10,8 +10,8 @@ from swarmpy import SyncClient
 from swarmpy.cli.kubectl.pods import find_pods
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.terminal import run_inside
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.cli.output.terminal import exec_in_task
+from swarmpy.kubernetes.encode.selectors import Selection
 
 app = verb()
 
@@ -31,8 +31,8 @@ def exec_(
 ) -> None:
     """Run a command in a container and exit with its exit code."""
     with SyncClient.connect() as client:
-        found = find_pods(client, pod, Wanted(namespace))[0]
-        run_inside(
+        found = find_pods(client, pod, Selection(namespace))[0]
+        exec_in_task(
             client,
             found["metadata"]["uid"],
             argv,

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.table import say
+from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.kinds import KINDS
 from swarmpy.kubernetes.decode.objects import known_fields
@@ -22,14 +22,16 @@ def explain(path: Annotated[str, typer.Argument(metavar="KIND[.FIELD...]")]) -> 
 
     Example: explain pod.spec.containers
     """
-    word, *fields = path.split(".")
-    kind = find_kind(word)
+    resource_type, *fields = path.split(".")
+    kind = find_kind(resource_type)
     if kind.name not in KINDS:
         raise InvalidInput(f"{kind.plural} are created by the swarm and have no manifest fields")
-    found = known_fields(kind.name, fields)
-    say([f"KIND:     {kind.name}", f"VERSION:  {kind.api_version}", ""])
+    subfields = known_fields(kind.name, fields)
+    write_lines([f"KIND:     {kind.name}", f"VERSION:  {kind.api_version}", ""])
     if fields:
-        say([f"FIELD:    {fields[-1]}", ""])
-    say(
-        ["FIELDS:", *(f"  {name}" for name in found)] if found else ["This field has no subfields."]
+        write_lines([f"FIELD:    {fields[-1]}", ""])
+    write_lines(
+        ["FIELDS:", *(f"  {name}" for name in subfields)]
+        if subfields
+        else ["This field has no subfields."]
     )

@@ -9,20 +9,20 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
-from swarmpy.cli.kubectl.making import MakingFlags, make, written
-from swarmpy.cli.kubectl.objects import look, matching
+from swarmpy.cli.kubectl.making import GeneratorFlags, build_object, create_object
+from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
 from swarmpy.cli.kubectl.scope import TargetsArgument
-from swarmpy.cli.kubectl.targets import read_targets
+from swarmpy.cli.kubectl.targets import parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.selectors import Selection
 
 app = verb()
 
 
 @dataclass(frozen=True, slots=True)
-class ExposeFlags(MakingFlags):
+class ExposeFlags(GeneratorFlags):
     port: Annotated[
         int, typer.Option(min=0, max=65535, help="Service port. Default: the first container port.")
     ] = 0
@@ -40,25 +40,30 @@ class ExposeFlags(MakingFlags):
 @with_flags
 def expose(targets: TargetsArgument, flags: ExposeFlags) -> None:
     """Create a Service for the pods of a deployment, or for one pod."""
-    asked, wanted = read_targets(targets), Wanted(flags.namespace)
+    parsed_targets, selection = parse_targets(targets), Selection(flags.namespace)
     with SyncClient.connect() as client:
-        found = matching(look(client, asked, wanted), asked, wanted)
-    for _, one in found:
-        template = one["spec"].get("template", one)
+        found = select_objects(
+            fetch_snapshot(client, parsed_targets, selection), parsed_targets, selection
+        )
+    for _, obj in found:
+        template = obj["spec"].get("template", obj)
         labels = {**template["metadata"].get("labels", {})}
         labels.pop("pod-template-hash", None)
         if not labels:
             raise InvalidInput("the pods have no labels to use as a selector", remedy="add a label")
-        port: dict[str, Any] = {"port": flags.port or _port(template), "protocol": flags.protocol}
+        port: dict[str, Any] = {
+            "port": flags.port or _first_container_port(template),
+            "protocol": flags.protocol,
+        }
         if flags.target_port:
             is_number = flags.target_port.isdecimal()
             port["targetPort"] = int(flags.target_port) if is_number else flags.target_port
-        name = flags.name or one["metadata"]["name"]
+        name = flags.name or obj["metadata"]["name"]
         spec = {"type": flags.kind, "selector": labels, "ports": [port]}
-        make(written("Service", "v1", name, spec), flags)
+        create_object(build_object("Service", "v1", name, spec), flags)
 
 
-def _port(template: Object) -> int:
+def _first_container_port(template: Object) -> int:
     """Return the first declared container port. Raises InvalidInput if there is none."""
     for container in template["spec"]["containers"]:
         for port in container.get("ports", ()):

@@ -13,18 +13,18 @@ from swarmpy.cli.flags.files import (
     FromEnvFileOption,
     FromFileOption,
     FromLiteralOption,
-    given_content,
+    read_content,
 )
-from swarmpy.cli.flags.parse import read_given
-from swarmpy.cli.kubectl.making import workload, written
-from swarmpy.cli.kubectl.objects import look, matching
-from swarmpy.cli.kubectl.roles import KINDS, access_object
-from swarmpy.cli.kubectl.route_objects import RouteFlags, route_object
-from swarmpy.cli.kubectl.targets import read_targets
+from swarmpy.cli.flags.parse import read_input_file
+from swarmpy.cli.kubectl.making import build_object, build_workload
+from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
+from swarmpy.cli.kubectl.roles import RBAC_KINDS, build_rbac_object
+from swarmpy.cli.kubectl.route_objects import RouteFlags, build_service_or_ingress
+from swarmpy.cli.kubectl.targets import parse_targets
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
 from swarmpy.kubernetes.encode.kinds import find_kind
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.selectors import Selection
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,37 +60,37 @@ class CreateFlags(RouteFlags):
     ] = ""
 
 
-def generate(words: list[str], flags: CreateFlags) -> Object:  # noqa: PLR0911  one per kind
+def generate(args: list[str], flags: CreateFlags) -> Object:  # noqa: PLR0911  one per kind
     """Build the object for `KIND NAME [COMMAND...]`. Raises InvalidInput."""
-    kind = find_kind(words[0])
+    kind = find_kind(args[0])
     if kind.name == "Secret":
-        return _secret(words[1:], flags)
+        return _secret(args[1:], flags)
     if kind.name in {"Service", "Ingress"}:
-        return route_object(kind.name, words[1:], flags)
-    if len(words) < 2:
+        return build_service_or_ingress(kind.name, args[1:], flags)
+    if len(args) < 2:
         raise InvalidInput(f"a name is required for the {kind.name}")
-    name, command = words[1], words[2:]
+    name, command = args[1], args[2:]
     match kind.name:
         case "Namespace":
             return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
         case "ConfigMap":
             return _config_map(name, flags)
         case "Job" if flags.from_:
-            return _run_of(name, flags)
+            return _job_from_cron_job(name, flags)
         case "Deployment" | "Job":
             replicas, port = flags.replicas, flags.port
             _require(flags.image, "--image")
-            return workload(
+            return build_workload(
                 kind.name, name, flags.image, command=command, replicas=replicas, port=port
             )
         case "CronJob":
             _require(flags.image, "--image")
             _require(flags.schedule, "--schedule")
-            job = workload("Job", name, flags.image, command=command)
+            job = build_workload("Job", name, flags.image, command=command)
             spec = {"schedule": flags.schedule, "jobTemplate": {"spec": job["spec"]}}
-            return written("CronJob", "batch/v1", name, spec)
-        case name_of_kind if name_of_kind in KINDS:
-            return access_object(name_of_kind, name, flags)
+            return build_object("CronJob", "batch/v1", name, spec)
+        case name_of_kind if name_of_kind in RBAC_KINDS:
+            return build_rbac_object(name_of_kind, name, flags)
         case _:
             raise InvalidInput(
                 f"{kind.plural} can only be created from a manifest", remedy="use create -f FILE"
@@ -103,28 +103,35 @@ def _require(value: str, flag: str) -> None:
 
 
 def _config_map(name: str, flags: CreateFlags) -> Object:
-    content = given_content("", flags.from_file, flags.from_literal, flags.from_env_file).entries
+    content = read_content("", flags.from_file, flags.from_literal, flags.from_env_file).entries
     text: dict[str, str] = {}
     binary: dict[str, str] = {}
     for key, data in content.items():
         try:
             text[key] = data.decode()
         except UnicodeDecodeError:
-            binary[key] = _encoded(data)
-    found: dict[str, Any] = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
-    return {**found, "data": text, **({"binaryData": binary} if binary else {})}
+            binary[key] = _base64(data)
+    config_map: dict[str, Any] = {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": name},
+    }
+    return {**config_map, "data": text, **({"binaryData": binary} if binary else {})}
 
 
-def _secret(words: list[str], flags: CreateFlags) -> Object:
+def _secret(args: list[str], flags: CreateFlags) -> Object:
     """Build the Secret for `secret generic NAME` or `secret tls NAME`."""
-    kind, name = words if len(words) == 2 else ("", "")
+    kind, name = args if len(args) == 2 else ("", "")
     if kind == "generic":
-        content = given_content("", flags.from_file, flags.from_literal, flags.from_env_file)
+        content = read_content("", flags.from_file, flags.from_literal, flags.from_env_file)
         data, type_ = content.entries, flags.type_
     elif kind == "tls":
         _require(flags.cert and flags.key, "each of --cert and --key")
         files = {"tls.crt": flags.cert, "tls.key": flags.key}
-        data, type_ = {key: read_given(path) for key, path in files.items()}, "kubernetes.io/tls"
+        data, type_ = (
+            {key: read_input_file(path) for key, path in files.items()},
+            "kubernetes.io/tls",
+        )
     else:
         raise InvalidInput(
             "expected secret generic NAME, or secret tls NAME",
@@ -135,20 +142,22 @@ def _secret(words: list[str], flags: CreateFlags) -> Object:
         "kind": "Secret",
         "metadata": {"name": name},
         "type": type_,
-        "data": {key: _encoded(content) for key, content in data.items()},
+        "data": {key: _base64(content) for key, content in data.items()},
     }
 
 
-def _encoded(data: bytes) -> str:
+def _base64(data: bytes) -> str:
     return base64.b64encode(data).decode()
 
 
-def _run_of(name: str, flags: CreateFlags) -> Object:
+def _job_from_cron_job(name: str, flags: CreateFlags) -> Object:
     """Build a Job from the job template of the CronJob named by --from."""
-    asked = read_targets([flags.from_])
-    if asked[0].kind.name != "CronJob":
+    targets = parse_targets([flags.from_])
+    if targets[0].kind.name != "CronJob":
         raise InvalidInput(f"invalid --from {flags.from_!r}: expected cronjob/NAME")
-    wanted = Wanted(flags.namespace or DEFAULT_NAMESPACE)
+    selection = Selection(flags.namespace or DEFAULT_NAMESPACE)
     with SyncClient.connect() as client:
-        [(_, one)] = matching(look(client, asked, wanted), asked, wanted)
-    return written("Job", "batch/v1", name, one["spec"]["jobTemplate"]["spec"])
+        [(_, cron_job)] = select_objects(
+            fetch_snapshot(client, targets, selection), targets, selection
+        )
+    return build_object("Job", "batch/v1", name, cron_job["spec"]["jobTemplate"]["spec"])

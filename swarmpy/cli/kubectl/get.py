@@ -12,21 +12,27 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
-from swarmpy.cli.kubectl.objects import matching, reads_of, tables_of
-from swarmpy.cli.kubectl.output import Found, OutputFlags, Table, in_order, show_whole
+from swarmpy.cli.kubectl.objects import required_permissions, required_tables, select_objects
+from swarmpy.cli.kubectl.output import (
+    OutputFlags,
+    TablePrinter,
+    TypedObject,
+    print_objects,
+    sort_objects,
+)
 from swarmpy.cli.kubectl.scope import (
     DEFAULT_NAMESPACE,
     NamespaceOption,
     SelectorOption,
     TargetsArgument,
-    say_none_found,
+    print_none_found,
 )
-from swarmpy.cli.kubectl.targets import Target, read_targets
+from swarmpy.cli.kubectl.targets import Target, parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import time
 from swarmpy.client.picture import Picture
 from swarmpy.errors import NotFound
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.selectors import Selection
 
 app = verb()
 
@@ -49,32 +55,32 @@ class GetFlags(OutputFlags):
     ] = False
 
     @property
-    def wanted(self) -> Wanted:
+    def selection(self) -> Selection:
         namespace = None if self.everywhere else self.namespace
-        return Wanted(namespace, self.selector, self.field_selector)
+        return Selection(namespace, self.selector, self.field_selector)
 
 
 @app.command(cls=Verb)
 @with_flags
 def get(targets: TargetsArgument, flags: GetFlags) -> None:
     """Display one or more resources: nodes, pods, deployments, services, jobs, events, all, ..."""
-    asked = read_targets(targets)
-    view = _View(asked, flags)
+    parsed_targets = parse_targets(targets)
+    printer = _Printer(parsed_targets, flags)
     picture = Picture()
     with SyncClient.connect() as client:
-        reads = reads_of(asked, flags.wanted)
+        reads = required_permissions(parsed_targets, flags.selection)
         if flags.watch:
-            reads += reads_of(asked, flags.wanted, "watch")
-        for changes in client.watch(tables_of(asked), reads=reads):
+            reads += required_permissions(parsed_targets, flags.selection, "watch")
+        for changes in client.watch(required_tables(parsed_targets), reads=reads):
             picture.take(changes)
-            with _without_collector():
-                view.show(picture)
+            with _gc_disabled():
+                printer.show(picture)
             if not flags.watch:
                 return
 
 
 @contextmanager
-def _without_collector() -> Iterator[None]:
+def _gc_disabled() -> Iterator[None]:
     """Disable the cyclic GC while building many objects that all stay alive; saves about 25%."""
     gc.disable()
     try:
@@ -83,48 +89,52 @@ def _without_collector() -> Iterator[None]:
         gc.enable()
 
 
-class _View:
+class _Printer:
     """Prints all objects once, then only those that changed."""
 
-    def __init__(self, asked: Sequence[Target], flags: GetFlags) -> None:
-        self._asked = asked
+    def __init__(self, targets: Sequence[Target], flags: GetFlags) -> None:
+        self._targets = targets
         self._flags = flags
-        self._table = Table(
+        self._table = TablePrinter(
             flags,
             with_namespace=flags.everywhere,
-            with_kind=len({target.kind.name for target in asked}) > 1,
+            with_kind=len({target.kind.name for target in targets}) > 1,
             now_s=lambda: time.now_ms() / 1000,
         )
-        self._shown: dict[str, Any] | None = None
+        self._printed: dict[str, Any] | None = None
         """UID -> the last printed form of the object. None before the first listing."""
 
     def show(self, picture: Picture) -> None:
         try:
-            found = in_order(matching(picture, self._asked, self._flags.wanted), self._flags)
+            found = sort_objects(
+                select_objects(picture, self._targets, self._flags.selection), self._flags
+            )
         except NotFound:
-            if self._flags.ignore_not_found or self._shown is not None:
+            if self._flags.ignore_not_found or self._printed is not None:
                 return
             raise
         if not self._flags.watch:
             self._print(found)
             return
-        said = {one["metadata"]["uid"]: self._said(kind, one) for kind, one in found}
-        before = self._shown or {}
-        news = [
-            each for each in found if before.get(uid := each[1]["metadata"]["uid"]) != said[uid]
+        current = {obj["metadata"]["uid"]: self._printed_form(kind, obj) for kind, obj in found}
+        before = self._printed or {}
+        changed = [
+            entry
+            for entry in found
+            if before.get(uid := entry[1]["metadata"]["uid"]) != current[uid]
         ]
-        if news or self._shown is None:
-            self._print(news)
-        self._shown = said
+        if changed or self._printed is None:
+            self._print(changed)
+        self._printed = current
 
-    def _said(self, kind: Any, one: Any) -> Any:
-        return self._table.cells(kind, one) if self._flags.is_table else one
+    def _printed_form(self, kind: Any, obj: Any) -> Any:
+        return self._table.cells(kind, obj) if self._flags.is_table else obj
 
-    def _print(self, found: Sequence[Found]) -> None:
-        is_one = len(self._asked) == 1 and len(self._asked[0].names) == 1
+    def _print(self, found: Sequence[TypedObject]) -> None:
+        is_single = len(self._targets) == 1 and len(self._targets[0].names) == 1
         if not self._flags.is_table:
-            show_whole(found, self._flags.output, as_list=not (is_one or self._flags.watch))
+            print_objects(found, self._flags.output, as_list=not (is_single or self._flags.watch))
         elif found:
             self._table.show(found)
         else:
-            say_none_found("" if self._flags.everywhere else self._flags.namespace)
+            print_none_found("" if self._flags.everywhere else self._flags.namespace)

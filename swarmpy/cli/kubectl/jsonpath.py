@@ -39,30 +39,30 @@ RANGE, END = "range ", "end"
 def render(template: str, value: Any) -> str:
     """Render a template against `value`. Raises InvalidInput."""
     parts = _BRACES.split(template if "{" in template else f"{{{template}}}")
-    text, _ = _rendered(parts, 0, value)
+    text, _ = _render_parts(parts, 0, value)
     return text
 
 
-def _rendered(parts: list[str], start: int, value: Any) -> tuple[str, int]:
+def _render_parts(parts: list[str], start: int, value: Any) -> tuple[str, int]:
     """Render to the last part or a range's {end}. `parts` alternates text and expressions."""
-    said, at = [], start
-    while at < len(parts):
-        part = parts[at].strip() if at % 2 else parts[at]
-        if not at % 2:
-            said.append(part)
+    output, position = [], start
+    while position < len(parts):
+        part = parts[position].strip() if position % 2 else parts[position]
+        if not position % 2:
+            output.append(part)
         elif part == END:
-            return "".join(said), at
+            return "".join(output), position
         elif part.startswith(RANGE):
             items = find(part.removeprefix(RANGE), value)
-            bodies = [_rendered(parts, at + 1, item) for item in items]
-            said.extend(body for body, _ in bodies)
-            at = _rendered(parts, at + 1, {})[1]
+            bodies = [_render_parts(parts, position + 1, item) for item in items]
+            output.extend(body for body, _ in bodies)
+            position = _render_parts(parts, position + 1, {})[1]
         elif part[:1] in {'"', "'"}:
-            said.append(json.loads(f'"{part[1:-1]}"'))
+            output.append(json.loads(f'"{part[1:-1]}"'))
         else:
-            said.append(" ".join(_text(found) for found in find(part, value)))
-        at += 1
-    return "".join(said), at
+            output.append(" ".join(_text(found) for found in find(part, value)))
+        position += 1
+    return "".join(output), position
 
 
 def find(path: str, value: Any) -> list[Any]:
@@ -71,26 +71,26 @@ def find(path: str, value: Any) -> list[Any]:
     Raises:
         InvalidInput: the path is invalid.
     """
-    found, at = [value], 0
+    found, position = [value], 0
     path = path.strip().removeprefix("$").removeprefix("@")
-    while at < len(path) and path[at:] != ".":
-        step = _STEP.match(path, at)
+    while position < len(path) and path[position:] != ".":
+        step = _STEP.match(path, position)
         if step is None:
-            raise InvalidInput(f"invalid JSONPath {path!r} at {path[at:]!r}")
-        found = [one for before in found for one in _taken(step, before)]
-        at = step.end()
+            raise InvalidInput(f"invalid JSONPath {path!r} at {path[position:]!r}")
+        found = [item for before in found for item in _apply_step(step, before)]
+        position = step.end()
     return found
 
 
-def _taken(step: re.Match[str], value: Any) -> Iterator[Any]:
+def _apply_step(step: re.Match[str], value: Any) -> Iterator[Any]:
     name = step["name"] or (step["quoted"] or "")[1:-1]
     if step["deep"]:
-        for inner in _within(value):
+        for inner in _descendants(value):
             yield from _field(inner, name)
     elif step["filter"] is not None:
-        yield from (one for one in _items(value) if _holds(step["filter"], one))
+        yield from (item for item in _items(value) if _matches_filter(step["filter"], item))
     elif step["slice"] is not None:
-        yield from _sliced(step["slice"], value)
+        yield from _slice(step["slice"], value)
     else:
         yield from _field(value, re.sub(r"\\(.)", r"\1", name))
 
@@ -108,24 +108,24 @@ def _items(value: Any) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def _within(value: Any) -> Iterator[Any]:
+def _descendants(value: Any) -> Iterator[Any]:
     yield value
-    for one in _items(value):
-        yield from _within(one)
+    for item in _items(value):
+        yield from _descendants(item)
 
 
-def _sliced(typed: str, value: Any) -> list[Any]:
+def _slice(text: str, value: Any) -> list[Any]:
     items = _items(value)
-    if typed == "*":
+    if text == "*":
         return items
-    numbers = [int(part) if part else None for part in typed.split(":")]
+    numbers = [int(part) if part else None for part in text.split(":")]
     if len(numbers) > 1:
         return items[slice(*numbers)]
     index = numbers[0] or 0
     return [items[index]] if -len(items) <= index < len(items) else []
 
 
-def _holds(condition: str, value: Any) -> bool:
+def _matches_filter(condition: str, value: Any) -> bool:
     comparison = _COMPARISON.fullmatch(condition)
     if comparison is None:
         raise InvalidInput(
@@ -135,8 +135,8 @@ def _holds(condition: str, value: Any) -> bool:
     found = find(path, value)
     if sign is None:
         return bool(found)
-    wanted = json.loads(literal.replace("'", '"'))
-    return any(type(one) is type(wanted) and _OPERATORS[sign](one, wanted) for one in found)
+    expected = json.loads(literal.replace("'", '"'))
+    return any(type(item) is type(expected) and _OPERATORS[sign](item, expected) for item in found)
 
 
 def _text(value: Any) -> str:

@@ -10,21 +10,21 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.parse import pairs
-from swarmpy.cli.kubectl.change import change_each
-from swarmpy.cli.kubectl.nodes import each_node
+from swarmpy.cli.kubectl.change import change_objects
+from swarmpy.cli.kubectl.nodes import for_each_node
 from swarmpy.cli.kubectl.scope import (
     DEFAULT_NAMESPACE,
     NamespaceOption,
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.set import split
-from swarmpy.cli.kubectl.targets import read_targets
+from swarmpy.cli.kubectl.set import split_assignments
+from swarmpy.cli.kubectl.targets import parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import Clash, InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.pb.objects_pb2 import Node
 
 app = verb()
@@ -46,22 +46,22 @@ def label(
 
     Example: label node alpha disk=ssd old-
     """
-    marks = Marks.read(targets, "label", overwrite=overwrite)
+    update = MetadataUpdate.parse(targets, "label", overwrite=overwrite)
 
     def label_node(client: SyncClient, node: Node) -> str:
-        marks.refuse_others(node.description.hostname, node.spec.labels)
-        client.update_node(node.id, labels_add=marks.added, labels_remove=marks.removed)
+        update.check_overwrite(node.description.hostname, node.spec.labels)
+        client.update_node(node.id, labels_add=update.added, labels_remove=update.removed)
         return "labeled"
 
-    asked = read_targets(marks.names)
-    if asked[0].kind.name == "Node":
-        each_node([name for target in asked for name in target.names], label_node)
+    parsed_targets = parse_targets(update.names)
+    if parsed_targets[0].kind.name == "Node":
+        for_each_node([name for target in parsed_targets for name in target.names], label_node)
     else:
-        change_each(marks.names, Wanted(namespace, selector), marks.put, "labeled")
+        change_objects(update.names, Selection(namespace, selector), update.apply, "labeled")
 
 
 @dataclass(frozen=True, slots=True)
-class Marks:
+class MetadataUpdate:
     """Labels or annotations to add to objects or remove from them."""
 
     noun: str
@@ -72,26 +72,28 @@ class Marks:
     overwrite: bool
 
     @classmethod
-    def read(cls, words: Sequence[str], noun: str, *, overwrite: bool) -> Self:
+    def parse(cls, args: Sequence[str], noun: str, *, overwrite: bool) -> Self:
         """Parse `KIND NAME KEY=VALUE KEY-`. Raises InvalidInput."""
-        names, given = split(words)
-        if not given:
+        names, changes = split_assignments(args)
+        if not changes:
             raise InvalidInput("expected KEY=VALUE, or KEY- to remove a key")
-        added = pairs([word for word in given if "=" in word])
-        return cls(noun, names, added, [one[:-1] for one in given if "=" not in one], overwrite)
+        added = pairs([arg for arg in changes if "=" in arg])
+        return cls(
+            noun, names, added, [change[:-1] for change in changes if "=" not in change], overwrite
+        )
 
-    def refuse_others(self, name: str, present: Mapping[str, str]) -> None:
+    def check_overwrite(self, name: str, current: Mapping[str, str]) -> None:
         """Raise Clash if an existing value would be overwritten without --overwrite."""
-        taken = [key for key, value in self.added.items() if present.get(key, value) != value]
-        if taken and not self.overwrite:
+        conflicts = [key for key, value in self.added.items() if current.get(key, value) != value]
+        if conflicts and not self.overwrite:
             raise Clash(
-                f"{name} already has the {self.noun} {taken[0]!r}", remedy="use --overwrite"
+                f"{name} already has the {self.noun} {conflicts[0]!r}", remedy="use --overwrite"
             )
 
-    def put(self, _kind: Kind, one: Object) -> None:
+    def apply(self, _kind: ResourceType, obj: Object) -> None:
         """Apply the update to an object in place."""
-        present = one["metadata"].setdefault(f"{self.noun}s", {})
-        self.refuse_others(one["metadata"]["name"], present)
-        present.update(self.added)
+        current = obj["metadata"].setdefault(f"{self.noun}s", {})
+        self.check_overwrite(obj["metadata"]["name"], current)
+        current.update(self.added)
         for key in self.removed:
-            present.pop(key, None)
+            current.pop(key, None)

@@ -18,14 +18,14 @@ from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render, time
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.metadata import seconds
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.metadata import parse_timestamp
+from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from swarmpy.task_group import TaskGroup
 
 app = verb()
 
-SELECTED_TAIL = 10
+SELECTOR_TAIL_LINES = 10
 """Default number of lines per pod when a label selector is used."""
 
 
@@ -67,7 +67,7 @@ class LogsFlags:
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class LogSource:
     """One container of one pod."""
 
     task_id: str
@@ -87,7 +87,7 @@ def logs(
     if bool(pod) == bool(flags.selector):
         raise InvalidInput("expected one POD or TYPE/NAME, or a selector: -l app=web")
     with SyncClient.connect() as client:
-        pods = find_pods(client, pod, Wanted(flags.namespace, flags.selector))
+        pods = find_pods(client, pod, Selection(flags.namespace, flags.selector))
         if pod and len(pods) > 1 and not flags.all_pods:
             name = pods[0]["metadata"]["name"]
             typer.echo(f"Found {len(pods)} pods, using pod/{name}", err=True)
@@ -95,16 +95,16 @@ def logs(
         client.run(_print_all(client.client, list(_sources(pods, flags)), flags))
 
 
-def _sources(pods: Sequence[Object], flags: LogsFlags) -> Iterator[Source]:
+def _sources(pods: Sequence[Object], flags: LogsFlags) -> Iterator[LogSource]:
     for pod in pods:
-        names = [one["name"] for one in pod["spec"]["containers"]]
+        names = [container["name"] for container in pod["spec"]["containers"]]
         if flags.container:
             names = [flags.container]
         elif not flags.all_containers:
             names = names[:1]
         for name in names:
             until_ms = _restarted_ms(pod, name) if flags.previous else 0
-            yield Source(pod["metadata"]["uid"], pod["metadata"]["name"], name, until_ms)
+            yield LogSource(pod["metadata"]["uid"], pod["metadata"]["name"], name, until_ms)
 
 
 def _restarted_ms(pod: Object, container: str) -> int:
@@ -114,13 +114,13 @@ def _restarted_ms(pod: Object, container: str) -> int:
     """
     for status in pod["status"].get("containerStatuses", ()):
         if status["name"] == container and status["restartCount"]:
-            began = status["state"].get("running", {}).get("startedAt")
-            return round(seconds(began) * 1000) if began else 0
+            started_at = status["state"].get("running", {}).get("startedAt")
+            return round(parse_timestamp(started_at) * 1000) if started_at else 0
     name = pod["metadata"]["name"]
     raise NotFound(f'previous terminated container "{container}" in pod "{name}" not found')
 
 
-async def _print_all(client: Client, sources: Sequence[Source], flags: LogsFlags) -> None:
+async def _print_all(client: Client, sources: Sequence[LogSource], flags: LogsFlags) -> None:
     """Print the sources one after another, or concurrently when following."""
     if not flags.follow:
         for source in sources:
@@ -137,25 +137,25 @@ async def _print_all(client: Client, sources: Sequence[Source], flags: LogsFlags
             group.create_task(_print(client, source, flags))
 
 
-async def _print(client: Client, source: Source, flags: LogsFlags) -> None:
-    tail = flags.tail if flags.tail is not None else SELECTED_TAIL if flags.selector else -1
-    said = client.logs(
+async def _print(client: Client, source: LogSource, flags: LogsFlags) -> None:
+    tail = flags.tail if flags.tail is not None else SELECTOR_TAIL_LINES if flags.selector else -1
+    stream = client.logs(
         source.task_id,
         follow=flags.follow,
         tail=tail,
         since_ms=time.now_ms() - round(duration_s(flags.since) * 1000) if flags.since else 0,
         container=source.container,
     )
-    async with aclosing(said) as answers:
-        async for answer in answers:
-            for warning in answer.warnings:
+    async with aclosing(stream) as responses:
+        async for response in responses:
+            for warning in response.warnings:
                 render.warn(warning)
-            for line in answer.lines:
+            for line in response.lines:
                 if source.until_ms and line.at_ms >= source.until_ms:
                     return
-                render.say_raw(_before(line, source, flags).encode() + line.data)
+                render.echo_raw(_line_prefix(line, source, flags).encode() + line.data)
 
 
-def _before(line: LogLine, source: Source, flags: LogsFlags) -> str:
+def _line_prefix(line: LogLine, source: LogSource, flags: LogsFlags) -> str:
     prefix = f"[pod/{source.pod}/{source.container}] " if flags.prefix else ""
-    return prefix + (f"{time.moment(line.at_ms)} " if flags.timestamps else "")
+    return prefix + (f"{time.format_timestamp(line.at_ms)} " if flags.timestamps else "")

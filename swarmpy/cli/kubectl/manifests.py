@@ -17,12 +17,12 @@ from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.decode.load import (
     MISSING,
     LoadedObjects,
+    apply_outcomes,
     load_objects,
     read_sources,
-    results,
 )
-from swarmpy.kubernetes.decode.request import Asked
-from swarmpy.kubernetes.encode.pod_spec import new_ending
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
+from swarmpy.kubernetes.encode.pod_spec import random_name_suffix
 from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE, ApplyMode
 
 
@@ -65,7 +65,7 @@ class ApplyFlags(ManifestFlags):
     waits: Annotated[bool, typer.Option("--wait", help="Wait until all pods are running.")] = False
 
 
-def load(flags: ManifestFlags, *, makes_names_up: bool = False) -> LoadedObjects:
+def load_manifests(flags: ManifestFlags, *, generate_names: bool = False) -> LoadedObjects:
     """Load the manifests and print any warnings."""
     if not flags.files:
         raise InvalidInput("no manifest was given", remedy="use -f FILE")
@@ -73,46 +73,46 @@ def load(flags: ManifestFlags, *, makes_names_up: bool = False) -> LoadedObjects
         read_sources(flags.files, recursive=flags.recursive),
         namespace=flags.namespace,
         values=pairs(flags.values or []),
-        new_ending=new_ending if makes_names_up else None,
+        generate_suffix=random_name_suffix if generate_names else None,
     )
     for warning in loaded.warnings:
         render.warn(warning)
     return loaded
 
 
-def ask(flags: ApplyFlags, mode: ApplyMode.ValueType) -> Asked:
+def apply_manifests(flags: ApplyFlags, mode: ApplyMode.ValueType) -> ApplyRequestBuilder:
     """Apply the manifests, print the outcome for each object, and return what was applied."""
-    loaded = load(flags, makes_names_up=mode == APPLY_MODE_CREATE)
-    request = loaded.asked.request()
+    loaded = load_manifests(flags, generate_names=mode == APPLY_MODE_CREATE)
+    request = loaded.builder.request()
     request.mode, request.dry_run = mode, flags.dry_run
     with SyncClient.connect() as client:
-        answer = client.apply_objects(request)
-        for shown, word in results(loaded.asked.objects, answer.changes):
-            render.say(f"{shown} {word}{dry(flags)}")
-        for service in answer.services if flags.waits else ():
+        response = client.apply_objects(request)
+        for name, outcome in apply_outcomes(loaded.builder.objects, response.changes):
+            render.echo(f"{name} {outcome}{dry_run_suffix(flags)}")
+        for service in response.services if flags.waits else ():
             wait(client, service, WaitFlags(timeout=flags.timeout))
-    return loaded.asked
+    return loaded.builder
 
 
-def remove_written(flags: ManifestFlags, *, wait: bool, ignore_missing: bool) -> None:
+def delete_manifests(flags: ManifestFlags, *, wait: bool, ignore_missing: bool) -> None:
     """Delete the objects in the manifests. Raises NotFound if one does not exist."""
-    loaded = load(flags)
-    objects = [part for one in loaded.asked.objects for part in one.parts]
+    loaded = load_manifests(flags)
+    objects = [part for obj in loaded.builder.objects for part in obj.parts]
     missing = []
     with SyncClient.connect() as client:
         changes = client.delete_objects(objects, dry_run=flags.dry_run)
-        for shown, word in results(loaded.asked.objects, changes):
-            if word != MISSING:
-                render.say(f"{shown} {word}{dry(flags)}")
+        for name, outcome in apply_outcomes(loaded.builder.objects, changes):
+            if outcome != MISSING:
+                render.echo(f"{name} {outcome}{dry_run_suffix(flags)}")
             elif not ignore_missing:
-                missing.append(f"{shown} {word}")
+                missing.append(f"{name} {outcome}")
         if wait and not flags.dry_run:
-            services = [one.name for one in objects if one.kind == "service"]
+            services = [obj.name for obj in objects if obj.kind == "service"]
             client.wait_gone(services=services, timeout_s=flags.timeout)
     if missing:
         raise NotFound("\n".join(missing), remedy="everything else was deleted")
 
 
-def dry(flags: ManifestFlags) -> str:
+def dry_run_suffix(flags: ManifestFlags) -> str:
     """Return the suffix for output lines: " (dry run)" or ""."""
     return " (dry run)" if flags.dry_run else ""

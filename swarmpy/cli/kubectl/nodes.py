@@ -9,13 +9,13 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.table import say
+from swarmpy.cli.output.table import write_lines
 from swarmpy.pb.objects_pb2 import Node
 
 NodesArgument = Annotated[list[str], typer.Argument(metavar="NODE")]
 
 
-def each_node(names: Sequence[str], do: Callable[[SyncClient, Node], str]) -> None:
+def for_each_node(names: Sequence[str], action: Callable[[SyncClient, Node], str]) -> None:
     """Run `action` on each node and print its result after the node's name.
 
     Raises:
@@ -24,15 +24,15 @@ def each_node(names: Sequence[str], do: Callable[[SyncClient, Node], str]) -> No
     with SyncClient.connect() as client:
         for name in names:
             node = client.node(name.removeprefix("node/").removeprefix("nodes/"))
-            say([f"node/{node.description.hostname} {do(client, node)}"])
+            write_lines([f"node/{node.description.hostname} {action(client, node)}"])
 
 
-def node_verb(about: str, do: Callable[[SyncClient, Node], str]) -> typer.Typer:
+def node_verb(help_text: str, action: Callable[[SyncClient, Node], str]) -> typer.Typer:
     """Return the app for a verb whose only arguments are node names."""
     app = verb()
 
-    @app.command(help=about, cls=Verb)
+    @app.command(help=help_text, cls=Verb)
     def command(nodes: NodesArgument) -> None:
-        each_node(nodes, do)
+        for_each_node(nodes, action)
 
     return app

@@ -10,24 +10,26 @@ from collections.abc import Iterable, Sequence
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.targets import Target
 from swarmpy.client.picture import Picture
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.selectors import Wanted, pick
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.encode.selectors import Selection, find_by_name
 from swarmpy.pb.access_pb2 import AccessQuestion
 
 
-def tables_of(targets: Iterable[Target]) -> list[str]:
+def required_tables(targets: Iterable[Target]) -> list[str]:
     """Return the store tables that the targets are built from."""
     return sorted({table for target in targets for table in target.kind.tables})
 
 
-def reads_of(targets: Iterable[Target], wanted: Wanted, verb: str = "") -> list[AccessQuestion]:
+def required_permissions(
+    targets: Iterable[Target], selection: Selection, verb: str = ""
+) -> list[AccessQuestion]:
     """Return the permissions needed to read the targets. `verb` overrides get or list."""
     return [
         AccessQuestion(
             verb=verb or ("get" if target.names else "list"),
             resource=target.kind.plural,
-            namespace=(wanted.namespace or "") if target.kind.has_namespace else "",
+            namespace=(selection.namespace or "") if target.kind.has_namespace else "",
             name=name,
         )
         for target in targets
@@ -35,19 +37,22 @@ def reads_of(targets: Iterable[Target], wanted: Wanted, verb: str = "") -> list[
     ]
 
 
-def look(
-    client: SyncClient, targets: Sequence[Target], wanted: Wanted, also: Iterable[str] = ()
+def fetch_snapshot(
+    client: SyncClient,
+    targets: Sequence[Target],
+    selection: Selection,
+    extra_tables: Iterable[str] = (),
 ) -> Picture:
     """Return a snapshot of the tables that the targets are built from, plus `extra_tables`.
 
     Raises:
         PermissionDenied: the caller may not read the targets.
     """
-    tables = sorted({*tables_of(targets), *also})
-    return picture_of(client, tables, reads_of(targets, wanted))
+    tables = sorted({*required_tables(targets), *extra_tables})
+    return fetch_tables(client, tables, required_permissions(targets, selection))
 
 
-def picture_of(
+def fetch_tables(
     client: SyncClient, tables: Sequence[str], reads: Sequence[AccessQuestion] = ()
 ) -> Picture:
     """Return a snapshot of the tables, limited to what the caller may read."""
@@ -58,15 +63,15 @@ def picture_of(
     return picture
 
 
-def matching(
-    picture: Picture, targets: Sequence[Target], wanted: Wanted
-) -> list[tuple[Kind, Object]]:
+def select_objects(
+    picture: Picture, targets: Sequence[Target], selection: Selection
+) -> list[tuple[ResourceType, Object]]:
     """Return the objects that match. Raises NotFound if a named object does not exist."""
-    swarm = Swarm(picture)
-    found: list[tuple[Kind, Object]] = []
+    swarm = ClusterView(picture)
+    found: list[tuple[ResourceType, Object]] = []
     for target in targets:
-        objects = wanted.filter(target.kind, target.kind.objects(swarm))
+        objects = selection.filter(target.kind, target.kind.objects(swarm))
         if target.names:
-            objects = pick(target.kind, objects, target.names)
-        found.extend((target.kind, one) for one in objects)
+            objects = find_by_name(target.kind, objects, target.names)
+        found.extend((target.kind, obj) for obj in objects)
     return found

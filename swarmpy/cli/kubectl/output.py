@@ -11,14 +11,14 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.kubectl import jsonpath
-from swarmpy.cli.output.table import lines, say, say_text
+from swarmpy.cli.output.table import align_rows, write_lines, write_text
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.columns import NOTHING, selector
-from swarmpy.kubernetes.encode.kind import Column, Kind
+from swarmpy.kubernetes.encode.columns import NO_VALUE, format_selector
+from swarmpy.kubernetes.encode.kind import Column, ResourceType
 
-Found = tuple[Kind, Object]
-FORMS = "wide, json, yaml, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH,..."
+TypedObject = tuple[ResourceType, Object]
+FORMATS = "wide, json, yaml, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH,..."
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,7 @@ class OutputFlags:
     """Flags that control the output format."""
 
     output: Annotated[
-        str, typer.Option("--output", "-o", metavar="FORMAT", help=FORMS, show_default=False)
+        str, typer.Option("--output", "-o", metavar="FORMAT", help=FORMATS, show_default=False)
     ] = ""
     sort_by: Annotated[str, typer.Option(metavar="JSONPATH", help="Sort by this field.")] = ""
     show_labels: Annotated[
@@ -45,14 +45,14 @@ class OutputFlags:
         return self.output in {"", "wide"}
 
 
-def in_order(found: Sequence[Found], flags: OutputFlags) -> list[Found]:
+def sort_objects(found: Sequence[TypedObject], flags: OutputFlags) -> list[TypedObject]:
     """Sort by --sort-by. Objects without the field come first."""
     if not flags.sort_by:
         return list(found)
     path = flags.sort_by.strip("{}")
 
-    def key(one: Found) -> tuple[int, float, str]:
-        value = next(iter(jsonpath.find(path, one[1])), None)
+    def key(obj: TypedObject) -> tuple[int, float, str]:
+        value = next(iter(jsonpath.find(path, obj[1])), None)
         if isinstance(value, int | float):
             return 1, value, ""
         return (0 if value is None else 2), 0.0, str(value)
@@ -60,43 +60,43 @@ def in_order(found: Sequence[Found], flags: OutputFlags) -> list[Found]:
     return sorted(found, key=key)
 
 
-def show_whole(found: Sequence[Found], output: str, *, as_list: bool) -> None:
+def print_objects(found: Sequence[TypedObject], output: str, *, as_list: bool) -> None:
     """Print objects in a non-table format. A single object is wrapped in a List only if `as_list`.
 
     Raises:
         InvalidInput: the format is unknown.
     """
-    objects = [one for _, one in found]
-    form, _, template = output.partition("=")
+    objects = [obj for _, obj in found]
+    format_name, _, template = output.partition("=")
     is_list = as_list or len(objects) != 1
     value = {"apiVersion": "v1", "kind": "List", "items": objects} if is_list else objects[0]
-    match form:
+    match format_name:
         case "name":
-            say([f"{kind.resource}/{one['metadata']['name']}" for kind, one in found])
+            write_lines([f"{kind.resource}/{obj['metadata']['name']}" for kind, obj in found])
         case "json":
-            say([json.dumps(value, indent=4, ensure_ascii=False)])
+            write_lines([json.dumps(value, indent=4, ensure_ascii=False)])
         case "yaml":
             from swarmpy.cli.output.serialize import as_yaml  # noqa: PLC0415  slow to load
 
-            say_text(as_yaml(value))
+            write_text(as_yaml(value))
         case "jsonpath" if template:
-            say_text(jsonpath.render(template, value))
+            write_text(jsonpath.render(template, value))
         case "custom-columns" if template:
             _custom_columns(objects, template)
         case _:
-            raise InvalidInput(f"unknown output format {output!r}", remedy=f"use {FORMS}")
+            raise InvalidInput(f"unknown output format {output!r}", remedy=f"use {FORMATS}")
 
 
-def _custom_columns(objects: Sequence[Object], typed: str) -> None:
-    columns = [column.partition(":") for column in typed.split(",")]
+def _custom_columns(objects: Sequence[Object], column_spec: str) -> None:
+    columns = [column.partition(":") for column in column_spec.split(",")]
     rows = [[header for header, _, _ in columns]]
-    for one in objects:
-        found = [jsonpath.find(path.strip("{}"), one) for _, _, path in columns]
-        rows.append([",".join(map(str, values)) or NOTHING for values in found])
-    say(lines(rows)[0])
+    for obj in objects:
+        found = [jsonpath.find(path.strip("{}"), obj) for _, _, path in columns]
+        rows.append([",".join(map(str, values)) or NO_VALUE for values in found])
+    write_lines(align_rows(rows)[0])
 
 
-class Table:
+class TablePrinter:
     """Prints tables incrementally: later rows line up under the headers already printed."""
 
     def __init__(
@@ -113,36 +113,36 @@ class Table:
         self._now_s = now_s
         self._widths: dict[str, list[int]] = {}
 
-    def show(self, found: Sequence[Found]) -> None:
+    def show(self, found: Sequence[TypedObject]) -> None:
         """Print one table per kind. For a kind that was printed before, print only the rows."""
-        for kind, group in groupby(found, key=lambda one: one[0]):
+        for kind, group in groupby(found, key=lambda obj: obj[0]):
             columns = self._columns(kind)
             now_s = self._now_s()
-            rows = [[column.cell(one, now_s) for column in columns] for _, one in group]
-            before = self._widths.get(kind.name)
-            if before is None and not self._flags.no_headers:
+            rows = [[column.cell(obj, now_s) for column in columns] for _, obj in group]
+            widths = self._widths.get(kind.name)
+            if widths is None and not self._flags.no_headers:
                 rows.insert(0, [column.header for column in columns])
-            said, self._widths[kind.name] = lines(rows, before or ())
-            say(["", *said] if before is None and len(self._widths) > 1 else said)
+            table, self._widths[kind.name] = align_rows(rows, widths or ())
+            write_lines(["", *table] if widths is None and len(self._widths) > 1 else table)
 
-    def cells(self, kind: Kind, one: Object) -> list[str]:
+    def cells(self, kind: ResourceType, obj: Object) -> list[str]:
         """Return an object's cells at a fixed time, so that a change in age is not a difference."""
-        return [column.cell(one, 0.0) for column in self._columns(kind)]
+        return [column.cell(obj, 0.0) for column in self._columns(kind)]
 
-    def _columns(self, kind: Kind) -> list[Column]:
-        columns = [one for one in kind.columns if not one.wide or self._flags.output == "wide"]
+    def _columns(self, kind: ResourceType) -> list[Column]:
+        columns = [obj for obj in kind.columns if not obj.wide or self._flags.output == "wide"]
         if self._with_kind and columns[0].header == "NAME":
-            columns[0] = Column("NAME", lambda one, _: f"{kind.resource}/{one['metadata']['name']}")
+            columns[0] = Column("NAME", lambda obj, _: f"{kind.resource}/{obj['metadata']['name']}")
         if self._with_namespace and kind.has_namespace:
-            columns.insert(0, Column("NAMESPACE", lambda one, _: one["metadata"]["namespace"]))
+            columns.insert(0, Column("NAMESPACE", lambda obj, _: obj["metadata"]["namespace"]))
         columns.extend(map(_label_column, filter(None, self._flags.label_columns.split(","))))
         if self._flags.show_labels:
             columns.append(
-                Column("LABELS", lambda one, _: selector(one["metadata"].get("labels", {})))
+                Column("LABELS", lambda obj, _: format_selector(obj["metadata"].get("labels", {})))
             )
         return columns
 
 
 def _label_column(key: str) -> Column:
     header = key.rpartition("/")[2].upper()
-    return Column(header, lambda one, _: one["metadata"].get("labels", {}).get(key, ""))
+    return Column(header, lambda obj, _: obj["metadata"].get("labels", {}).get(key, ""))

@@ -7,13 +7,13 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.kubectl.change import change_each
+from swarmpy.cli.kubectl.change import change_objects
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption, TargetsArgument
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.update.patch import PATCHES
 
 app = verb()
@@ -35,16 +35,16 @@ def patch(
     if kind not in PATCHES:
         raise InvalidInput(f"invalid --type {kind!r}: expected one of {', '.join(PATCHES)}")
     try:
-        wanted = json.loads(part)
+        document = json.loads(part)
     except json.JSONDecodeError as error:
         raise InvalidInput(f"the patch is not valid JSON: {error}") from None
-    if isinstance(wanted, dict) is (kind == "json"):
+    if isinstance(document, dict) is (kind == "json"):
         remedy = "write [{...}]" if kind == "json" else "write {...}"
         raise InvalidInput(f"invalid {kind} patch", remedy=remedy)
 
-    def change(_kind: Kind, one: Object) -> None:
-        after = PATCHES[kind](one, wanted)
-        one.clear()
-        one.update(after)
+    def change(_kind: ResourceType, obj: Object) -> None:
+        after = PATCHES[kind](obj, document)
+        obj.clear()
+        obj.update(after)
 
-    change_each(targets, Wanted(namespace), change, "patched")
+    change_objects(targets, Selection(namespace), change, "patched")

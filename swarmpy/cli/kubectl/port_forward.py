@@ -13,16 +13,16 @@ from swarmpy import SyncClient
 from swarmpy.cli.kubectl.pods import find_pods
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.table import say
+from swarmpy.cli.output.table import write_lines
 from swarmpy.core.network.node_ports import node_port
 from swarmpy.errors import InvalidInput, SwarmPyError
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.pod_ports import PodPorts, pod_ports
 from swarmpy.task_group import TaskGroup
 
 app = verb()
 
-PIECE_BYTES = 64 * 1024
+CHUNK_BYTES = 64 * 1024
 
 
 @app.command(cls=Verb)
@@ -34,58 +34,58 @@ def port_forward(
 ) -> None:
     """Forward local ports to a pod until interrupted."""
     with SyncClient.connect() as client:
-        found = find_pods(client, pod, Wanted(namespace))[0]
+        found = find_pods(client, pod, Selection(namespace))[0]
         task = client.task(found["metadata"]["uid"])
-        pairs = [_pair(typed) for typed in ports]
-        for _, there in pairs:
-            node_port(task, there)  # an undeclared port fails now, not at the first connection
-        client.run(_forward(address, pod_ports(client.client, found, task), pairs))
+        mappings = [_parse_port_mapping(text) for text in ports]
+        for _, pod_port in mappings:
+            node_port(task, pod_port)  # an undeclared port fails now, not at the first connection
+        client.run(_forward(address, pod_ports(client.client, found, task), mappings))
 
 
-def _pair(typed: str) -> tuple[int, int]:
-    here, _, there = typed.rpartition(":")
-    if not there.isdecimal() or not (here or there).isdecimal():
+def _parse_port_mapping(text: str) -> tuple[int, int]:
+    local_port, _, pod_port = text.rpartition(":")
+    if not pod_port.isdecimal() or not (local_port or pod_port).isdecimal():
         raise InvalidInput(
-            f"invalid port {typed!r}: expected [LOCAL_PORT:]PORT", remedy="write 8080:80"
+            f"invalid port {text!r}: expected [LOCAL_PORT:]PORT", remedy="write 8080:80"
         )
-    return int(here or there), int(there)
+    return int(local_port or pod_port), int(pod_port)
 
 
 async def _forward(
-    address: str, opened: AbstractAsyncContextManager[PodPorts], pairs: Sequence[tuple[int, int]]
+    address: str, opened: AbstractAsyncContextManager[PodPorts], mappings: Sequence[tuple[int, int]]
 ) -> None:
     async with opened as ports, TaskGroup() as group:
-        for here, there in pairs:
-            group.create_task(_serve(address, here, ports, there))
+        for local_port, pod_port in mappings:
+            group.create_task(_serve(address, local_port, ports, pod_port))
 
 
-async def _serve(address: str, here: int, ports: PodPorts, there: int) -> None:
+async def _serve(address: str, local_port: int, ports: PodPorts, pod_port: int) -> None:
     async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            inner_reader, inner_writer = await ports.connect(there)
+            pod_reader, pod_writer = await ports.connect(pod_port)
         except SwarmPyError as error:
             typer.echo(error.message, err=True)
             writer.close()
             return
         try:
             async with TaskGroup() as group:
-                group.create_task(_pour(reader, inner_writer))
-                group.create_task(_pour(inner_reader, writer))
+                group.create_task(_copy_stream(reader, pod_writer))
+                group.create_task(_copy_stream(pod_reader, writer))
         finally:
-            inner_writer.close()
+            pod_writer.close()
             writer.close()
 
-    server = await asyncio.start_server(relay, address, here)
+    server = await asyncio.start_server(relay, address, local_port)
     with closing(server):
         port = server.sockets[0].getsockname()[1]
-        say([f"Forwarding from {address}:{port} -> {there}"])
+        write_lines([f"Forwarding from {address}:{port} -> {pod_port}"])
         await asyncio.Future()  # `serve_forever` would not exit while a client is connected
 
 
-async def _pour(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
+async def _copy_stream(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
     """Copy `source` to `target` until EOF, then half-close `target`."""
     try:
-        while data := await source.read(PIECE_BYTES):
+        while data := await source.read(CHUNK_BYTES):
             target.write(data)
             await target.drain()
         target.write_eof()

@@ -7,8 +7,8 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.local.api_here import serve_here
-from swarmpy.cli.output.table import say
+from swarmpy.cli.local.api_here import serve_local_api
+from swarmpy.cli.output.table import write_lines
 
 app = verb()
 
@@ -23,4 +23,4 @@ def proxy(
 
     Example: kubectl --server=http://127.0.0.1:8001 get pods
     """
-    serve_here(port, lambda where: say([f"Starting to serve on {where}"]))
+    serve_local_api(port, lambda address: write_lines([f"Starting to serve on {address}"]))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.cli.flags.base import with_flags
-from swarmpy.cli.kubectl.manifests import ApplyFlags, ask
+from swarmpy.cli.kubectl.manifests import ApplyFlags, apply_manifests
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.pb.control_pb2 import APPLY_MODE_REPLACE
 
@@ -14,4 +14,4 @@ app = verb()
 @with_flags
 def replace(*, flags: ApplyFlags) -> None:
     """Replace resources from Kubernetes manifests. Fails if one does not exist."""
-    ask(flags, APPLY_MODE_REPLACE)
+    apply_manifests(flags, APPLY_MODE_REPLACE)

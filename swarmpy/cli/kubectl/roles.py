@@ -14,7 +14,9 @@ from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kinds import find_kind
 
-KINDS = frozenset({"ServiceAccount", "Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding"})
+RBAC_KINDS = frozenset(
+    {"ServiceAccount", "Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding"}
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,35 +49,35 @@ class RoleFlags(ApplyFlags):
     ] = "1h"  # type: ignore[assignment]  # typer parses defaults as well
 
 
-def access_object(kind: str, name: str, flags: RoleFlags) -> Object:
+def build_rbac_object(kind: str, name: str, flags: RoleFlags) -> Object:
     """Build an object of one of the RBAC_KINDS. Raises InvalidInput."""
-    about: dict[str, Any] = {"kind": kind, "metadata": {"name": name}}
+    header: dict[str, Any] = {"kind": kind, "metadata": {"name": name}}
     if kind == "ServiceAccount":
-        return {"apiVersion": "v1", **about}
-    about = {"apiVersion": f"{ACCESS}/v1", **about}
+        return {"apiVersion": "v1", **header}
+    header = {"apiVersion": f"{ACCESS}/v1", **header}
     if kind.endswith("Role"):
-        return {**about, "rules": _rules(flags)}
+        return {**header, "rules": _rules(flags)}
     if bool(flags.role) == bool(flags.cluster_role) or (flags.role and kind != "RoleBinding"):
         raise InvalidInput("expected either --clusterrole or, for a rolebinding, --role")
     subjects = [{"kind": "Group", "name": group} for group in flags.groups or ()]
-    for typed in flags.service_accounts or ():
-        namespace, colon, account = typed.partition(":")
+    for text in flags.service_accounts or ():
+        namespace, colon, account = text.partition(":")
         if not colon or not account:
-            raise InvalidInput(f"invalid --serviceaccount {typed!r}: expected NAMESPACE:NAME")
+            raise InvalidInput(f"invalid --serviceaccount {text!r}: expected NAMESPACE:NAME")
         subjects.append({"kind": "ServiceAccount", "name": account, "namespace": namespace})
     role_kind, role = ("Role", flags.role) if flags.role else ("ClusterRole", flags.cluster_role)
     reference = {"apiGroup": ACCESS, "kind": role_kind, "name": role}
-    return {**about, "roleRef": reference, "subjects": subjects}
+    return {**header, "roleRef": reference, "subjects": subjects}
 
 
 def _rules(flags: RoleFlags) -> list[Object]:
     """Return one rule for each API group."""
-    verbs, typed = _split(flags.verbs), _split(flags.resources)
-    if not verbs or not typed:
+    verbs, names_given = _split_commas(flags.verbs), _split_commas(flags.resources)
+    if not verbs or not names_given:
         raise InvalidInput("--verb and --resource are required: --verb=get,list --resource=pods")
     by_group: dict[str, list[str]] = defaultdict(list)
-    for word in typed:
-        resource, group = named_resource(word)
+    for value in names_given:
+        resource, group = resolve_resource(value)
         by_group[group].append(resource)
     names = {"resourceNames": flags.resource_names} if flags.resource_names else {}
     return [
@@ -84,14 +86,16 @@ def _rules(flags: RoleFlags) -> list[Object]:
     ]
 
 
-def named_resource(typed: str) -> tuple[str, str]:
+def resolve_resource(text: str) -> tuple[str, str]:
     """Return ("deployments/scale", "apps") for "deploy/scale". Raises InvalidInput."""
-    word, slash, part = typed.partition("/")
-    if word == "*":
-        return typed, "*"
-    resource = find_kind(word).plural
-    return resource + slash + part, RESOURCES[resource].groups[0] if resource in RESOURCES else CORE
+    value, slash, subresource = text.partition("/")
+    if value == "*":
+        return text, "*"
+    resource = find_kind(value).plural
+    return resource + slash + subresource, RESOURCES[resource].groups[
+        0
+    ] if resource in RESOURCES else CORE
 
 
-def _split(words: Iterable[str] | None) -> Sequence[str]:
-    return [part for word in words or () for part in word.split(",") if part]
+def _split_commas(values: Iterable[str] | None) -> Sequence[str]:
+    return [part for value in values or () for part in value.split(",") if part]

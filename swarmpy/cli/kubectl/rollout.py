@@ -10,38 +10,42 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import DEFAULT_TIMEOUT
 from swarmpy.cli.flags.parse import duration_s
-from swarmpy.cli.kubectl.objects import look, matching, picture_of
+from swarmpy.cli.kubectl.objects import fetch_snapshot, fetch_tables, select_objects
 from swarmpy.cli.kubectl.scope import (
     DEFAULT_NAMESPACE,
     NamespaceOption,
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.targets import read_targets
-from swarmpy.cli.kubectl.told import told
+from swarmpy.cli.kubectl.targets import parse_targets
+from swarmpy.cli.kubectl.told import describe_fields
 from swarmpy.cli.kubectl.verb import Verb
-from swarmpy.cli.lazy import noun
-from swarmpy.cli.output.table import lines, say
+from swarmpy.cli.lazy import group_app
+from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.client.progress import ServiceProgress
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.pb.objects_pb2 import Revision
 
-app = noun("Manage the rollouts of deployments, daemonsets and statefulsets.")
+app = group_app("Manage the rollouts of deployments, daemonsets and statefulsets.")
 
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 """Annotation that overrides the reason recorded with a revision."""
-ROLLED_OUT = frozenset({"Deployment", "DaemonSet", "StatefulSet"})
+ROLLOUT_KINDS = frozenset({"Deployment", "DaemonSet", "StatefulSet"})
 
 
-def _each(client: SyncClient, targets: Sequence[str], wanted: Wanted) -> list[tuple[Kind, Object]]:
+def _find_workloads(
+    client: SyncClient, targets: Sequence[str], selection: Selection
+) -> list[tuple[ResourceType, Object]]:
     """Return the selected workloads. Raises InvalidInput for a kind that has no rollouts."""
-    asked = read_targets(targets)
-    found = matching(look(client, asked, wanted), asked, wanted)
+    parsed_targets = parse_targets(targets)
+    found = select_objects(
+        fetch_snapshot(client, parsed_targets, selection), parsed_targets, selection
+    )
     for kind, _ in found:
-        if kind.name not in ROLLED_OUT:
+        if kind.name not in ROLLOUT_KINDS:
             raise InvalidInput(
                 f"{kind.plural} have no rollouts",
                 remedy="name a deployment, daemonset or statefulset",
@@ -62,29 +66,29 @@ def status(
 ) -> None:
     """Wait until all pods are up to date and ready. Fails if the rollout fails."""
     with SyncClient.connect() as client:
-        for kind, one in _each(client, targets, Wanted(namespace)):
-            name, said = one["metadata"]["name"], ""
-            for progress in client.wait(service=one["metadata"]["uid"], timeout_s=timeout or 1e9):
+        for kind, obj in _find_workloads(client, targets, Selection(namespace)):
+            name, last_message = obj["metadata"]["name"], ""
+            for progress in client.wait(service=obj["metadata"]["uid"], timeout_s=timeout or 1e9):
                 [service] = progress.services
-                words = _in_words(kind, name, service)
-                if words != said and not service.done:
-                    say([words])
-                said = words
+                message = _progress_message(kind, name, service)
+                if message != last_message and not service.done:
+                    write_lines([message])
+                last_message = message
                 if not watch:
                     break
             else:
-                say([f'{kind.name.lower()} "{name}" successfully rolled out'])
+                write_lines([f'{kind.name.lower()} "{name}" successfully rolled out'])
 
 
-def _in_words(kind: Kind, name: str, service: ServiceProgress) -> str:
+def _progress_message(kind: ResourceType, name: str, service: ServiceProgress) -> str:
     return (
         f'Waiting for {kind.name.lower()} "{name}" rollout to finish: '
         f"{service.running} of {service.wanted} updated replicas are available..."
     )
 
 
-def _cause(row: Revision) -> str:
-    return row.spec.annotations.get(CHANGE_CAUSE) or row.reason or "<none>"
+def _change_cause(revision: Revision) -> str:
+    return revision.spec.annotations.get(CHANGE_CAUSE) or revision.reason or "<none>"
 
 
 @app.command("history", cls=Verb)
@@ -95,20 +99,22 @@ def history(
 ) -> None:
     """List previous revisions and their change causes."""
     with SyncClient.connect() as client:
-        for kind, one in _each(client, targets, Wanted(namespace)):
-            name, uid = f"{kind.resource}/{one['metadata']['name']}", one["metadata"]["uid"]
+        for kind, obj in _find_workloads(client, targets, Selection(namespace)):
+            name, uid = f"{kind.resource}/{obj['metadata']['name']}", obj["metadata"]["uid"]
             revisions = client.revisions(uid)
             if not revision:
-                rows = [[str(row.number), _cause(row)] for row in revisions]
-                say([name, *lines([["REVISION", "CHANGE-CAUSE"], *rows])[0]])
+                rows = [[str(row.number), _change_cause(row)] for row in revisions]
+                write_lines([name, *align_rows([["REVISION", "CHANGE-CAUSE"], *rows])[0]])
                 continue
             found = next((row for row in revisions if row.number == revision), None)
             if found is None:
                 raise NotFound(f"unable to find revision {revision} of {name}")
-            swarm = Swarm(picture_of(client, ("stacks", "services")))
-            made_like = swarm.made_like(swarm.service(uid), found.spec.task)
-            say([f"{name} with revision #{revision}", "Pod Template:"])
-            say(list(told({"labels": made_like.labels, **made_like.spec}, "  ")))
+            swarm = ClusterView(fetch_tables(client, ("stacks", "services")))
+            pod_template = swarm.build_template(swarm.service(uid), found.spec.task)
+            write_lines([f"{name} with revision #{revision}", "Pod Template:"])
+            write_lines(
+                list(describe_fields({"labels": pod_template.labels, **pod_template.spec}, "  "))
+            )
 
 
 @app.command("undo", cls=Verb)
@@ -124,28 +130,33 @@ def undo(
     def roll_back(client: SyncClient, uid: str) -> None:
         client.rollback(uid, revision=to_revision)
 
-    _do(targets, Wanted(namespace), roll_back, "rolled back")
+    _run_on_workloads(targets, Selection(namespace), roll_back, "rolled back")
 
 
-def _add(name: str, about: str, do: Callable[[SyncClient, str], object], done: str) -> None:
-    @app.command(name, help=about, cls=Verb)
+def _add_command(
+    name: str, help_text: str, action: Callable[[SyncClient, str], object], outcome: str
+) -> None:
+    @app.command(name, help=help_text, cls=Verb)
     def command(
         targets: TargetsArgument,
         namespace: NamespaceOption = DEFAULT_NAMESPACE,
         selector: SelectorOption = "",
     ) -> None:
-        _do(targets, Wanted(namespace, selector), do, done)
+        _run_on_workloads(targets, Selection(namespace, selector), action, outcome)
 
 
-def _do(
-    targets: Sequence[str], wanted: Wanted, do: Callable[[SyncClient, str], object], done: str
+def _run_on_workloads(
+    targets: Sequence[str],
+    selection: Selection,
+    action: Callable[[SyncClient, str], object],
+    outcome: str,
 ) -> None:
     with SyncClient.connect() as client:
-        for kind, one in _each(client, targets, wanted):
-            do(client, one["metadata"]["uid"])
-            say([f"{kind.resource}/{one['metadata']['name']} {done}"])
+        for kind, obj in _find_workloads(client, targets, selection):
+            action(client, obj["metadata"]["uid"])
+            write_lines([f"{kind.resource}/{obj['metadata']['name']} {outcome}"])
 
 
-_add("pause", "Pause rollouts until they are resumed.", SyncClient.pause, "paused")
-_add("resume", "Resume paused rollouts.", SyncClient.resume, "resumed")
-_add("restart", "Replace all pods with a rolling update.", SyncClient.restart, "restarted")
+_add_command("pause", "Pause rollouts until they are resumed.", SyncClient.pause, "paused")
+_add_command("resume", "Resume paused rollouts.", SyncClient.resume, "resumed")
+_add_command("restart", "Replace all pods with a rolling update.", SyncClient.restart, "restarted")

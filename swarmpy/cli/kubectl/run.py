@@ -9,16 +9,16 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.parse import pairs
-from swarmpy.cli.kubectl.attach import StdinOption, TtyOption, begun, take_part
-from swarmpy.cli.kubectl.making import MakingFlags, make, written
+from swarmpy.cli.kubectl.attach import StdinOption, TtyOption, attach_to_pod, wait_for_pod_start
+from swarmpy.cli.kubectl.making import GeneratorFlags, build_object, create_object
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.table import say
+from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import ObjectName
 
 app = verb()
 
-START_S = 600.0
+START_TIMEOUT_S = 600.0
 """How long to wait for the pod to start, including the image pull."""
 
 
@@ -44,7 +44,7 @@ def run(  # noqa: PLR0913, PLR0917  one for each flag
     ] = False,
     removed: Annotated[bool, typer.Option("--rm", help="Delete the pod after it exits.")] = False,
     *,
-    flags: MakingFlags,
+    flags: GeneratorFlags,
 ) -> None:
     """Run an image in a single pod that no workload manages.
 
@@ -63,19 +63,21 @@ def run(  # noqa: PLR0913, PLR0917  one for each flag
         container["env"] = [{"name": key, "value": variables[key]} for key in variables]
     if port:
         container["ports"] = [{"containerPort": port}]
-    pod = written("Pod", "v1", name, {"containers": [container], "restartPolicy": restart})
+    pod = build_object("Pod", "v1", name, {"containers": [container], "restartPolicy": restart})
     pod["metadata"]["labels"] = pairs(labels.split(",")) if labels else {"run": name}
-    make(pod, flags, quietly=attached)
+    create_object(pod, flags, quiet=attached)
     if attached and not flags.dry_run:
-        _take_part(name, flags.namespace, interactive=interactive, tty=tty, removed=removed)
+        _wait_and_attach(name, flags.namespace, interactive=interactive, tty=tty, removed=removed)
 
 
-def _take_part(name: str, namespace: str, *, interactive: bool, tty: bool, removed: bool) -> None:
+def _wait_and_attach(
+    name: str, namespace: str, *, interactive: bool, tty: bool, removed: bool
+) -> None:
     with SyncClient.connect() as client:
         try:
-            pod = begun(client, name, namespace, timeout_s=START_S)
-            take_part(client, pod, interactive=interactive, tty=tty)
+            pod = wait_for_pod_start(client, name, namespace, timeout_s=START_TIMEOUT_S)
+            attach_to_pod(client, pod, interactive=interactive, tty=tty)
         finally:
             if removed:
                 client.delete_objects([ObjectName(kind="service", name=f"{namespace}_{name}")])
-                say([f'pod "{name}" deleted'])
+                write_lines([f'pod "{name}" deleted'])

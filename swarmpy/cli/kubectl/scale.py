@@ -7,18 +7,18 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.kubectl.objects import look, matching
+from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
 from swarmpy.cli.kubectl.scope import (
     DEFAULT_NAMESPACE,
     NamespaceOption,
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.targets import read_targets
+from swarmpy.cli.kubectl.targets import parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.table import say
+from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import Conflict
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.selectors import Selection
 
 app = verb()
 
@@ -35,12 +35,12 @@ def scale(
     selector: SelectorOption = "",
 ) -> None:
     """Set the size of a deployment, replicaset, replicationcontroller or statefulset."""
-    asked, wanted = read_targets(targets), Wanted(namespace, selector)
+    parsed_targets, selection = parse_targets(targets), Selection(namespace, selector)
     with SyncClient.connect() as client:
-        picture = look(client, asked, wanted)
-        for kind, one in matching(picture, asked, wanted):
-            name, now = one["metadata"]["name"], one["spec"].get("replicas")
-            if current_replicas not in {-1, now}:
-                raise Conflict(f"expected {current_replicas} replicas of {name}, found {now}")
-            client.scale(one["metadata"]["uid"], replicas)
-            say([f"{kind.resource}/{name} scaled"])
+        picture = fetch_snapshot(client, parsed_targets, selection)
+        for kind, obj in select_objects(picture, parsed_targets, selection):
+            name, actual = obj["metadata"]["name"], obj["spec"].get("replicas")
+            if current_replicas not in {-1, actual}:
+                raise Conflict(f"expected {current_replicas} replicas of {name}, found {actual}")
+            client.scale(obj["metadata"]["uid"], replicas)
+            write_lines([f"{kind.resource}/{name} scaled"])

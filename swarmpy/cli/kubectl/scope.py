@@ -30,11 +30,11 @@ __all__ = [
     "NamespaceOption",
     "SelectorOption",
     "TargetsArgument",
-    "say_none_found",
+    "print_none_found",
 ]
 
 
-def say_none_found(namespace: str) -> None:
+def print_none_found(namespace: str) -> None:
     """Print kubectl's "No resources found" message. An empty namespace means all namespaces."""
     where = f" in {namespace} namespace" if namespace else ""
     typer.echo(f"No resources found{where}.", err=True)

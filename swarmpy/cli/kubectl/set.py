@@ -8,7 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy.cli.flags.parse import pairs
-from swarmpy.cli.kubectl.change import change_each
+from swarmpy.cli.kubectl.change import change_objects
 from swarmpy.cli.kubectl.scope import (
     DEFAULT_NAMESPACE,
     NamespaceOption,
@@ -16,37 +16,39 @@ from swarmpy.cli.kubectl.scope import (
     TargetsArgument,
 )
 from swarmpy.cli.kubectl.verb import Verb
-from swarmpy.cli.lazy import noun
+from swarmpy.cli.lazy import group_app
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.encode.selectors import Selection
 
-app = noun("Change one setting of a resource. Changing a workload starts a rollout.")
+app = group_app("Change one setting of a resource. Changing a workload starts a rollout.")
 
-ANY = "*"
+ALL_CONTAINERS = "*"
 ContainersOption = Annotated[
     str, typer.Option("--containers", "-c", metavar="NAME", help="Container name; * selects all.")
 ]
 
 
-def split(words: Sequence[str]) -> tuple[list[str], list[str]]:
+def split_assignments(args: Sequence[str]) -> tuple[list[str], list[str]]:
     """Split arguments into object names and assignments (NAME=VALUE or NAME-)."""
-    names = [word for word in words if "=" not in word and not word.endswith("-")]
-    return names, [word for word in words if word not in names]
+    names = [arg for arg in args if "=" not in arg and not arg.endswith("-")]
+    return names, [arg for arg in args if arg not in names]
 
 
-def _containers(kind: Kind, one: Object, name: str) -> list[dict[str, Any]]:
+def _containers(kind: ResourceType, obj: Object, name: str) -> list[dict[str, Any]]:
     """Return the containers in a pod template that match `name`. Raises InvalidInput."""
-    spec = one["spec"].get("jobTemplate", one)["spec"]
+    spec = obj["spec"].get("jobTemplate", obj)["spec"]
     if "template" not in spec:
         raise InvalidInput(f"{kind.plural} have no pod template")
-    within = spec["template"]["spec"]
-    every = [*within.get("initContainers", ()), *within["containers"]]
-    found = [one for one in every if name in {ANY, one["name"]}]
+    pod_spec = spec["template"]["spec"]
+    all_containers = [*pod_spec.get("initContainers", ()), *pod_spec["containers"]]
+    found = [obj for obj in all_containers if name in {ALL_CONTAINERS, obj["name"]}]
     if not found:
-        there = ", ".join(one["name"] for one in every)
-        raise InvalidInput(f"unable to find container named {name!r}; the containers are {there}")
+        available = ", ".join(obj["name"] for obj in all_containers)
+        raise InvalidInput(
+            f"unable to find container named {name!r}; the containers are {available}"
+        )
     return found
 
 
@@ -60,23 +62,23 @@ def image(
 
     Example: set image deployment/web web=nginx:2
     """
-    names, given = split(targets)
-    images = pairs(given)
+    names, assignments = split_assignments(targets)
+    images = pairs(assignments)
     if not images:
         raise InvalidInput("expected CONTAINER=IMAGE", remedy="use *=IMAGE for all containers")
 
-    def change(kind: Kind, one: Object) -> None:
-        for name, wanted in images.items():
-            for container in _containers(kind, one, name):
-                container["image"] = wanted
+    def change(kind: ResourceType, obj: Object) -> None:
+        for name, new_image in images.items():
+            for container in _containers(kind, obj, name):
+                container["image"] = new_image
 
-    change_each(names, Wanted(namespace, selector), change, "image updated")
+    change_objects(names, Selection(namespace, selector), change, "image updated")
 
 
 @app.command("env", cls=Verb)
 def env(
     targets: TargetsArgument,
-    containers: ContainersOption = ANY,
+    containers: ContainersOption = ALL_CONTAINERS,
     show: Annotated[
         bool, typer.Option("--list", help="List the variables instead of changing them.")
     ] = False,
@@ -87,24 +89,24 @@ def env(
 
     Example: set env deploy/web LEVEL=debug OLD-
     """
-    names, given = split(targets)
-    leaving = {word[:-1] for word in given if "=" not in word}
-    wanted = pairs([word for word in given if "=" in word])
-    if show == bool(given):
+    names, assignments = split_assignments(targets)
+    removed = {arg[:-1] for arg in assignments if "=" not in arg}
+    values = pairs([arg for arg in assignments if "=" in arg])
+    if show == bool(assignments):
         raise InvalidInput("expected NAME=VALUE, NAME- or --list")
 
-    def change(kind: Kind, one: Object) -> None:
-        for container in _containers(kind, one, containers):
+    def change(kind: ResourceType, obj: Object) -> None:
+        for container in _containers(kind, obj, containers):
             before = container.get("env", [])
             if show:
-                typer.echo(f"# {kind.resource}/{one['metadata']['name']}, {container['name']}")
-                typer.echo("".join(f"{one['name']}={one.get('value', '')}\n" for one in before))
-            kept = [one for one in before if one["name"] not in {*leaving, *wanted}]
-            added = [{"name": name, "value": value} for name, value in wanted.items()]
+                typer.echo(f"# {kind.resource}/{obj['metadata']['name']}, {container['name']}")
+                typer.echo("".join(f"{obj['name']}={obj.get('value', '')}\n" for obj in before))
+            kept = [obj for obj in before if obj["name"] not in {*removed, *values}]
+            added = [{"name": name, "value": value} for name, value in values.items()]
             if kept + added != before:
                 container["env"] = kept + added
 
-    change_each(names, Wanted(namespace, selector), change, "env updated")
+    change_objects(names, Selection(namespace, selector), change, "env updated")
 
 
 @app.command("resources", cls=Verb)
@@ -116,21 +118,21 @@ def resources(
     requests: Annotated[
         str, typer.Option(metavar="cpu=1,memory=512Mi", help="Resource requests.")
     ] = "",
-    containers: ContainersOption = ANY,
+    containers: ContainersOption = ALL_CONTAINERS,
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
     """Set the resource limits and requests of containers."""
     if not (limits or requests):
         raise InvalidInput("expected --limits or --requests")
 
-    def change(kind: Kind, one: Object) -> None:
-        for container in _containers(kind, one, containers):
-            said = container.setdefault("resources", {})
-            for key, typed in (("limits", limits), ("requests", requests)):
-                if typed:
-                    said.setdefault(key, {}).update(pairs(typed.split(",")))
+    def change(kind: ResourceType, obj: Object) -> None:
+        for container in _containers(kind, obj, containers):
+            requirements = container.setdefault("resources", {})
+            for key, text in (("limits", limits), ("requests", requests)):
+                if text:
+                    requirements.setdefault(key, {}).update(pairs(text.split(",")))
 
-    change_each(targets, Wanted(namespace), change, "resource requirements updated")
+    change_objects(targets, Selection(namespace), change, "resource requirements updated")
 
 
 @app.command("selector", cls=Verb)
@@ -139,12 +141,12 @@ def selector_(targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAM
 
     Example: set selector service web color=green
     """
-    names, given = split(targets)
-    labels = pairs([one for word in given for one in word.split(",")])
+    names, assignments = split_assignments(targets)
+    labels = pairs([item for arg in assignments for item in arg.split(",")])
 
-    def change(kind: Kind, one: Object) -> None:
+    def change(kind: ResourceType, item: Object) -> None:
         if kind.name != "Service":
             raise InvalidInput(f"the selector of {kind.plural} cannot be changed")
-        one["spec"]["selector"] = labels
+        item["spec"]["selector"] = labels
 
-    change_each(names, Wanted(namespace), change, "selector updated")
+    change_objects(names, Selection(namespace), change, "selector updated")

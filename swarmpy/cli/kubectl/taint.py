@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.kubectl.nodes import each_node
+from swarmpy.cli.kubectl.nodes import for_each_node
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.update.node_change import EFFECTS
@@ -28,29 +28,29 @@ def taint(
 
     Example: taint nodes alpha dedicated=db:NoSchedule old-
     """
-    nodes = [word for word in words if ":" not in word and not word.endswith("-")]
+    nodes = [arg for arg in words if ":" not in arg and not arg.endswith("-")]
     if nodes[:1] and nodes[0] in {"node", "nodes", "no"}:
         nodes = nodes[1:]
-    given = [word for word in words if ":" in word or word.endswith("-")]
-    if not nodes or not given:
+    taints = [arg for arg in words if ":" in arg or arg.endswith("-")]
+    if not nodes or not taints:
         raise InvalidInput(
             "expected nodes NODE... KEY=VALUE:EFFECT", remedy="use KEY- to remove a taint"
         )
-    removed = [word.rstrip("-").partition(":")[0] for word in given if word.endswith("-")]
-    added = [_taint(word) for word in given if not word.endswith("-")]
+    removed = [arg.rstrip("-").partition(":")[0] for arg in taints if arg.endswith("-")]
+    added = [_parse_taint(arg) for arg in taints if not arg.endswith("-")]
 
     def change(client: SyncClient, node: Node) -> str:
         client.taint_node(node.id, add=added, remove=removed)
         return "tainted" if added else "untainted"
 
-    each_node(nodes, change)
+    for_each_node(nodes, change)
 
 
-def _taint(typed: str) -> Taint:
-    rest, _, effect = typed.rpartition(":")
+def _parse_taint(text: str) -> Taint:
+    rest, _, effect = text.rpartition(":")
     key, _, value = rest.partition("=")
     if effect not in EFFECTS or not key:
         raise InvalidInput(
-            f"invalid taint {typed!r}: expected a key and one of the effects {', '.join(EFFECTS)}"
+            f"invalid taint {text!r}: expected a key and one of the effects {', '.join(EFFECTS)}"
         )
     return Taint(key=key, value=value, effect=EFFECTS[effect])

@@ -5,42 +5,42 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 INDENT = "  "
-_WORD_BEGINS = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
+_CAMEL_CASE_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 
 
-def told(fields: Mapping[str, Any], indent: str = "") -> Iterator[str]:
+def describe_fields(fields: Mapping[str, Any], indent: str = "") -> Iterator[str]:
     """Yield one line per field, with nested fields indented, as `kubectl describe` does."""
-    labels = {name: f"{label(name)}:" for name in fields}
+    labels = {name: f"{field_title(name)}:" for name in fields}
     width = max((len(text) for text in labels.values()), default=0) + 2
     for name, value in fields.items():
         if isinstance(value, Mapping) and value:
-            if all(isinstance(one, str) for one in value.values()):
-                yield from _pairs(f"{indent}{labels[name]:<{width}}", value)
+            if all(isinstance(item, str) for item in value.values()):
+                yield from _describe_pairs(f"{indent}{labels[name]:<{width}}", value)
             else:
                 yield indent + labels[name]
-                yield from told(value, indent + INDENT)
+                yield from describe_fields(value, indent + INDENT)
         elif isinstance(value, list) and value and isinstance(value[0], Mapping):
             yield indent + labels[name]
-            yield from _items(value, indent + INDENT)
+            yield from _describe_items(value, indent + INDENT)
         else:
-            yield f"{indent}{labels[name]:<{width}}{_text(value)}"
+            yield f"{indent}{labels[name]:<{width}}{_format_value(value)}"
 
 
-def label(name: str) -> str:
+def field_title(name: str) -> str:
     """Return "Ready Replicas" for readyReplicas. Keys that are not identifiers are unchanged."""
     if not name.isidentifier():
         return name
-    words = _WORD_BEGINS.sub(" ", name)
+    words = _CAMEL_CASE_BOUNDARY.sub(" ", name)
     return words[:1].upper() + words[1:]
 
 
-def _pairs(before: str, value: Mapping[str, str]) -> Iterator[str]:
+def _describe_pairs(prefix: str, value: Mapping[str, str]) -> Iterator[str]:
     for key in sorted(value):
-        yield f"{before}{key}={value[key]}"
-        before = " " * len(before)
+        yield f"{prefix}{key}={value[key]}"
+        prefix = " " * len(prefix)
 
 
-def _items(items: list[Mapping[str, Any]], indent: str) -> Iterator[str]:
+def _describe_items(items: list[Mapping[str, Any]], indent: str) -> Iterator[str]:
     """Yield each item under its name, or on one line if it is short."""
     for item in items:
         plain = all(not isinstance(value, Mapping | list) for value in item.values())
@@ -50,14 +50,14 @@ def _items(items: list[Mapping[str, Any]], indent: str) -> Iterator[str]:
             yield f"{indent}{name}={item['value']}"
         elif name is not None and rest:
             yield f"{indent}{name}:"
-            yield from told(rest, indent + INDENT)
+            yield from describe_fields(rest, indent + INDENT)
         elif plain:
-            yield indent + ", ".join(f"{key}={_text(value)}" for key, value in item.items())
+            yield indent + ", ".join(f"{key}={_format_value(value)}" for key, value in item.items())
         else:
-            yield from told(item, indent)
+            yield from describe_fields(item, indent)
 
 
-def _text(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, list):
         return " ".join(map(str, value)) or "<none>"
     return "<none>" if value in (None, "", {}) else str(value)

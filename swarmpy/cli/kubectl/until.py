@@ -12,34 +12,34 @@ from swarmpy.errors import TimedOut
 def wait_until(
     client: SyncClient,
     tables: Sequence[str],
-    is_so: Callable[[Picture], bool],
+    predicate: Callable[[Picture], bool],
     *,
     timeout_s: float,
-    what: str,
+    description: str,
 ) -> None:
     """Watch the tables, without polling, until `predicate` holds.
 
     Raises TimedOut, with `description` in its message.
     """
-    client.run(_until(client.client, tables, is_so, timeout_s, what))
+    client.run(_watch_until(client.client, tables, predicate, timeout_s, description))
 
 
-async def _until(
+async def _watch_until(
     client: Client,
     tables: Sequence[str],
-    is_so: Callable[[Picture], bool],
+    predicate: Callable[[Picture], bool],
     timeout_s: float,
-    what: str,
+    description: str,
 ) -> None:
     picture = Picture()
     try:
         async with asyncio.timeout(timeout_s), aclosing(client.watch(tables)) as watch:
             async for changes in watch:
                 picture.take(changes)
-                if is_so(picture):
+                if predicate(picture):
                     return
     except TimeoutError:
         raise TimedOut(
-            f"timed out waiting for the condition: {what}",
+            f"timed out waiting for the condition: {description}",
             remedy="the operation continues in the background; use --timeout to wait longer",
         ) from None

@@ -17,12 +17,12 @@ from typer.core import TyperCommand, TyperOption
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, attached
 
 LONG_DASH = re.compile("^[\\u2010-\\u2015\\u2212](?=[a-z])")
-SWITCHED = {"true": True, "false": False, "client": True, "server": True, "none": False}
+BOOLEAN_VALUES = {"true": True, "false": False, "client": True, "server": True, "none": False}
 """Values that a boolean flag accepts. The last three belong to --dry-run."""
 SHORT_WITH_VALUE = re.compile(r"^(-[A-Za-z])=(.*)$", re.DOTALL)
 
 
-HABITS = {
+IGNORED_FLAGS = {
     "--cascade=background": False,
     "--cascade=foreground": False,
     "--cascade=true": False,
@@ -49,7 +49,7 @@ effect here or request the default behaviour. Flag -> whether it takes a value.
 AS, AS_GROUP = "--as", "--as-group"
 
 
-def _remember(ctx: Any, option: Any, value: Any) -> None:
+def _store_in_context(ctx: Any, option: Any, value: Any) -> None:
     ctx.meta[option.opts[0]] = value
 
 
@@ -57,24 +57,26 @@ class Verb(TyperCommand):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         """Add the impersonation flags, unless the verb gives --as a meaning of its own."""
         super().__init__(*args, **kwargs)
-        if all(AS not in one.opts for one in self.params):
+        if all(AS not in param.opts for param in self.params):
             self.params += [
                 TyperOption(
                     param_decls=[flag],
                     multiple=flag == AS_GROUP,
                     expose_value=False,
                     hidden=True,
-                    callback=_remember,
+                    callback=_store_in_context,
                 )
                 for flag in (AS, AS_GROUP)
             ]
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        known = {name: one for one in self.params for name in one.opts}
-        switches = {name: one for name, one in known.items() if getattr(one, "is_flag", False)}
+        known = {name: param for param in self.params for name in param.opts}
+        switches = {
+            name: param for name, param in known.items() if getattr(param, "is_flag", False)
+        }
         end = args.index("--") if "--" in args else len(args)
-        typed = list(_normalized(args[:end], known, switches))
-        return super().parse_args(ctx, [*typed, *args[end:]])
+        normalized = list(_normalize_args(args[:end], known, switches))
+        return super().parse_args(ctx, [*normalized, *args[end:]])
 
     def invoke(self, ctx: Any) -> Any:
         """Run the verb, as another user if --as was given."""
@@ -89,24 +91,24 @@ class Verb(TyperCommand):
             return super().invoke(ctx)
 
 
-def _normalized(
+def _normalize_args(
     args: Iterable[str], known: Container[str], switches: dict[str, Any]
 ) -> Iterator[str]:
     """Yield the arguments as typer expects them. The value of a flag is never changed."""
     rest = iter(args)
-    for typed in rest:
-        arg = LONG_DASH.sub("--", typed)
-        if arg != typed:
-            _warn(f"{typed} begins with a long dash; treating it as {arg}")
+    for raw_arg in rest:
+        arg = LONG_DASH.sub("--", raw_arg)
+        if arg != raw_arg:
+            _warn(f"{raw_arg} begins with a long dash; treating it as {arg}")
         name, equals, value = arg.partition("=")
-        habit = arg if arg in HABITS else name
-        if habit in HABITS and habit not in known:
-            if habit == "--grace-period":
+        flag = arg if arg in IGNORED_FLAGS else name
+        if flag in IGNORED_FLAGS and flag not in known:
+            if flag == "--grace-period":
                 _warn("--grace-period has no effect here: each pod keeps its own grace period")
-            if HABITS[habit] and not equals:
+            if IGNORED_FLAGS[flag] and not equals:
                 next(rest, "")
-        elif equals and name in switches and value in SWITCHED:
-            yield from _switch(name, switches[name], wanted=SWITCHED[value])
+        elif equals and name in switches and value in BOOLEAN_VALUES:
+            yield from _boolean_flag(name, switches[name], enabled=BOOLEAN_VALUES[value])
         elif short := SHORT_WITH_VALUE.match(arg):
             yield from short.groups()
         else:
@@ -121,8 +123,8 @@ def _warn(message: str) -> None:
     render.warn(message)
 
 
-def _switch(name: str, switch: Any, *, wanted: bool) -> list[str]:
-    if wanted:
+def _boolean_flag(name: str, switch: Any, *, enabled: bool) -> list[str]:
+    if enabled:
         return [name]
     return list(switch.secondary_opts[:1])
 

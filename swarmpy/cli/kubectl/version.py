@@ -8,7 +8,7 @@ import typer
 
 from swarmpy import SyncClient, __version__
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.table import say
+from swarmpy.cli.output.table import write_lines
 
 app = verb()
 
@@ -20,10 +20,10 @@ def version(
     ] = False,
 ) -> None:
     """Print the client and server versions."""
-    say([f"Client Version: v{__version__}"])
+    write_lines([f"Client Version: v{__version__}"])
     if client:
         return
     with SyncClient.connect() as connected:
-        answer = connected.nodes()
-    leader = next(node for node in answer.nodes if node.id == answer.leader_id)
-    say([f"Server Version: v{leader.description.swarmpy_version}"])
+        response = connected.nodes()
+    leader = next(node for node in response.nodes if node.id == response.leader_id)
+    write_lines([f"Server Version: v{leader.description.swarmpy_version}"])

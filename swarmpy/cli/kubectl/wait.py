@@ -10,22 +10,22 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.kubectl import jsonpath
-from swarmpy.cli.kubectl.objects import look, matching, tables_of
+from swarmpy.cli.kubectl.objects import fetch_snapshot, required_tables, select_objects
 from swarmpy.cli.kubectl.scope import (
     DEFAULT_NAMESPACE,
     NamespaceOption,
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.targets import read_targets
+from swarmpy.cli.kubectl.targets import parse_targets
 from swarmpy.cli.kubectl.until import wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.table import say
+from swarmpy.cli.output.table import write_lines
 from swarmpy.client.picture import Picture
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.encode.selectors import Selection
 
 app = verb()
 
@@ -53,64 +53,73 @@ def wait(
 
     Example: wait --for=condition=Ready pod/db-0
     """
-    asked, wanted = read_targets(targets), Wanted(namespace, selector)
-    holds = _condition(condition)
+    parsed_targets, selection = parse_targets(targets), Selection(namespace, selector)
+    holds = _parse_condition(condition)
     with SyncClient.connect() as client:
         try:
-            found = matching(look(client, asked, wanted), asked, wanted)
+            found = select_objects(
+                fetch_snapshot(client, parsed_targets, selection), parsed_targets, selection
+            )
         except NotFound:
             if condition == DELETE:
                 return
             raise
         if not found:
             raise NotFound("no matching resources found")
-        for kind, one in found:
-            name = f"{kind.resource}/{one['metadata']['name']}"
-            is_so = _later(kind, one["metadata"]["uid"], holds)
-            wait_until(client, tables_of(asked), is_so, timeout_s=timeout, what=name)
-            say([f"{name} condition met"])
+        for kind, obj in found:
+            name = f"{kind.resource}/{obj['metadata']['name']}"
+            predicate = _snapshot_predicate(kind, obj["metadata"]["uid"], holds)
+            wait_until(
+                client,
+                required_tables(parsed_targets),
+                predicate,
+                timeout_s=timeout,
+                description=name,
+            )
+            write_lines([f"{name} condition met"])
 
 
-def _later(
-    kind: Kind, uid: str, holds: Callable[[Object | None], bool]
+def _snapshot_predicate(
+    kind: ResourceType, uid: str, holds: Callable[[Object | None], bool]
 ) -> Callable[[Picture], bool]:
     """Return a predicate that checks the condition for one object in a snapshot."""
 
     def is_met(now: Picture) -> bool:
-        objects = kind.objects(Swarm(now))
-        return holds(next((one for one in objects if one["metadata"]["uid"] == uid), None))
+        objects = kind.objects(ClusterView(now))
+        return holds(next((obj for obj in objects if obj["metadata"]["uid"] == uid), None))
 
     return is_met
 
 
-def _condition(typed: str) -> Callable[[Object | None], bool]:
+def _parse_condition(text: str) -> Callable[[Object | None], bool]:
     """Parse --for into a predicate on an object. The object is None once it is deleted."""
-    form, _, rest = typed.partition("=")
-    path, closes, value = rest.partition("}")
+    form, _, rest = text.partition("=")
+    path, brace, value = rest.partition("}")
     match form:
         case "delete":
-            return lambda one: one is None
+            return lambda obj: obj is None
         case "condition" if rest:
             name, _, state = rest.partition("=")
-            return lambda one: (
-                one is not None and _has(one, name.lower(), (state or "true").lower())
+            return lambda obj: (
+                obj is not None and _has_condition(obj, name.lower(), (state or "true").lower())
             )
-        case "jsonpath" if closes:
-            return lambda one: one is not None and _says(one, path + closes, value)
+        case "jsonpath" if brace:
+            return lambda obj: obj is not None and _jsonpath_matches(obj, path + brace, value)
         case _:
             raise InvalidInput(
-                f"invalid condition {typed!r}", remedy="write, for example, --for=condition=Ready"
+                f"invalid condition {text!r}", remedy="write, for example, --for=condition=Ready"
             )
 
 
-def _has(one: Object, name: str, state: str) -> bool:
-    conditions = one.get("status", {}).get("conditions", ())
+def _has_condition(obj: Object, name: str, state: str) -> bool:
+    conditions = obj.get("status", {}).get("conditions", ())
     return any(
-        (each["type"].lower(), each["status"].lower()) == (name, state) for each in conditions
+        (condition["type"].lower(), condition["status"].lower()) == (name, state)
+        for condition in conditions
     )
 
 
-def _says(one: Object, template: str, value: str) -> bool:
+def _jsonpath_matches(obj: Object, template: str, value: str) -> bool:
     """Return whether a JSONPath yields `value`, or any output if `value` is empty."""
-    said = jsonpath.render(template, one)
-    return said == value.removeprefix("=") if value else bool(said)
+    rendered = jsonpath.render(template, obj)
+    return rendered == value.removeprefix("=") if value else bool(rendered)

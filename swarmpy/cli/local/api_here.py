@@ -13,12 +13,12 @@ from starlette.routing import Mount
 from swarmpy import Client
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.apiserver.server import Api
+from swarmpy.kubernetes.apiserver.server import ApiServer
 
 HOST = "127.0.0.1"
 
 
-def serve_here(port: int, ready: Callable[[str], None], *, below: str = "") -> None:
+def serve_local_api(port: int, ready: Callable[[str], None], *, path_prefix: str = "") -> None:
     """Serve until interrupted.
 
     `ready` is called with the listening address, such as "127.0.0.1:8001". The API is served at
@@ -28,21 +28,21 @@ def serve_here(port: int, ready: Callable[[str], None], *, below: str = "") -> N
         InvalidInput: the port is in use.
     """
     try:
-        listening = socket.create_server((HOST, port))
+        listener = socket.create_server((HOST, port))
     except OSError as error:
         raise InvalidInput(
             f"cannot listen on port {port}: {error.strerror}",
             remedy="use --port 0 to pick a free port",
         ) from error
-    with listening:
-        asyncio.run(_serve(listening, ready, below))
+    with listener:
+        asyncio.run(_serve(listener, ready, path_prefix))
 
 
-async def _serve(listening: socket.socket, ready: Callable[[str], None], below: str) -> None:
+async def _serve(listener: socket.socket, ready: Callable[[str], None], path_prefix: str) -> None:
     async with await Client.connect() as client:
-        answers = Api(client, SystemClock().now).app()
-        if below:
-            answers = Starlette(routes=[Mount(f"/{below}", answers)])
-        config = uvicorn.Config(answers, lifespan="off", log_level="warning", ws="wsproto")
-        ready(f"{HOST}:{listening.getsockname()[1]}")
-        await uvicorn.Server(config).serve([listening])
+        asgi_app = ApiServer(client, SystemClock().now).app()
+        if path_prefix:
+            asgi_app = Starlette(routes=[Mount(f"/{path_prefix}", asgi_app)])
+        config = uvicorn.Config(asgi_app, lifespan="off", log_level="warning", ws="wsproto")
+        ready(f"{HOST}:{listener.getsockname()[1]}")
+        await uvicorn.Server(config).serve([listener])

@@ -11,11 +11,11 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.node import StateDirOption
-from swarmpy.cli.lazy import verb
-from swarmpy.cli.local.socket import state_dir_here
-from swarmpy.cli.local.unlock import ask_for
+from swarmpy.cli.lazy import command_app
+from swarmpy.cli.local.socket import local_state_dir
+from swarmpy.cli.local.unlock import prompt_for_key
 from swarmpy.cli.output import render
-from swarmpy.cli.output.prompts import ask_new_passphrase
+from swarmpy.cli.output.prompts import prompt_new_passphrase
 from swarmpy.client.address import LocalSocket, resolve
 from swarmpy.daemon.settings import default_state_dir, is_member, load
 from swarmpy.errors import AlreadyExists, DaemonUnreachable, InvalidInput, Locked
@@ -25,7 +25,7 @@ from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.backup_file import BackupKey, encode
 from swarmpy.security.operator_keys import RECOVERY_KEY
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -46,11 +46,11 @@ def backup(
     unlock key.
     """
     file = file.absolute()
-    _refuse_place(file)
+    _check_destination(file)
     content, is_live = _content(state_dir)
     rng = random.SystemRandom()
     if passphrase:
-        key = BackupKey.from_passphrase(ask_new_passphrase("backup passphrase"), rng)
+        key = BackupKey.from_passphrase(prompt_new_passphrase("backup passphrase"), rng)
     else:
         key = BackupKey.create(rng)
     cluster_id = _cluster_id(content)
@@ -60,17 +60,19 @@ def backup(
     except OSError as error:
         file.with_name(file.name + ".new").unlink(missing_ok=True)
         raise InvalidInput(f"{file}: {error.strerror}", remedy="choose another path") from error
-    how = "" if is_live else ", from this manager's local files"
-    render.say(f"✔ backed up swarm {cluster_id} to {file} ({len(data)} bytes{how})")
+    source = "" if is_live else ", from this manager's local files"
+    render.echo(f"✔ backed up swarm {cluster_id} to {file} ({len(data)} bytes{source})")
     if not passphrase:
-        render.say("\nswarmpy restore requires this recovery key. It is shown only once:\n")
-        render.say(f"    {RECOVERY_KEY.shown(key.key)}")
+        render.echo("\nswarmpy restore requires this recovery key. It is shown only once:\n")
+        render.echo(f"    {RECOVERY_KEY.format(key.key)}")
 
 
-def _refuse_place(file: Path) -> None:
-    for one in (file, file.with_name(file.name + ".new")):  # the temporary file
-        if one.exists():
-            raise AlreadyExists(f"{one} already exists", remedy="choose another name, or remove it")
+def _check_destination(file: Path) -> None:
+    for path in (file, file.with_name(file.name + ".new")):  # the temporary file
+        if path.exists():
+            raise AlreadyExists(
+                f"{path} already exists", remedy="choose another name, or remove it"
+            )
     if not file.parent.is_dir():
         raise InvalidInput(f"{file.parent} is not a directory", remedy="choose another path")
 
@@ -84,20 +86,20 @@ def _content(state_dir: Path | None) -> tuple[BackupContent, bool]:
         with SyncClient.connect(address) as client:
             return client.backup(), True
     except Locked:
-        return _from_files(state_dir_here(state_dir, default_state_dir())), False
+        return _from_files(local_state_dir(state_dir, default_state_dir())), False
     except DaemonUnreachable:
         if not isinstance(resolve(address), LocalSocket):
             raise
-        place = state_dir_here(state_dir, default_state_dir())
-        if not is_member(place):
+        directory = local_state_dir(state_dir, default_state_dir())
+        if not is_member(directory):
             raise
-        return _from_files(place), False
+        return _from_files(directory), False
 
 
-def _from_files(place: Path) -> BackupContent:
+def _from_files(directory: Path) -> BackupContent:
     from swarmpy.daemon.keys.at_rest import open_manager  # noqa: PLC0415  # keeps --help fast
 
-    return open_manager(load(place, LocalDisk()), ask_for).backup()
+    return open_manager(load(directory, LocalDisk()), prompt_for_key).backup()
 
 
 def _cluster_id(content: BackupContent) -> str:

@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -36,7 +36,7 @@ def dev(
     """Run a temporary development swarm on this host until Ctrl-C."""
     from swarmpy.daemon import dev as dev_swarm  # noqa: PLC0415  # keeps --help fast
 
-    wanted = dev_swarm.DevSwarm(
+    options = dev_swarm.DevSwarm(
         managers=managers,
         workers=workers,
         runtime=runtime,
@@ -44,4 +44,4 @@ def dev(
         deploy=deploy,
         once=once,
     )
-    dev_swarm.run(wanted, render.say)
+    dev_swarm.run(options, render.echo)

@@ -9,13 +9,13 @@ import typer
 
 from swarmpy.cli.flags.base import Format, FormatOption
 from swarmpy.cli.flags.node import StateDirOption, settings_of
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 
 if TYPE_CHECKING:
     from swarmpy.daemon.diagnostics.doctor import Finding
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -38,6 +38,6 @@ def doctor(output: FormatOption = Format.TABLE, state_dir: StateDirOption = None
 def _print(findings: list[Finding]) -> None:
     width = max((len(finding.name) for finding in findings), default=0)
     for finding in findings:
-        render.say(f"{'✔' if finding.ok else '✘'} {finding.name:{width}}  {finding.what}")
+        render.echo(f"{'✔' if finding.ok else '✘'} {finding.name:{width}}  {finding.what}")
         if finding.remedy and not finding.ok:
-            render.say(f"  {'':{width}}  → {finding.remedy}")
+            render.echo(f"  {'':{width}}  → {finding.remedy}")

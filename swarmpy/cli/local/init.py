@@ -11,9 +11,9 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.cluster import ClusterFlags
 from swarmpy.cli.flags.node import NodeFlags
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.local import unlock_key
-from swarmpy.cli.local.unlock import ask_for
+from swarmpy.cli.local.unlock import prompt_for_key
 from swarmpy.cli.output import render
 from swarmpy.client.local import LocalClient
 from swarmpy.daemon.settings import Settings
@@ -22,7 +22,7 @@ from swarmpy.pb.local_pb2 import LOCK_KIND_NONE, LOCK_KIND_UNLOCK_KEY
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
 
 
-def go_on_alone(settings: Settings, advertise_address: str, *, foreground: bool) -> None:
+def force_new_cluster(settings: Settings, advertise_address: str, *, foreground: bool) -> None:
     """Make the manager in `settings.state_dir` the only manager, and start it.
 
     A running daemon is stopped first if it is locked, and is left untouched otherwise. A non-empty
@@ -34,25 +34,25 @@ def go_on_alone(settings: Settings, advertise_address: str, *, foreground: bool)
     """
     from swarmpy.daemon import bootstrap, recovery, rescue  # noqa: PLC0415  keeps --help fast
     from swarmpy.daemon.addresses import AddressChange  # noqa: PLC0415
-    from swarmpy.daemon.claim import claimed  # noqa: PLC0415
+    from swarmpy.daemon.claim import lock_state_dir  # noqa: PLC0415
     from swarmpy.daemon.keys import at_rest  # noqa: PLC0415
 
-    settings = bootstrap.settings_here(settings)
+    settings = bootstrap.stored_settings(settings)
     changed = AddressChange(advertise_address).applied_to(settings)
     is_locked = _is_locked(settings)
     if not is_locked:
-        with claimed(settings.state_dir):
+        with lock_state_dir(settings.state_dir):
             pass  # raises if the daemon is running, before any prompt
-    manager = at_rest.open_manager(settings, ask_for)
+    manager = at_rest.open_manager(settings, prompt_for_key)
     manager.read()  # fail before the daemon is stopped, not after
     if is_locked:
         bootstrap.stop(settings)
-    lost = rescue.go_on_alone(manager)
-    render.say(
+    lost = rescue.force_new_cluster(manager)
+    render.echo(
         f"✔ this node is now the only manager; removed managers: {', '.join(lost) or 'none'}"
     )
     if lost:
-        render.say("If one of them returns, run swarmpy leave --force on it, then join it again.")
+        render.echo("If one of them returns, run swarmpy leave --force on it, then join it again.")
     if changed != settings:
         recovery.reconfigure(settings, changed, [])
     if foreground:
@@ -73,11 +73,11 @@ def _unlock(local: LocalClient, unlock_key: str) -> None:
     """Unlock the manager with the known unlock key, and prompt for any other key."""
     kind = local.lock()
     while kind != LOCK_KIND_NONE:
-        local.unlock(unlock_key if kind == LOCK_KIND_UNLOCK_KEY else ask_for(kind))
+        local.unlock(unlock_key if kind == LOCK_KIND_UNLOCK_KEY else prompt_for_key(kind))
         kind = local.next_lock(kind)
 
 
-app = verb()
+app = command_app()
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,30 +102,30 @@ class InitFlags(NodeFlags, ClusterFlags):
 @with_flags
 def init(flags: InitFlags) -> None:
     """Initialize a swarm with this host as its first manager."""
-    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  keeps --help fast
+    from swarmpy.cli.local.start import run_in_foreground, start_node  # noqa: PLC0415  keeps --help fast
     from swarmpy.daemon import bootstrap  # noqa: PLC0415
 
     settings = flags.settings()
     if flags.force_new_cluster:
-        go_on_alone(settings, flags.advertise_addr, foreground=flags.foreground)
+        force_new_cluster(settings, flags.advertise_addr, foreground=flags.foreground)
         return
-    wish = flags.key_wish()
+    key_options = flags.key_options()
     prepared = bootstrap.prepare_first(
-        settings, wish, autolock=flags.autolock, told=flags.cluster_settings()
+        settings, key_options, autolock=flags.autolock, cluster_spec=flags.cluster_settings()
     )
     if flags.foreground:
-        become_node(prepared)
+        run_in_foreground(prepared)
         return
-    start_node(prepared, wish)
-    render.say(f"✔ swarm initialized: this node is its first manager ({settings.raft_address})")
+    start_node(prepared, key_options)
+    render.echo(f"✔ swarm initialized: this node is its first manager ({settings.raft_address})")
     with SyncClient.connect(f"unix://{settings.socket_path}") as client:
         if flags.autolock:
             unlock_key.show(client.unlock_key())
         token = client.create_token(NODE_ROLE_WORKER)
     address = next(iter(token.join_addresses), settings.raft_address)
-    render.say("\nTo add one worker, run this command on another host within an hour:\n")
-    render.say(f"    swarmpy join {address} --token {token.secret}\n")
-    render.say(
+    render.echo("\nTo add one worker, run this command on another host within an hour:\n")
+    render.echo(f"    swarmpy join {address} --token {token.secret}\n")
+    render.echo(
         "Add more nodes with swarmpy token create --role manager|worker, then run "
         "swarmpy stack deploy."
     )

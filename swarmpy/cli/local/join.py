@@ -8,11 +8,11 @@ import typer
 
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.node import NodeFlags
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.daemon.settings import CLUSTER_PORT
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -27,16 +27,16 @@ def join(
     flags: NodeFlags,
 ) -> None:
     """Join a swarm as a worker or manager, depending on the token."""
-    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  keeps --help fast
+    from swarmpy.cli.local.start import run_in_foreground, start_node  # noqa: PLC0415  keeps --help fast
     from swarmpy.daemon import bootstrap  # noqa: PLC0415
 
     settings = flags.settings()
     if ":" not in address:
         address = f"{address}:{CLUSTER_PORT}"
-    wish = flags.key_wish()
-    prepared = bootstrap.prepare_joining(settings, address, token, wish)
+    key_options = flags.key_options()
+    prepared = bootstrap.prepare_joining(settings, address, token, key_options)
     if flags.foreground:
-        become_node(prepared)
+        run_in_foreground(prepared)
         return
-    start_node(prepared, wish)
-    render.say(f"✔ this node has joined the swarm at {address}")
+    start_node(prepared, key_options)
+    render.echo(f"✔ this node has joined the swarm at {address}")

@@ -7,14 +7,14 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.flags.node import StateDirOption, settings_of
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.client.identity import read_stored_identity
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -38,7 +38,7 @@ def leave(
             remedy="run swarmpy node demote on another manager first, or use swarmpy leave --force",
         )
     bootstrap.leave(settings)
-    render.say("✔ this node has left the swarm")
+    render.echo("✔ this node has left the swarm")
 
 
 def _is_manager(settings: Settings) -> bool:

@@ -40,26 +40,28 @@ def start_and_wait(settings: Settings, timeout_s: float | None, *, renewed: bool
         status = wait_until_ready(settings, wait_s, _Progress())
     if status is None:
         _raise_for_operator(list(address_conditions(settings)))
-        render.say(
+        render.echo(
             "the daemon is already running, in an older version that does not report readiness"
         )
     elif status.ready:
-        render.say("✔ the node is ready")
+        render.echo("✔ the node is ready")
     elif timeout_s is None and _is_next_step(status.conditions):
-        render.say("the daemon is running, but the node is not ready yet:")
-        for one in status.conditions:
-            render.say(f"  {one.message}" + (f"\n  → {one.remedy}" if one.remedy else ""))
+        render.echo("the daemon is running, but the node is not ready yet:")
+        for condition in status.conditions:
+            render.echo(
+                f"  {condition.message}" + (f"\n  → {condition.remedy}" if condition.remedy else "")
+            )
     else:
         _raise_for_operator(status.conditions)
         raise TimedOut(
             f"the node is not ready after {wait_s:g} s; the daemon keeps trying\n"
-            + "\n".join(one.message for one in status.conditions),
+            + "\n".join(condition.message for condition in status.conditions),
             remedy=_first_remedy(status.conditions) or "wait longer with --timeout",
         )
 
 
 def _is_next_step(conditions: Sequence[NodeCondition]) -> bool:
-    reasons = {one.reason for one in conditions}
+    reasons = {condition.reason for condition in conditions}
     if Reason.LOCKED in reasons:  # a manager renews its certificate once it is unlocked
         reasons -= {Reason.CERTIFICATE_INVALID, Reason.ENGINE_UNAVAILABLE}
     return reasons <= NEXT_STEP
@@ -67,7 +69,7 @@ def _is_next_step(conditions: Sequence[NodeCondition]) -> bool:
 
 def _replace_old_daemon(settings: Settings) -> None:
     """Restart a daemon of an older version, which never recovers from an expired certificate."""
-    render.say("restarting the daemon, which runs an older version")
+    render.echo("restarting the daemon, which runs an older version")
     recovery.stop_daemon(settings)
     if recovery.is_running(settings):
         raise WrongState(
@@ -79,15 +81,15 @@ def _replace_old_daemon(settings: Settings) -> None:
 
 
 def _raise_for_operator(conditions: Sequence[NodeCondition]) -> None:
-    if blocking := [one for one in conditions if one.needs_operator]:
+    if blocking := [condition for condition in conditions if condition.needs_operator]:
         raise WrongState(
-            "the node is not ready: " + "\n".join(one.message for one in blocking),
+            "the node is not ready: " + "\n".join(condition.message for condition in blocking),
             remedy=_first_remedy(blocking),
         )
 
 
 def _first_remedy(conditions: Sequence[NodeCondition]) -> str:
-    return next((one.remedy for one in conditions if one.remedy), "")
+    return next((condition.remedy for condition in conditions if condition.remedy), "")
 
 
 class _Progress:
@@ -98,7 +100,7 @@ class _Progress:
         self._printed: set[str] = set()
 
     def __call__(self, status: GetStatusResponse) -> None:
-        for one in status.conditions:
-            if time.monotonic() >= self._quiet_until_s and one.reason not in self._printed:
-                self._printed.add(one.reason)
-                render.say(f"waiting: {one.message}")
+        for condition in status.conditions:
+            if time.monotonic() >= self._quiet_until_s and condition.reason not in self._printed:
+                self._printed.add(condition.reason)
+                render.echo(f"waiting: {condition.message}")

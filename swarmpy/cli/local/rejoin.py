@@ -7,12 +7,12 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.flags.node import ReadyTimeoutOption, StateDirOption, settings_of
-from swarmpy.cli.lazy import verb
-from swarmpy.cli.local.unlock import ask_for
+from swarmpy.cli.lazy import command_app
+from swarmpy.cli.local.unlock import prompt_for_key
 from swarmpy.cli.output import render
 from swarmpy.daemon.settings import CLUSTER_PORT
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -38,7 +38,9 @@ def rejoin(
     from swarmpy.cli.local.readiness import start_and_wait  # noqa: PLC0415  # keeps --help fast
     from swarmpy.daemon import bootstrap, recovery  # noqa: PLC0415
 
-    settings = bootstrap.settings_here(settings_of(state_dir))
-    identity = recovery.rejoin(settings, recovery.with_port(address, CLUSTER_PORT), token, ask_for)
-    render.say(f"node {identity.node_id} has a new certificate")
+    settings = bootstrap.stored_settings(settings_of(state_dir))
+    identity = recovery.rejoin(
+        settings, recovery.with_port(address, CLUSTER_PORT), token, prompt_for_key
+    )
+    render.echo(f"node {identity.node_id} has a new certificate")
     start_and_wait(settings, timeout, renewed=True)

@@ -9,13 +9,13 @@ import typer
 
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.node import NodeFlags
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
-from swarmpy.cli.output.prompts import ask
+from swarmpy.cli.output.prompts import prompt_secret
 from swarmpy.errors import InvalidInput
-from swarmpy.security.backup_file import ClosedBackup
+from swarmpy.security.backup_file import EncryptedBackup
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -33,21 +33,21 @@ def restore(
     this manager is at an address that they know. Pinned and slot volumes are reattached when the
     hosts that hold them have joined.
     """
-    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  keeps --help fast
+    from swarmpy.cli.local.start import run_in_foreground, start_node  # noqa: PLC0415  keeps --help fast
     from swarmpy.daemon.rescue import prepare_restored  # noqa: PLC0415
 
     settings = flags.settings()
-    closed = ClosedBackup(str(file), _read(file))
-    what = "backup passphrase" if closed.wants_passphrase else "backup recovery key"
-    content = closed.open(ask(what))
-    wish = flags.key_wish()
-    prepared = prepare_restored(settings, content, wish)
+    backup = EncryptedBackup(str(file), _read(file))
+    label = "backup passphrase" if backup.needs_passphrase else "backup recovery key"
+    content = backup.open(prompt_secret(label))
+    key_options = flags.key_options()
+    prepared = prepare_restored(settings, content, key_options)
     if flags.foreground:
-        become_node(prepared)
+        run_in_foreground(prepared)
         return
-    start_node(prepared, wish)
-    render.say(f"✔ this node is the only manager of swarm {closed.header.cluster_id}")
-    render.say("To add more managers: swarmpy token create --role manager")
+    start_node(prepared, key_options)
+    render.echo(f"✔ this node is the only manager of swarm {backup.header.cluster_id}")
+    render.echo("To add more managers: swarmpy token create --role manager")
 
 
 def _read(file: Path) -> bytes:

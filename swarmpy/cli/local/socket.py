@@ -11,13 +11,13 @@ from swarmpy.errors import InvalidInput
 from swarmpy.raft.storage.disk import LocalDisk
 
 
-def node_id_here() -> str:
+def local_node_id() -> str:
     """Return the local node's ID; "" if there is none or the CLI targets a remote host."""
-    where = resolve(None)
-    if not isinstance(where, LocalSocket):
+    target = resolve(None)
+    if not isinstance(target, LocalSocket):
         return ""
-    beside = where.path.parent
-    return _node_id(beside) or _node_id(default_state_dir())
+    socket_dir = target.path.parent
+    return _node_id(socket_dir) or _node_id(default_state_dir())
 
 
 def _node_id(directory: Path) -> str:
@@ -27,7 +27,7 @@ def _node_id(directory: Path) -> str:
         return ""
 
 
-def socket_here(state_dir: Path | None) -> Path:
+def local_socket_path(state_dir: Path | None) -> Path:
     """Return the socket of the node in `state_dir`, or else the one from SWARMPY_HOST.
 
     Raises:
@@ -36,19 +36,19 @@ def socket_here(state_dir: Path | None) -> Path:
     """
     if state_dir is not None:
         return load(state_dir.absolute(), LocalDisk()).socket_path
-    where = resolve(None)
-    if not isinstance(where, LocalSocket):
+    target = resolve(None)
+    if not isinstance(target, LocalSocket):
         raise InvalidInput(
             "this command must run on the node's own host, but SWARMPY_HOST points to "
             "a remote host",
             remedy="run it on that host, or unset SWARMPY_HOST",
         )
-    return where.path
+    return target.path
 
 
-def state_dir_here(state_dir: Path | None, default: Path) -> Path:
+def local_state_dir(state_dir: Path | None, default: Path) -> Path:
     """Return `state_dir` if given, else the socket's directory if it has a node, else `default`."""
     if state_dir is not None:
         return state_dir.absolute()
-    beside = socket_here(None).parent
-    return beside if is_member(beside) else default
+    socket_dir = local_socket_path(None).parent
+    return socket_dir if is_member(socket_dir) else default

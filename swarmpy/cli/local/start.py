@@ -12,54 +12,54 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.base import Texts, many, none, with_flags
+from swarmpy.cli.flags.base import StringList, empty_list, repeatable, with_flags
 from swarmpy.cli.flags.node import ReadyTimeoutOption, StateDirOption, settings_of
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.client.address import UNIX, default_socket
 from swarmpy.client.local import LocalClient
 from swarmpy.daemon import bootstrap
-from swarmpy.daemon.keys.key_choice import KeyWish
+from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import Settings
 from swarmpy.pb.local_pb2 import LOCK_KIND_PASSPHRASE
 
 
-def become_node(prepared: bootstrap.Prepared) -> None:
+def run_in_foreground(prepared: bootstrap.PreparedNode) -> None:
     """Run the daemon in this process."""
-    _say_what_to_keep(prepared)
+    _print_node_key(prepared)
     bootstrap.run_foreground(prepared.settings)
 
 
-def start_node(prepared: bootstrap.Prepared, wish: KeyWish) -> None:
+def start_node(prepared: bootstrap.PreparedNode, key_options: KeyOptions) -> None:
     """Start the daemon in the background, and return once it responds and is unlocked."""
-    _say_what_to_keep(prepared)
+    _print_node_key(prepared)
     bootstrap.start(prepared.settings)
-    if wish.passphrase:
+    if key_options.passphrase:
         local = LocalClient(prepared.settings.socket_path)
         if local.lock() == LOCK_KIND_PASSPHRASE:
-            local.unlock(wish.passphrase)
+            local.unlock(key_options.passphrase)
             local.next_lock(LOCK_KIND_PASSPHRASE)
-    _say_where_it_answers(prepared.settings.socket_path)
+    _print_socket_hint(prepared.settings.socket_path)
 
 
-def _say_where_it_answers(socket_path: Path) -> None:
+def _print_socket_hint(socket_path: Path) -> None:
     """Print how to set SWARMPY_HOST if other commands would not find this socket."""
-    usual = default_socket(os.environ, root=os.geteuid() == 0)
+    default = default_socket(os.environ, root=os.geteuid() == 0)
     address = f"{UNIX}{socket_path}"
-    if address != os.environ.get("SWARMPY_HOST", f"{UNIX}{usual}"):
-        render.say(f"To use this node with other commands: export SWARMPY_HOST={address}")
+    if address != os.environ.get("SWARMPY_HOST", f"{UNIX}{default}"):
+        render.echo(f"To use this node with other commands: export SWARMPY_HOST={address}")
 
 
-def _say_what_to_keep(prepared: bootstrap.Prepared) -> None:
+def _print_node_key(prepared: bootstrap.PreparedNode) -> None:
     if prepared.key_to_keep:
-        render.say(
+        render.echo(
             "This node is locked after each reboot, and swarmpy unlock requires the "
             "key below. Store it safely; it is shown only once:\n"
         )
-        render.say(f"    {prepared.key_to_keep}\n")
+        render.echo(f"    {prepared.key_to_keep}\n")
 
 
-app = verb()
+app = command_app()
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,8 +90,9 @@ class StartFlags:
         str, typer.Option(help="New address for published ports and HTTP ingress.")
     ] = ""
     manager: Annotated[
-        Texts, many("HOST[:API_PORT]", "New address of a manager that this node cannot find.")
-    ] = none()
+        StringList,
+        repeatable("HOST[:API_PORT]", "New address of a manager that this node cannot find."),
+    ] = empty_list()
 
 
 @app.command()
@@ -111,7 +112,7 @@ def start(flags: StartFlags) -> None:
 
     if flags.foreground and flags.timeout is not None:
         raise typer.BadParameter("--timeout cannot be combined with --foreground")
-    settings = _reconfigure(bootstrap.settings_here(settings_of(flags.state_dir)), flags)
+    settings = _reconfigure(bootstrap.stored_settings(settings_of(flags.state_dir)), flags)
     if flags.foreground and not bootstrap.running_pid(settings.state_dir):
         bootstrap.run_foreground(settings)
     start_and_wait(settings, flags.timeout)
@@ -125,7 +126,7 @@ def _reconfigure(settings: Settings, flags: StartFlags) -> Settings:
     changed = AddressChange(
         flags.advertise_addr, flags.listen_addr, flags.data_path_addr, flags.published_addr
     ).applied_to(settings)
-    managers = [recovery.with_port(one, settings.api_port) for one in flags.manager]
+    managers = [recovery.with_port(address, settings.api_port) for address in flags.manager]
     if changed == settings and not managers:
         return settings
     if not flags.foreground:
@@ -133,7 +134,7 @@ def _reconfigure(settings: Settings, flags: StartFlags) -> Settings:
     recovery.reconfigure(settings, changed, managers)
     old, new = settings.advertise_address, changed.advertise_address
     if new != old:
-        render.say(f"the advertised address is now {new} (was {old})")
+        render.echo(f"the advertised address is now {new} (was {old})")
         if not is_on_host(new):
             render.warn(f"{new} is not an address of this host, which is correct only behind NAT")
     return changed

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from swarmpy.cli.flags.node import StateDirOption
-from swarmpy.cli.lazy import verb
-from swarmpy.cli.local.socket import socket_here
+from swarmpy.cli.lazy import command_app
+from swarmpy.cli.local.socket import local_socket_path
 from swarmpy.cli.output import render
-from swarmpy.cli.output.prompts import ask
+from swarmpy.cli.output.prompts import prompt_secret
 from swarmpy.client.local import LocalClient
 from swarmpy.errors import WrongState
 from swarmpy.pb.local_pb2 import (
@@ -17,19 +17,19 @@ from swarmpy.pb.local_pb2 import (
     LockKind,
 )
 
-WANTED = {
+KEY_LABELS = {
     LOCK_KIND_UNLOCK_KEY: "swarm unlock key",
     LOCK_KIND_PASSPHRASE: "node passphrase",
     LOCK_KIND_NODE_KEY: "node key",
 }
 
 
-def ask_for(kind: LockKind.ValueType) -> str:
+def prompt_for_key(kind: LockKind.ValueType) -> str:
     """Prompt for the key of this lock. Raises InvalidInput if the input is empty."""
-    return ask(WANTED[kind])
+    return prompt_secret(KEY_LABELS[kind])
 
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -38,11 +38,11 @@ def unlock(state_dir: StateDirOption = None) -> None:
 
     Keys are prompted for on a terminal, or read from stdin, one per line.
     """
-    local = LocalClient(socket_here(state_dir))
+    local = LocalClient(local_socket_path(state_dir))
     kind = local.lock()
     if kind == LOCK_KIND_NONE:
         raise WrongState("this node is not locked", remedy="check its status with swarmpy node ls")
     while kind != LOCK_KIND_NONE:
-        local.unlock(ask_for(kind))
+        local.unlock(prompt_for_key(kind))
         kind = local.next_lock(kind)
-    render.say("✔ this node is unlocked")
+    render.echo("✔ this node is unlocked")

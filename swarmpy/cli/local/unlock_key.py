@@ -10,12 +10,12 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.lazy import verb
+from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.errors import TimedOut, Unavailable, WrongState
 from swarmpy.security.operator_keys import UNLOCK_KEY
 
-app = verb()
+app = command_app()
 
 
 @app.command()
@@ -34,14 +34,14 @@ def unlock_key(
         else:
             key = client.unlock_key()
     if not key:
-        raise WrongState("autolock is off: there is no unlock key", remedy=TURN_ON)
+        raise WrongState("autolock is off: there is no unlock key", remedy=ENABLE_AUTOLOCK_HINT)
     if quiet:
-        render.say(key)
+        render.echo(key)
     else:
         show(key)
 
 
-TURN_ON = "turn it on: swarmpy cluster update --autolock"
+ENABLE_AUTOLOCK_HINT = "turn it on: swarmpy cluster update --autolock"
 
 
 @contextmanager
@@ -51,7 +51,7 @@ def new_key() -> Iterator[str]:
     If the update's outcome is unknown, the error includes the key, because the managers may already
     be locked with it.
     """
-    key = UNLOCK_KEY.shown(UNLOCK_KEY.create(random.SystemRandom()))
+    key = UNLOCK_KEY.format(UNLOCK_KEY.create(random.SystemRandom()))
     try:
         yield key
     except (Unavailable, TimedOut) as error:
@@ -64,11 +64,11 @@ def new_key() -> Iterator[str]:
 
 def show(key: str) -> None:
     """Print the unlock key with instructions."""
-    render.say("\nTo unlock a manager after it restarts, run swarmpy unlock and enter this key:\n")
-    render.say(f"    {key}\n")
-    render.say(
+    render.echo("\nTo unlock a manager after it restarts, run swarmpy unlock and enter this key:\n")
+    render.echo(f"    {key}\n")
+    render.echo(
         "Store it outside the swarm. Without it, the swarm stays locked permanently once all"
     )
-    render.say(
+    render.echo(
         "managers have restarted. swarmpy unlock-key shows it while any manager is unlocked."
     )

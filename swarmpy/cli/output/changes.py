@@ -14,8 +14,8 @@ def show_changes(changes: Iterable[StackChange]) -> bool:
     """Print the changes and return whether there are any."""
     found = [change for change in changes if change.action in SIGNS]
     for change in found:
-        render.say(f"{SIGNS[change.action]} {change.kind} {change.name}")
+        render.echo(f"{SIGNS[change.action]} {change.kind} {change.name}")
         for field in change.fields:
             before, after = field.before or "nothing", field.after or "nothing"
-            render.say(f"    {field.field}: {before} -> {after}")
+            render.echo(f"    {field.field}: {before} -> {after}")
     return bool(found)

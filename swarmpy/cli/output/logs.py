@@ -17,14 +17,14 @@ from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from swarmpy.pb.objects_pb2 import Task
 
-SORTED_LINES = 100_000
+SORT_BUFFER_LINES = 100_000
 """Maximum number of lines buffered for sorting. Longer logs are sorted in chunks."""
 
 ALL = -1
 """The --tail value that selects all lines."""
 
 
-def _lines(text: str) -> int:
+def _parse_tail(text: str) -> int:
     return ALL if text == "all" else int(text)
 
 
@@ -38,7 +38,7 @@ class LogFlags:
         typer.Option(
             "--tail",
             "-n",
-            parser=_lines,
+            parser=_parse_tail,
             metavar="N|all",
             help="Number of lines to show from the end of the logs.",
         ),
@@ -77,17 +77,19 @@ def print_logs(client: SyncClient, ref: str, tasks: Iterable[Task], flags: LogFl
     if not flags.no_resolve:
         hosts = {node.id: node.description.hostname for node in client.nodes().nodes}
         names = {task.id: task_name(task, hosts) for task in tasks}
-    answers = client.logs(
+    responses = client.logs(
         ref, follow=flags.follow, tail=flags.tail, since_ms=since_ms, container=flags.container
     )
-    for line in _in_order(answers, at_once=flags.follow):
+    for line in _in_order(responses, immediate=flags.follow):
         if flags.raw:
-            render.say_raw(line.data)
+            render.echo_raw(line.data)
         else:
             if not flags.no_resolve and line.task_id not in names:
                 _resolve(client, line, names, hosts)
-            moment = time.moment(line.at_ms) + " " if flags.timestamps else ""
-            render.say_line(_origin(line, names, hosts), moment, line.data, stderr=line.stderr)
+            timestamp = time.format_timestamp(line.at_ms) + " " if flags.timestamps else ""
+            render.echo_log_line(
+                _origin(line, names, hosts), timestamp, line.data, stderr=line.stderr
+            )
 
 
 def _resolve(
@@ -103,17 +105,17 @@ def _resolve(
 
 def _origin(line: LogLine, names: Mapping[str, str], hosts: Mapping[str, str]) -> str:
     name = names.get(line.task_id, line.task_id)
-    place = name if "@" in name else f"{name}@{hosts.get(line.node_id, line.node_id)}"
-    return f"{place} {line.container}" if line.container else place
+    origin = name if "@" in name else f"{name}@{hosts.get(line.node_id, line.node_id)}"
+    return f"{origin} {line.container}" if line.container else origin
 
 
-def _in_order(answers: Iterable[LogsResponse], *, at_once: bool) -> Iterator[LogLine]:
-    held: list[LogLine] = []
-    for answer in answers:
-        for warning in answer.warnings:
+def _in_order(responses: Iterable[LogsResponse], *, immediate: bool) -> Iterator[LogLine]:
+    buffered: list[LogLine] = []
+    for response in responses:
+        for warning in response.warnings:
             render.warn(warning)
-        held.extend(answer.lines)
-        if at_once or len(held) >= SORTED_LINES:
-            yield from sorted(held, key=lambda line: line.at_ms)
-            held.clear()
-    yield from sorted(held, key=lambda line: line.at_ms)
+        buffered.extend(response.lines)
+        if immediate or len(buffered) >= SORT_BUFFER_LINES:
+            yield from sorted(buffered, key=lambda line: line.at_ms)
+            buffered.clear()
+    yield from sorted(buffered, key=lambda line: line.at_ms)

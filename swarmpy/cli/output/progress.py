@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import WaitFlags
 from swarmpy.cli.output import render
-from swarmpy.cli.output.serialize import word
+from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.wait import Asked
 from swarmpy.core.network.ports import closed_ports
@@ -18,39 +18,39 @@ ROWS_SHOWN = 20
 """Maximum number of task rows on a terminal. Tasks that are not running come first."""
 
 
-def wait(client: SyncClient, asked: Asked, flags: WaitFlags) -> None:
+def wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
     """Wait for `target` to converge, unless --detach is set. Raises as `Client.wait` does."""
     if flags.detach:
         return
     if flags.quiet:
-        client.wait_done(asked, timeout_s=flags.timeout)
+        client.wait_done(target, timeout_s=flags.timeout)
         return
-    snapshots = client.wait(asked, timeout_s=flags.timeout)
+    snapshots = client.wait(target, timeout_s=flags.timeout)
     last = _redraw(client, snapshots) if render.is_live() else _print_lines(snapshots)
-    render.say(f"✔ {_tally(last)}")
-    _warn_of_closed_ports(client, last)
+    render.echo(f"✔ {_summary(last)}")
+    _warn_about_closed_ports(client, last)
 
 
-def _warn_of_closed_ports(client: SyncClient, progress: Progress) -> None:
+def _warn_about_closed_ports(client: SyncClient, progress: Progress) -> None:
     """Warn about published ports that a node cannot listen on; the tasks run regardless."""
     nodes = client.nodes().nodes
     if not any(node.status.closed_ports for node in nodes):
         return
     for service in progress.services:
-        for words in closed_ports(client.service(service.service_id), nodes):
-            render.warn(f"{words}; stop the process that uses the port, or publish another port")
+        for message in closed_ports(client.service(service.service_id), nodes):
+            render.warn(f"{message}; stop the process that uses the port, or publish another port")
 
 
 def _print_lines(snapshots: Iterator[Progress]) -> Progress:
     """Print a line whenever the status of a service changes."""
-    told: dict[str, tuple[object, ...]] = {}
+    printed: dict[str, tuple[object, ...]] = {}
     last = Progress(())
     for last in snapshots:
         for service in last.services:
-            news = _news(service)
-            if told.get(service.service_id) != news:
-                render.say(_line(service))
-            told[service.service_id] = news
+            status = _status_key(service)
+            if printed.get(service.service_id) != status:
+                render.echo(_line(service))
+            printed[service.service_id] = status
     return last
 
 
@@ -67,36 +67,36 @@ def _redraw(client: SyncClient, snapshots: Iterator[Progress]) -> Progress:
             ]
             hidden = len(rows) - ROWS_SHOWN
             more = f" · {hidden} more tasks" if hidden > 0 else ""
-            update(rows[:ROWS_SHOWN], _tally(last) + more)
+            update(rows[:ROWS_SHOWN], _summary(last) + more)
     return last
 
 
-def _news(service: ServiceProgress) -> tuple[object, ...]:
+def _status_key(service: ServiceProgress) -> tuple[object, ...]:
     """Return the status to compare. It stays equal while a task repeats the same failure."""
-    missing = _missing(service)
-    why = missing.reason.removeprefix(BEFORE) if missing is not None else ""
-    return (_standing(service), service.blocked, why)
+    missing = _first_unconverged(service)
+    reason = missing.reason.removeprefix(BEFORE) if missing is not None else ""
+    return (_counts(service), service.blocked, reason)
 
 
-def _missing(service: ServiceProgress) -> TaskProgress | None:
+def _first_unconverged(service: ServiceProgress) -> TaskProgress | None:
     """Return the first task that has not converged and has a reason for it."""
     return next((task for task in service.tasks if not task.served and task.reason), None)
 
 
-def _standing(service: ServiceProgress) -> str:
+def _counts(service: ServiceProgress) -> str:
     paused = ", paused" if service.rollout == ROLLOUT_STATE_PAUSED else ""
     return f"{service.name}: {service.running}/{service.wanted} {service.counted}{paused}"
 
 
 def _line(service: ServiceProgress) -> str:
     if service.blocked:
-        return f"{_standing(service)}, {service.blocked}"
-    if (task := _missing(service)) is not None:
-        return f"{_standing(service)}, {task.name} {_state(task.state)}: {task.reason}"
-    return _standing(service)
+        return f"{_counts(service)}, {service.blocked}"
+    if (task := _first_unconverged(service)) is not None:
+        return f"{_counts(service)}, {task.name} {_state(task.state)}: {task.reason}"
+    return _counts(service)
 
 
-def _tally(progress: Progress) -> str:
+def _summary(progress: Progress) -> str:
     number = len(progress.services)
     if not number:
         return "no service to wait for"
@@ -106,4 +106,4 @@ def _tally(progress: Progress) -> str:
 
 
 def _state(state: TaskState.ValueType) -> str:
-    return word(TaskState.DESCRIPTOR, state)
+    return enum_value_name(TaskState.DESCRIPTOR, state)

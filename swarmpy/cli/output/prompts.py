@@ -13,42 +13,42 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.core.model.volumes import begin_anew, is_bound
+from swarmpy.core.model.volumes import is_bound, volumes_empty_elsewhere
 from swarmpy.errors import InvalidInput, WrongState
 
-LINE_CHARS = 4096
+MAX_LINE_CHARS = 4096
 
 
-def ask(what: str) -> str:
+def prompt_secret(label: str) -> str:
     """Read a line from the terminal without echo, or from stdin if it is not a terminal.
 
     Raises:
         InvalidInput: the input is empty.
     """
     on_terminal = sys.stdin.isatty()
-    text = getpass.getpass(f"{what}: ") if on_terminal else sys.stdin.readline(LINE_CHARS)
+    text = getpass.getpass(f"{label}: ") if on_terminal else sys.stdin.readline(MAX_LINE_CHARS)
     text = text.rstrip("\r\n")
     if not text:
-        raise InvalidInput(f"no {what} was given", remedy="type it, or pipe it to stdin")
+        raise InvalidInput(f"no {label} was given", remedy="type it, or pipe it to stdin")
     return text
 
 
-def ask_new_passphrase(what: str) -> str:
+def prompt_new_passphrase(label: str) -> str:
     """Prompt for a new passphrase, twice on a terminal. Raises InvalidInput."""
-    first = ask(what)
-    if sys.stdin.isatty() and ask(f"repeat {what}") != first:
+    first = prompt_secret(label)
+    if sys.stdin.isatty() and prompt_secret(f"repeat {label}") != first:
         raise InvalidInput("the passphrases do not match; nothing was changed")
     return first
 
 
-def ask_about_local_data(client: SyncClient, nodes: Iterable[str], *, force: bool = False) -> None:
+def confirm_drain(client: SyncClient, nodes: Iterable[str], *, force: bool = False) -> None:
     """Warn about local volumes, and require confirmation to drain nodes that have bound ones.
 
     Raises:
         WrongState: stdin is not a terminal, and `force` is not set.
         typer.Abort: the user declined.
     """
-    holding = [node for node in nodes if _warn(client, node)]
+    holding = [node for node in nodes if _warn_about_volumes(client, node)]
     if not holding or force:
         return
     if not sys.stdin.isatty():
@@ -60,18 +60,20 @@ def ask_about_local_data(client: SyncClient, nodes: Iterable[str], *, force: boo
     typer.confirm("Drain?", abort=True, err=True)
 
 
-def _warn(client: SyncClient, node: str) -> bool:
+def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     """Warn about the volumes that stay on a node. Return whether any is bound to it."""
-    found = [one for one in client.volumes(node=node) if not one.volume.removing]
-    own = begin_anew([one.volume for one in found], client.tasks(node=node))
-    for name, services in own.items():
+    found = [summary for summary in client.volumes(node=node) if not summary.volume.removing]
+    node_local = volumes_empty_elsewhere(
+        [summary.volume for summary in found], client.tasks(node=node)
+    )
+    for name, services in node_local.items():
         render.warn(
             f"volume {name} stays on {node}: on another node, {services} will start "
             "with an empty volume"
         )
-    bound = [one for one in found if is_bound(one.volume)]
-    for one in bound:
-        waiting = f": {', '.join(one.tasks)} will be down until the node is active again"
-        name = one.volume.spec.name
-        render.warn(f"volume {name} exists only on {node}{waiting if one.tasks else ''}")
+    bound = [summary for summary in found if is_bound(summary.volume)]
+    for summary in bound:
+        waiting = f": {', '.join(summary.tasks)} will be down until the node is active again"
+        name = summary.volume.spec.name
+        render.warn(f"volume {name} exists only on {node}{waiting if summary.tasks else ''}")
     return bool(bound)

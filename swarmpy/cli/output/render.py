@@ -19,7 +19,7 @@ from rich.text import Text
 from swarmpy.cli.flags.base import Format, ListFlags
 from swarmpy.cli.output import table as text_table
 from swarmpy.cli.output.serialize import plain
-from swarmpy.cli.output.table import Columns, Fields, chosen
+from swarmpy.cli.output.table import Columns, Fields, matches_filters
 
 R = TypeVar("R")
 M = TypeVar("M", bound=Message)
@@ -45,7 +45,7 @@ COLOURS = {
 }
 """Colors of the cells that consist of exactly one of these words."""
 GAP = "  "
-SENTENCES = frozenset({"MESSAGE"})
+UNTRUNCATED_COLUMNS = frozenset({"MESSAGE"})
 """Headers of last columns that must never be truncated."""
 
 
@@ -62,7 +62,7 @@ def console(*, stderr: bool = False) -> Console:
     )
 
 
-def say(text: str) -> None:
+def echo(text: str) -> None:
     """Print a line on stdout."""
     console().print(text)
 
@@ -74,11 +74,11 @@ def warn(text: str) -> None:
 
 def fail(message: str, remedy: str) -> None:
     """Print an error message and its hint on stderr."""
-    to = console(stderr=True)
+    out = console(stderr=True)
     for line in message.splitlines() or [""]:
-        to.print(Text.assemble(("error: ", "bold red"), line))
+        out.print(Text.assemble(("error: ", "bold red"), line))
     if remedy:
-        to.print(Text.assemble(("hint: ", "cyan"), remedy))
+        out.print(Text.assemble(("hint: ", "cyan"), remedy))
 
 
 def table(rows: Iterable[Sequence[str]], headers: Sequence[str]) -> Table:
@@ -97,48 +97,48 @@ def _cell(text: str) -> Text:
 
 def _print_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> None:
     """Print a table. If the messages do not fit, each is printed in full below its row."""
-    to = console()
-    widths = text_table.lines([headers, *rows], gap=GAP)[1]
-    if headers[-1] not in SENTENCES or sum(widths) + len(GAP) * len(widths) <= to.width:
-        to.print(table(rows, headers))
+    out = console()
+    widths = text_table.align_rows([headers, *rows], gap=GAP)[1]
+    if headers[-1] not in UNTRUNCATED_COLUMNS or sum(widths) + len(GAP) * len(widths) <= out.width:
+        out.print(table(rows, headers))
         return
     narrow = table([row[:-1] for row in rows], headers[:-1])
-    head, *lines = to.render_lines(narrow, pad=False)
-    to.print(Segments([*head, Segment.line()]), end="")
+    head, *lines = out.render_lines(narrow, pad=False)
+    out.print(Segments([*head, Segment.line()]), end="")
     for line, row in zip(lines, rows, strict=True):
-        to.print(Segments([*line, Segment.line()]), end="")
+        out.print(Segments([*line, Segment.line()]), end="")
         if row[-1]:
-            to.print(Padding(Text(row[-1]), (0, 0, 0, 4), expand=False))
+            out.print(Padding(Text(row[-1]), (0, 0, 0, 4), expand=False))
 
 
 def show(
-    rows: Iterable[R], columns: Columns[R], output: Format, plainly: Callable[[R], Any]
+    rows: Iterable[R], columns: Columns[R], output: Format, to_plain: Callable[[R], Any]
 ) -> None:
     """Print rows in the `output` format. `to_plain` converts a row to JSON-compatible values."""
     if output.template:
-        lines = [output.template.fill(Fields(row, columns, plainly)) for row in rows]
+        lines = [output.template.fill(Fields(row, columns, to_plain)) for row in rows]
         if output.template.is_table:
             cells = [line.split("\t") for line in (output.template.headers(), *lines)]
-            lines = text_table.lines(cells, gap=GAP)[0]
-        text_table.say(lines)
+            lines = text_table.align_rows(cells, gap=GAP)[0]
+        text_table.write_lines(lines)
     elif output is Format.TABLE:
         cells = [[column(row) for column in columns.values()] for row in rows]
         if is_live():
             _print_table(cells, list(columns))
         else:
-            text_table.say(text_table.lines([list(columns), *cells], gap=GAP)[0])
+            text_table.write_lines(text_table.align_rows([list(columns), *cells], gap=GAP)[0])
     else:
-        dump([plainly(row) for row in rows], output)
+        dump([to_plain(row) for row in rows], output)
 
 
-def show_one(row: R, columns: Columns[R], output: Format, plainly: Callable[[R], Any]) -> None:
+def show_one(row: R, columns: Columns[R], output: Format, to_plain: Callable[[R], Any]) -> None:
     """Print one row that follows an earlier list, as a line of text or JSON, or as YAML."""
     if output is Format.TABLE:
-        say("  ".join(column(row) for column in columns.values()))
+        echo("  ".join(column(row) for column in columns.values()))
     elif output is Format.JSON:
-        say(json.dumps(plainly(row), ensure_ascii=False))
+        echo(json.dumps(to_plain(row), ensure_ascii=False))
     else:
-        dump([plainly(row)], output)
+        dump([to_plain(row)], output)
 
 
 def listing(
@@ -146,33 +146,35 @@ def listing(
     columns: Columns[R],
     identify: Callable[[R], str],
     flags: ListFlags,
-    plainly: Callable[[Any], Any] = plain,
+    to_plain: Callable[[Any], Any] = plain,
 ) -> None:
     """Filter and print the rows of an `ls` command. With --quiet, print only `identify(row)`."""
     if flags.filter:
-        rows = [row for row in rows if chosen(Fields(row, columns, plainly), flags.filter)]
+        rows = [
+            row for row in rows if matches_filters(Fields(row, columns, to_plain), flags.filter)
+        ]
     if flags.quiet:
-        text_table.say([identify(row) for row in rows])
+        text_table.write_lines([identify(row) for row in rows])
     else:
-        show(rows, columns, flags.output, plainly)
+        show(rows, columns, flags.output, to_plain)
 
 
-def inspect(shown: Message | Mapping[str, Any], output: Format) -> None:
+def inspect(value: Message | Mapping[str, Any], output: Format) -> None:
     """Print one object in full. The default is YAML, because a table would omit fields."""
-    whole = plain(shown) if isinstance(shown, Message) else shown
-    dump(whole, Format.YAML if output is Format.TABLE else output)
+    values = plain(value) if isinstance(value, Message) else value
+    dump(values, Format.YAML if output is Format.TABLE else output)
 
 
 def dump(value: Any, output: Format) -> None:
     """Print plain values as JSON or YAML, or through a template."""
     if output.template:
-        say(output.template.fill(Fields(value, {}, lambda found: found)))
+        echo(output.template.fill(Fields(value, {}, lambda found: found)))
     elif output is Format.JSON:
-        say(json.dumps(value, indent=2, ensure_ascii=False))
+        echo(json.dumps(value, indent=2, ensure_ascii=False))
     else:
         from swarmpy.cli.output.serialize import as_yaml  # noqa: PLC0415  tables need no yaml
 
-        say(as_yaml(value).rstrip())
+        echo(as_yaml(value).rstrip())
 
 
 @contextmanager
@@ -180,10 +182,10 @@ def live_table(headers: Sequence[str]) -> Iterator[Callable[[Sequence[Sequence[s
     """Yield a function that redraws the table's rows and a footer line."""
     with Live(console=console(), auto_refresh=False, transient=True) as live:
 
-        def update(rows: Sequence[Sequence[str]], below: str) -> None:
+        def update(rows: Sequence[Sequence[str]], footer: str) -> None:
             grid = Table.grid()
             grid.add_row(table(rows, headers))
-            grid.add_row(Text(below, "dim"))
+            grid.add_row(Text(footer, "dim"))
             live.update(grid, refresh=True)
 
         yield update
@@ -197,15 +199,15 @@ def is_live() -> bool:
 ORIGIN_COLOURS = ("cyan", "green", "yellow", "magenta", "blue", "bright_cyan", "bright_green")
 
 
-def say_line(origin: str, moment: str, data: bytes, *, stderr: bool) -> None:
+def echo_log_line(origin: str, timestamp: str, data: bytes, *, stderr: bool) -> None:
     """Print a log line prefixed with its origin. Each origin always gets the same color."""
     colour = ORIGIN_COLOURS[sum(origin.encode()) % len(ORIGIN_COLOURS)]
     line = data.decode(errors="replace")
-    text = Text.assemble((f"{origin} | ", colour), (moment, "dim"), line)
+    text = Text.assemble((f"{origin} | ", colour), (timestamp, "dim"), line)
     console(stderr=stderr).print(text)
 
 
-def say_raw(data: bytes) -> None:
+def echo_raw(data: bytes) -> None:
     """Write bytes to stdout unchanged, followed by a newline."""
     sys.stdout.buffer.write(data + b"\n")
     sys.stdout.flush()

@@ -11,9 +11,9 @@ from typing import Any
 import yaml
 from google.protobuf.message import Message
 
-from swarmpy.core.model.enums import word
+from swarmpy.core.model.enums import enum_value_name
 
-OTHER_BREAKS = {"\x85", "\u2028", "\u2029"}
+UNICODE_LINE_BREAKS = {"\x85", "\u2028", "\u2029"}
 """Characters other than newline that YAML treats as line breaks."""
 
 
@@ -27,7 +27,7 @@ class _Dumper(yaml.SafeDumper):
 
 def _represent(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
     style = "|" if "\n" in text else None
-    if OTHER_BREAKS & set(text):
+    if UNICODE_LINE_BREAKS & set(text):
         style = '"'  # the only style in which they survive a round trip
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
@@ -39,7 +39,7 @@ def as_yaml(value: Any) -> str:
     return yaml.dump(value, Dumper=_Dumper, sort_keys=False, allow_unicode=True)
 
 
-__all__ = ["plain", "word"]
+__all__ = ["enum_value_name", "plain"]
 
 
 def plain(message: Message) -> dict[str, Any]:
@@ -68,7 +68,7 @@ def _value(field: Any, value: Any) -> Any:
     if field.message_type is not None:
         return plain(value)
     if field.enum_type is not None:
-        return word(field.enum_type, value)
+        return enum_value_name(field.enum_type, value)
     if isinstance(value, bytes):
         try:
             return value.decode()

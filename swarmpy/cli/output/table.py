@@ -18,23 +18,25 @@ GAP = "   "
 """Space between columns, as in kubectl."""
 
 
-def lines(
+def align_rows(
     rows: Sequence[Sequence[str]], widths: Sequence[int] = (), *, gap: str = GAP
 ) -> tuple[list[str], list[int]]:
     """Return the rows as aligned lines, and the column widths, which are at least `widths`."""
     columns = list(zip(*rows, strict=True))
-    least = [*widths, *[0] * (len(columns) - len(widths))]
-    found = [max(low, *map(len, column)) for low, column in zip(least, columns, strict=True)]
-    pattern = gap.join(f"{{:<{width}}}" for width in found)
-    return [pattern.format(*row).rstrip() for row in rows], found
+    minimums = [*widths, *[0] * (len(columns) - len(widths))]
+    result_widths = [
+        max(low, *map(len, column)) for low, column in zip(minimums, columns, strict=True)
+    ]
+    pattern = gap.join(f"{{:<{width}}}" for width in result_widths)
+    return [pattern.format(*row).rstrip() for row in rows], result_widths
 
 
-def say(said: Sequence[str]) -> None:
+def write_lines(output: Sequence[str]) -> None:
     """Print lines on stdout."""
-    say_text("".join(f"{line}\n" for line in said))
+    write_text("".join(f"{line}\n" for line in output))
 
 
-def say_text(text: str) -> None:
+def write_text(text: str) -> None:
     """Write text to stdout without adding a newline."""
     sys.stdout.write(text)
     sys.stdout.flush()
@@ -44,7 +46,7 @@ R = TypeVar("R")
 Columns = Mapping[str, Callable[[R], str]]
 """Header -> function that returns a row's cell in that column."""
 
-DOCKERS = {
+COLUMN_ALIASES = {
     "replicas": "running",
     "currentstate": "state",
     "status": "state",
@@ -70,27 +72,29 @@ class Fields(Generic[R]):
 
     row: R
     columns: Columns[R]
-    plainly: Callable[[R], Any]
+    to_plain: Callable[[R], Any]
     """Converts the row to the values of its JSON output."""
 
     def value(self, name: str) -> Any:
         """Return a column's cell or a field such as `Spec.Labels`; None if neither exists."""
-        wanted = _plain_name(name)
+        wanted = _normalize_name(name)
         headers = {header.lower(): header for header in self.columns}
-        if header := headers.get(wanted) or headers.get(DOCKERS.get(wanted, "")):
+        if header := headers.get(wanted) or headers.get(COLUMN_ALIASES.get(wanted, "")):
             return self.columns[header](self.row).removesuffix(" *").strip(" \\_")
-        found = self.plainly(self.row)
+        found = self.to_plain(self.row)
         for part in name.split(".") if name else ():
             if not isinstance(found, Mapping):
                 return None
-            found = {_plain_name(key): value for key, value in found.items()}.get(_plain_name(part))
+            found = {_normalize_name(key): value for key, value in found.items()}.get(
+                _normalize_name(part)
+            )
         return found
 
-    def has(self, key: str, value: str) -> bool:
+    def matches(self, key: str, value: str) -> bool:
         """Return whether the row passes one filter. `name` matches by substring."""
         if key == "label":
             name, equals, wanted = value.partition("=")
-            labels = _labels(self.plainly(self.row))
+            labels = _labels(self.to_plain(self.row))
             return name in labels and (not equals or labels[name] == wanted)
         found = self.value(key)
         if found is None:
@@ -100,7 +104,7 @@ class Fields(Generic[R]):
         return value.lower() in text if key == "name" else text.startswith(value.lower())
 
 
-def _plain_name(name: str) -> str:
+def _normalize_name(name: str) -> str:
     return name.lower().replace("_", "").replace("-", "")
 
 
@@ -114,7 +118,7 @@ def _labels(found: Any) -> Mapping[str, str]:
     return next((labels for value in found.values() if (labels := _labels(value))), {})
 
 
-def chosen(row: Fields[Any], filters: Sequence[str]) -> bool:
+def matches_filters(row: Fields[Any], filters: Sequence[str]) -> bool:
     """Return whether, for each key of the `KEY=VALUE` filters, the row matches one value."""
     wanted: dict[str, list[str]] = {}
     for text in filters:
@@ -124,7 +128,7 @@ def chosen(row: Fields[Any], filters: Sequence[str]) -> bool:
                 f"invalid filter {text!r}: expected a value such as name=web or label=tier=front"
             )
         wanted.setdefault(key, []).append(value)
-    return all(any(row.has(key, value) for value in values) for key, values in wanted.items())
+    return all(any(row.matches(key, value) for value in values) for key, values in wanted.items())
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,26 +145,26 @@ class Template:
     """The template starts with "table": tab-separated fields are aligned under headers."""
 
     @classmethod
-    def read(cls, text: str) -> Template:
+    def parse(cls, text: str) -> Template:
         """Parse a template. Raises typer.BadParameter."""
-        known = text.replace("\\t", "\t").replace("\\n", "\n").removeprefix("table ")
-        if "{{" in _FIELD.sub("", known) or "{{" not in known:
+        body = text.replace("\\t", "\t").replace("\\n", "\n").removeprefix("table ")
+        if "{{" in _FIELD.sub("", body) or "{{" not in body:
             raise typer.BadParameter(
                 f"invalid format {text!r}: expected table, json, yaml or a template such as "
                 "'{{.Name}} {{.Image}}' or '{{json .}}'"
             )
-        return cls(known, is_table=text.startswith("table "))
+        return cls(body, is_table=text.startswith("table "))
 
     def fill(self, row: Fields[Any]) -> str:
         """Render the template for one row."""
 
-        def said(match: re.Match[str]) -> str:
+        def substitute(match: re.Match[str]) -> str:
             found = row.value(match[2])
             if match[1]:
                 return json.dumps(found, ensure_ascii=False)
             return found if isinstance(found, str) else json.dumps(found, ensure_ascii=False)
 
-        return _FIELD.sub(said, self.text)
+        return _FIELD.sub(substitute, self.text)
 
     def headers(self) -> str:
         """Return the header line."""

@@ -9,13 +9,13 @@ from itertools import groupby
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.serialize import plain, word
+from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.model.events import task_name, why_ended
+from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import restarts_of
 from swarmpy.core.model.task import has_failed, is_live, is_ready
-from swarmpy.core.update.status import why_halted
+from swarmpy.core.update.status import update_pause_reason
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TaskState
 
@@ -26,38 +26,38 @@ class _Row:
     name: str
     hostname: str
     node: Node
-    halted: str
+    pause_reason: str
     """Why the task is not being updated."""
 
     @property
-    def why(self) -> str:
+    def message(self) -> str:
         """Why the task is not running, or why its status may be misleading."""
         task = self.task
         if is_down(self.node) and is_live(task):
             return f"{self.hostname} is down; showing the last reported state"
         if is_ready(task):
-            return f"outdated: {self.halted}" if self.halted else ""
+            return f"outdated: {self.pause_reason}" if self.pause_reason else ""
         if has_failed(task):
-            return why_ended(task)
-        silence = self.node.status.engine_silence if is_live(task) else ""
-        return task.pending_reason or silence or task.status.error or task.status.message
+            return termination_reason(task)
+        engine_error = self.node.status.engine_silence if is_live(task) else ""
+        return task.pending_reason or engine_error or task.status.error or task.status.message
 
 
 _COLUMNS: Columns[_Row] = {
     "NAME": lambda row: row.name,
     "ID": lambda row: row.task.id,
     "NODE": lambda row: row.hostname,
-    "STATE": lambda row: word(TaskState.DESCRIPTOR, row.task.status.state),
+    "STATE": lambda row: enum_value_name(TaskState.DESCRIPTOR, row.task.status.state),
     "READY": lambda row: _ready(row.task),
     "RESTARTS": lambda row: str(restarts_of(row.task.status.containers) or ""),
     "SINCE": lambda row: time.age(row.task.status.since_ms or row.task.updated_at_ms),
-    "IMAGE": lambda row: ", ".join(one.image for one in row.task.spec.containers),
-    "MESSAGE": lambda row: row.why,
+    "IMAGE": lambda row: ", ".join(container.image for container in row.task.spec.containers),
+    "MESSAGE": lambda row: row.message,
 }
 
 
 def show_tasks(
-    client: SyncClient, tasks: Iterable[Task], flags: ListFlags, *, of: Service | None = None
+    client: SyncClient, tasks: Iterable[Task], flags: ListFlags, *, service: Service | None = None
 ) -> None:
     """Print tasks grouped by slot, newest first, with predecessors indented.
 
@@ -71,7 +71,9 @@ def show_tasks(
             ("  \\_ " if older else "") + name,
             hostnames.get(task.node_id, task.node_id),
             nodes.get(task.node_id, Node()),
-            why_halted(of) if of and task.spec_version < of.spec_version else "",
+            update_pause_reason(service)
+            if service and task.spec_version < service.spec_version
+            else "",
         )
         for name, slot in _slots(tasks, hostnames)
         for older, task in enumerate(slot)
@@ -95,5 +97,5 @@ def _newest_first(task: Task) -> tuple[bool, int, str]:
 
 def _ready(task: Task) -> str:
     """Return how many of a pod's containers are ready, such as "1/2"."""
-    mains = [one for one in task.status.containers if not one.init]
-    return f"{sum(one.ready for one in mains)}/{len(mains)}" if mains else ""
+    mains = [container for container in task.status.containers if not container.init]
+    return f"{sum(container.ready for container in mains)}/{len(mains)}" if mains else ""

@@ -19,7 +19,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.errors import TaskRefused
 
-PIECE_BYTES = 32 * 1024
+CHUNK_BYTES = 32 * 1024
 
 
 async def read_stdin() -> AsyncIterator[bytes]:
@@ -38,18 +38,18 @@ async def _read(descriptor: int) -> bytes:
     try:
         loop.add_reader(descriptor, ready.set)
     except PermissionError:
-        return os.read(descriptor, PIECE_BYTES)
+        return os.read(descriptor, CHUNK_BYTES)
     try:
         await ready.wait()
-        return os.read(descriptor, PIECE_BYTES)
+        return os.read(descriptor, CHUNK_BYTES)
     finally:
         loop.remove_reader(descriptor)
 
 
 @contextmanager
-def raw_terminal(wanted: bool) -> Iterator[None]:
+def raw_terminal(enabled: bool) -> Iterator[None]:
     """Put the terminal, if any, in raw mode, so that every key is forwarded, including Ctrl-C."""
-    if not (wanted and sys.stdin.isatty()):
+    if not (enabled and sys.stdin.isatty()):
         yield
         return
     descriptor = sys.stdin.fileno()
@@ -61,7 +61,7 @@ def raw_terminal(wanted: bool) -> Iterator[None]:
         termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
 
 
-def run_inside(
+def exec_in_task(
     client: SyncClient,
     task: str,
     argv: Sequence[str],

@@ -18,7 +18,7 @@ def now_ms() -> int:
     return int(SystemClock().now() * 1000)
 
 
-def span(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Format a duration in its largest unit: 3m, 2h, 5d. Negative durations become 0s."""
     whole = max(0, int(seconds))
     for unit_s, name in _UNITS:
@@ -29,13 +29,13 @@ def span(seconds: float) -> str:
 
 def age(at_ms: int) -> str:
     """Format the time since `at_ms`; "" if it is 0."""
-    return span((now_ms() - at_ms) / 1000) if at_ms else ""
+    return format_duration((now_ms() - at_ms) / 1000) if at_ms else ""
 
 
 def remaining(until_ms: int) -> str:
     """Format the time left until `until_ms`, rounded up so that a new one-hour token shows 1h."""
     left_s = math.ceil((until_ms - now_ms()) / 1000)
-    return span(left_s) if left_s > 0 else "expired"
+    return format_duration(left_s) if left_s > 0 else "expired"
 
 
 def parse(text: str) -> int:
@@ -57,7 +57,7 @@ def past_ms(text: str) -> int:
     return parse(text) if "-" in text else now_ms() - int(duration_s(text) * 1000)
 
 
-def moment(at_ms: int) -> str:
+def format_timestamp(at_ms: int) -> str:
     """Format a time as ISO 8601 in UTC, with milliseconds."""
     at = datetime.fromtimestamp(at_ms / 1000, UTC)
     return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")

@@ -18,7 +18,7 @@ PREFIX_MAX = 29
 """The smallest subnet: 8 addresses, of which tasks get 5."""
 
 
-class FreeAddresses:
+class AddressPool:
     """The free addresses of one subnet.
 
     Allocation continues after the highest address in use and then wraps around. A freed address is
@@ -26,7 +26,11 @@ class FreeAddresses:
     """
 
     def __init__(
-        self, subnet: str, taken: Iterable[str], kept: Iterable[str] = (), held: Iterable[int] = ()
+        self,
+        subnet: str,
+        taken: Iterable[str],
+        reserved: Iterable[str] = (),
+        held: Iterable[int] = (),
     ) -> None:
         """`reserved` addresses are only allocated on request. `held` ones are taken, as
         integers.
@@ -34,10 +38,12 @@ class FreeAddresses:
         self._subnet = ipaddress.IPv4Network(subnet)
         self._first = int(self._subnet.network_address) + 1
         self._last = int(self._subnet.broadcast_address) - RESERVED
-        self._taken = {*held, *map(_number, taken)}
-        self._kept = {_number(address) for address in kept}
-        gone = sorted(self._taken | self._kept)
-        self._left = self.size - (bisect_right(gone, self._last) - bisect_left(gone, self._first))
+        self._taken = {*held, *map(_to_int, taken)}
+        self._reserved = {_to_int(address) for address in reserved}
+        unavailable = sorted(self._taken | self._reserved)
+        self._free_count = self.size - (
+            bisect_right(unavailable, self._last) - bisect_left(unavailable, self._first)
+        )
         self._next = max(self._taken, default=self._first - 1) + 1
 
     @property
@@ -45,54 +51,54 @@ class FreeAddresses:
         """The total number of addresses that tasks can use."""
         return self._last - self._first + 1
 
-    def take(self) -> str | None:
+    def allocate(self) -> str | None:
         """Allocate a free address and return it in CIDR form, or None if there is none."""
-        if self._left <= 0:
+        if self._free_count <= 0:
             return None
         address = max(self._next, self._first)
-        while address in self._taken or address in self._kept or address > self._last:
+        while address in self._taken or address in self._reserved or address > self._last:
             address = self._first if address >= self._last else address + 1
         self._taken.add(address)
-        self._left -= 1
+        self._free_count -= 1
         self._next = address + 1
         return f"{ipaddress.IPv4Address(address)}/{self._subnet.prefixlen}"
 
-    def why_not(self, address: str) -> str:
+    def unavailable_reason(self, address: str) -> str:
         """Return why a requested address cannot be allocated, or "" if it can."""
-        if not self._first <= _number(address) <= self._last:
+        if not self._first <= _to_int(address) <= self._last:
             return f"is not an assignable address in {self._subnet}"
-        return "is already in use" if _number(address) in self._taken else ""
+        return "is already in use" if _to_int(address) in self._taken else ""
 
-    def take_this(self, address: str) -> str:
+    def allocate_specific(self, address: str) -> str:
         """Allocate a specific address, which must be available, and return it in CIDR form."""
-        assert not self.why_not(address)
-        self._taken.add(_number(address))
-        self._left -= _number(address) not in self._kept
+        assert not self.unavailable_reason(address)
+        self._taken.add(_to_int(address))
+        self._free_count -= _to_int(address) not in self._reserved
         return f"{address}/{self._subnet.prefixlen}"
 
-    def give_back(self, address: str) -> None:
+    def release(self, address: str) -> None:
         """Release an allocated address."""
-        self._taken.discard(_number(address))
-        self._left += _number(address) not in self._kept
+        self._taken.discard(_to_int(address))
+        self._free_count += _to_int(address) not in self._reserved
 
 
 class HeldAddresses:
     """The addresses that tasks hold in each network: loaded once, then updated incrementally."""
 
-    def __init__(self, holding: Callable[[str], Iterable[Task]]) -> None:
+    def __init__(self, tasks_in: Callable[[str], Iterable[Task]]) -> None:
         """The callback returns the tasks that have an address in the network with a given id."""
-        self._holding = holding
+        self._tasks_in = tasks_in
         self._numbers: dict[str, dict[tuple[str, str], int]] = {}
         """Network id -> (task id, address) -> the address as an integer."""
 
     def of(self, network_id: str) -> Iterable[int]:
         if network_id not in self._numbers:
             self._numbers[network_id] = {}
-            for task in self._holding(network_id):
-                self.follow(None, task)
+            for task in self._tasks_in(network_id):
+                self.apply_change(None, task)
         return self._numbers[network_id].values()
 
-    def follow(self, old: Task | None, new: Task | None) -> None:
+    def apply_change(self, old: Task | None, new: Task | None) -> None:
         """Apply one task change. Changes must arrive in order."""
         if old is not None:
             for held in held_addresses((old,)):
@@ -100,7 +106,7 @@ class HeldAddresses:
         if new is not None:
             for held in held_addresses((new,)):
                 if held.network_id in self._numbers:
-                    self._numbers[held.network_id][new.id, held.address] = _number(held.address)
+                    self._numbers[held.network_id][new.id, held.address] = _to_int(held.address)
 
 
 def held_addresses(tasks: Iterable[Task]) -> Iterator[NetworkAddress]:
@@ -110,5 +116,5 @@ def held_addresses(tasks: Iterable[Task]) -> Iterator[NetworkAddress]:
             yield from task.addresses[:]
 
 
-def _number(address: str) -> int:
+def _to_int(address: str) -> int:
     return int.from_bytes(map(int, address.partition("/")[0].split(".")))

@@ -16,17 +16,17 @@ from swarmpy.core.model.events import port_name
 from swarmpy.pb.objects_pb2 import LoadBalancer, Service
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PUBLISH_MODE_ROUTED, PortConfig, Protocol
 
-DYNAMIC = range(30000, 32768)
+DYNAMIC_PORTS = range(30000, 32768)
 
-Key: TypeAlias = tuple[Protocol.ValueType, int]
+PortKey: TypeAlias = tuple[Protocol.ValueType, int]
 """Protocol and published port."""
 
 
-class Holder(NamedTuple):
+class PortHolder(NamedTuple):
     """The owner of a published port."""
 
     owner_id: str
-    called: str
+    description: str
     """For messages, such as "service web"."""
     on_host: bool = False
     """Whether the port is published only on the nodes that run its tasks."""
@@ -34,84 +34,87 @@ class Holder(NamedTuple):
     """The address that it listens on, or "" for all addresses."""
 
 
-Holders: TypeAlias = dict[Key, list[Holder]]
+PortHolders: TypeAlias = dict[PortKey, list[PortHolder]]
 
 
-def holders_of(services: Iterable[Service], balancers: Iterable[LoadBalancer] = ()) -> Holders:
+def holders_of(services: Iterable[Service], balancers: Iterable[LoadBalancer] = ()) -> PortHolders:
     """Return the owners of all published ports."""
-    holders: Holders = {}
+    holders: PortHolders = {}
     for service in services:
         for port in service.ports:
             holders.setdefault(_key(port), []).append(_holder(service, port))
     for balancer in balancers:
         for balanced in balancer.ports:
-            called = f"load balancer {balancer.spec.name}"
+            description = f"load balancer {balancer.spec.name}"
             if balanced.published:
-                holder = Holder(balancer.id, called)
+                holder = PortHolder(balancer.id, description)
                 holders.setdefault((balanced.protocol, balanced.published), []).append(holder)
             for address in balanced.addresses:
-                holder = Holder(balancer.id, called, address=address)
+                holder = PortHolder(balancer.id, description, address=address)
                 holders.setdefault((balanced.protocol, balanced.port), []).append(holder)
     return holders
 
 
-def _holder(service: Service, port: PortConfig) -> Holder:
-    called = f"service {service.spec.name}"
+def _holder(service: Service, port: PortConfig) -> PortHolder:
+    description = f"service {service.spec.name}"
     on_host = port.mode == PUBLISH_MODE_HOST
-    return Holder(service.id, called, on_host, port.address)
+    return PortHolder(service.id, description, on_host, port.address)
 
 
-def allocate_ports(services: Iterable[Service], holders: Holders) -> list[AllocatePorts]:
+def allocate_ports(services: Iterable[Service], holders: PortHolders) -> list[AllocatePorts]:
     """Return the updates for services whose ports do not match their spec, and update `holders`.
 
     On a conflict, the service keeps its previous ports and gets an error that names the owner. If
     two
     services request the same port at once, the older one gets it.
     """
-    written: list[AllocatePorts] = []
+    updates: list[AllocatePorts] = []
     for service in services:
         if not service.removing and not is_allocated(service):
-            written.extend(_allocate(service, holders))
-    return written
+            updates.extend(_allocate(service, holders))
+    return updates
 
 
 def is_allocated(service: Service) -> bool:
     """Return whether a service has every port that its spec requests."""
-    wanted = service.spec.endpoint.ports
+    requested = service.spec.endpoint.ports
     return (
         service.ports_allocated
-        and len(wanted) == len(service.ports)
-        and all(_fulfils(port, ask) for port, ask in zip(service.ports, wanted, strict=True))
+        and len(requested) == len(service.ports)
+        and all(
+            _satisfies(port, request)
+            for port, request in zip(service.ports, requested, strict=True)
+        )
     )
 
 
-def _fulfils(port: PortConfig, ask: PortConfig) -> bool:
+def _satisfies(port: PortConfig, request: PortConfig) -> bool:
     """Return whether an allocated port satisfies a requested one."""
     return (
         (port.name, port.protocol, port.target, port.mode)
-        == (ask.name, ask.protocol, ask.target, ask.mode)
+        == (request.name, request.protocol, request.target, request.mode)
         and (port.address, port.proxy_protocol, port.snat)
-        == (ask.address, ask.proxy_protocol, ask.snat)
+        == (request.address, request.proxy_protocol, request.snat)
         and (port.published != 0 or port.mode == PUBLISH_MODE_ROUTED)
-        and ask.published in {0, port.published}
+        and request.published in {0, port.published}
     )
 
 
-def _allocate(service: Service, holders: Holders) -> Iterator[AllocatePorts]:
+def _allocate(service: Service, holders: PortHolders) -> Iterator[AllocatePorts]:
     """Allocate the ports of one service and record them in `holders`."""
-    asked = service.spec.endpoint.ports
+    requested = service.spec.endpoint.ports
     filled: dict[int, PortConfig] = {}
     errors: list[str] = []
-    for i in sorted(range(len(asked)), key=lambda i: (asked[i].published == 0, i)):
-        owner = in_the_way(_key(asked[i]), _holder(service, asked[i]), holders)
+    for i in sorted(range(len(requested)), key=lambda i: (requested[i].published == 0, i)):
+        owner = conflicting_holder(_key(requested[i]), _holder(service, requested[i]), holders)
         if owner is not None:
-            name = port_name(asked[i].protocol, asked[i].published)
-            errors.append(f"port {name} is already published by {owner.called}")
+            name = port_name(requested[i].protocol, requested[i].published)
+            errors.append(f"port {name} is already published by {owner.description}")
             continue
-        port = _filled(asked[i], service, holders, filled.values())
+        port = _with_published_port(requested[i], service, holders, filled.values())
         if port is None:
             errors.append(
-                f"no port from {DYNAMIC[0]} to {DYNAMIC[-1]} is free for port {asked[i].target}"
+                f"no port from {DYNAMIC_PORTS[0]} to {DYNAMIC_PORTS[-1]} is free for port {requested[i].target}"
             )
         else:
             filled[i] = port
@@ -120,69 +123,71 @@ def _allocate(service: Service, holders: Holders) -> Iterator[AllocatePorts]:
         if error != service.allocation_error:
             yield AllocatePorts(service.id, tuple(service.ports), error)
         return
-    ports = tuple(filled[i] for i in range(len(asked)))
+    ports = tuple(filled[i] for i in range(len(requested)))
     _hold(service, ports, holders)
     yield AllocatePorts(service.id, ports)
 
 
-def in_the_way(key: Key, asking: Holder, holders: Holders) -> Holder | None:
+def conflicting_holder(
+    key: PortKey, requester: PortHolder, holders: PortHolders
+) -> PortHolder | None:
     """Return the first other owner that conflicts on this port. Port 0 never conflicts."""
     for holder in holders.get(key, ()) if key[1] else ():
         if (
-            holder.owner_id != asking.owner_id
-            and not (asking.on_host and holder.on_host)
-            and share_address(asking.address, holder.address)
+            holder.owner_id != requester.owner_id
+            and not (requester.on_host and holder.on_host)
+            and addresses_overlap(requester.address, holder.address)
         ):
             return holder
     return None
 
 
-def share_address(one: str, other: str) -> bool:
+def addresses_overlap(address: str, other: str) -> bool:
     """Return whether two listen addresses overlap. "" means all addresses."""
-    return not one or not other or one == other
+    return not address or not other or address == other
 
 
-def _filled(
-    ask: PortConfig, service: Service, holders: Holders, chosen: Iterable[PortConfig]
+def _with_published_port(
+    request: PortConfig, service: Service, holders: PortHolders, chosen: Iterable[PortConfig]
 ) -> PortConfig | None:
     """Return the port with a published number: the requested, previous or lowest free one.
 
     A routed port gets no number.
     """
     port = PortConfig()
-    port.CopyFrom(ask)
-    if ask.published or ask.mode == PUBLISH_MODE_ROUTED:
+    port.CopyFrom(request)
+    if request.published or request.mode == PUBLISH_MODE_ROUTED:
         return port
     used = {_key(other) for other in chosen}
-    before = [old.published for old in service.ports if _fulfils(old, ask)]
-    port.published = free_port(ask.protocol, before, service.id, holders, used)
+    previous = [old.published for old in service.ports if _satisfies(old, request)]
+    port.published = free_port(request.protocol, previous, service.id, holders, used)
     return port if port.published else None
 
 
 def free_port(
     protocol: Protocol.ValueType,
-    before: Iterable[int],
+    previous: Iterable[int],
     owner_id: str,
-    holders: Holders,
-    used: Collection[Key],
+    holders: PortHolders,
+    used: Collection[PortKey],
 ) -> int:
     """Return the first port that is neither in `used` nor held by another owner, or 0 if none is.
 
     The owner's previous ports are tried first, then the dynamic range.
     """
-    for number in chain(before, DYNAMIC):
-        key: Key = (protocol, number)
+    for number in chain(previous, DYNAMIC_PORTS):
+        key: PortKey = (protocol, number)
         others = any(holder.owner_id != owner_id for holder in holders.get(key, ()))
         if not others and key not in used:
             return number
     return 0
 
 
-def _key(port: PortConfig) -> Key:
+def _key(port: PortConfig) -> PortKey:
     return port.protocol, port.published
 
 
-def _hold(service: Service, ports: Iterable[PortConfig], holders: Holders) -> None:
+def _hold(service: Service, ports: Iterable[PortConfig], holders: PortHolders) -> None:
     """Replace the service's entries in `holders` with these ports."""
     for key in {_key(port) for port in service.ports}:
         holders[key] = [holder for holder in holders[key] if holder.owner_id != service.id]

@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Iterable, Sequence
 
 from swarmpy.core.model.actions import Action, AllocateSubnet
-from swarmpy.core.model.events import Tell
+from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.network.dual_stack import ipv6_subnet_of
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Network
 from swarmpy.pb.specs_pb2 import NetworkSpec
@@ -16,7 +16,7 @@ DEFAULT_POOLS = ("10.48.0.0/12",)
 Google Cloud 10.128/9; Kubernetes 10.96/12, 10.244/16, k3s 10.42/15; Docker 172.17/16 to
 172.31/16, Docker Swarm 10.0/8 from the bottom; Podman 10.88/15.
 """
-CUT_BITS = 24
+SUBNET_PREFIX_LENGTH = 24
 """A subnet from a pool is a /24, which holds 253 tasks. A smaller pool is a single subnet."""
 
 
@@ -30,19 +30,25 @@ def allocate_subnets(
     for other purposes. A network that requests a subnet gets exactly that one, or none while it
     overlaps with another.
     """
-    rows = list(networks)
+    all_networks = list(networks)
     taken = [
-        ipaddress.IPv4Network(subnet) for subnet in (*(row.subnet for row in rows), *held) if subnet
+        ipaddress.IPv4Network(subnet)
+        for subnet in (*(network.subnet for network in all_networks), *held)
+        if subnet
     ]
-    waiting = [row for row in rows if needs_subnet(row) and not row.subnet]
+    waiting = [network for network in all_networks if needs_subnet(network) and not network.subnet]
     actions: list[Action] = []
-    for row in sorted(waiting, key=lambda row: not row.spec.subnet):
-        subnet = _asked(row, taken) if row.spec.subnet else _cut(pools, taken)
+    for network in sorted(waiting, key=lambda network: not network.spec.subnet):
+        subnet = (
+            _requested_subnet(network, taken)
+            if network.spec.subnet
+            else _next_free_subnet(pools, taken)
+        )
         if subnet is None:
-            actions.append(Tell(_no_subnet(row, pools)))
+            actions.append(RecordEvent(_no_subnet_event(network, pools)))
         else:
             taken.append(subnet)
-            actions.append(AllocateSubnet(row.id, str(subnet), ipv6_subnet_of(row)))
+            actions.append(AllocateSubnet(network.id, str(subnet), ipv6_subnet_of(network)))
     return actions
 
 
@@ -53,29 +59,29 @@ def needs_subnet(network: Network) -> bool:
 
 def clashing_network(spec: NetworkSpec, networks: Iterable[Network]) -> Network | None:
     """Return the first other network whose allocated or requested subnet overlaps with `spec`."""
-    others = (row for row in networks if row.spec.name != spec.name)
-    return next((row for row in others if overlap_of(spec, row)), None)
+    others = (network for network in networks if network.spec.name != spec.name)
+    return next((network for network in others if overlap_of(spec, network)), None)
 
 
 def overlap_of(spec: NetworkSpec, network: Network) -> tuple[str, str] | None:
     """Return (subnet of `spec`, subnet of `network`) for the first overlap, or None."""
-    of_both = (
+    pairs = (
         (spec.subnet, network.subnet or network.spec.subnet),
         (spec.ipv6_subnet, network.ipv6_subnet or network.spec.ipv6_subnet),
     )
-    for asked, held in of_both:
-        if asked and held and overlap(asked, held):
-            return asked, held
+    for requested, held in pairs:
+        if requested and held and overlap(requested, held):
+            return requested, held
     return None
 
 
-def overlap(one: str, other: str) -> bool:
+def overlap(subnet: str, other: str) -> bool:
     """Return whether two subnets overlap."""
-    first, second = ipaddress.ip_network(one), ipaddress.ip_network(other)
+    first, second = ipaddress.ip_network(subnet), ipaddress.ip_network(other)
     return first.version == second.version and first.overlaps(second)
 
 
-def why_no_subnet(network: Network, pools: Sequence[str]) -> str:
+def no_subnet_message(network: Network, pools: Sequence[str]) -> str:
     """Return a message that explains why the network has no subnet."""
     if network.spec.subnet:
         return (
@@ -83,26 +89,26 @@ def why_no_subnet(network: Network, pools: Sequence[str]) -> str:
             "a subnet that is in use"
         )
     return (
-        f"network {network.spec.name} has no subnet: every /{CUT_BITS} of "
+        f"network {network.spec.name} has no subnet: every /{SUBNET_PREFIX_LENGTH} of "
         f"{', '.join(pools or DEFAULT_POOLS)} is in use by a network or a node"
     )
 
 
-def _asked(
+def _requested_subnet(
     network: Network, taken: Sequence[ipaddress.IPv4Network]
 ) -> ipaddress.IPv4Network | None:
-    asked = ipaddress.IPv4Network(network.spec.subnet)
-    return None if any(asked.overlaps(other) for other in taken) else asked
+    requested = ipaddress.IPv4Network(network.spec.subnet)
+    return None if any(requested.overlaps(other) for other in taken) else requested
 
 
-def _cut(
+def _next_free_subnet(
     pools: Sequence[str], taken: Sequence[ipaddress.IPv4Network]
 ) -> ipaddress.IPv4Network | None:
     """Return the lowest free subnet of the first pool that has one."""
     spans = sorted((int(net.network_address), int(net.broadcast_address)) for net in taken)
     for text in pools or DEFAULT_POOLS:
         pool = ipaddress.IPv4Network(text)
-        bits = max(pool.prefixlen, CUT_BITS)
+        bits = max(pool.prefixlen, SUBNET_PREFIX_LENGTH)
         size = 1 << (32 - bits)
         first = int(pool.network_address)
         for low, high in spans:
@@ -115,12 +121,12 @@ def _cut(
     return None
 
 
-def _no_subnet(network: Network, pools: Sequence[str]) -> Event:
+def _no_subnet_event(network: Network, pools: Sequence[str]) -> Event:
     return Event(
         level=EVENT_LEVEL_WARNING,
         kind="network",
         object_id=network.id,
         object_name=network.spec.name,
         reason="NoSubnet",
-        message=why_no_subnet(network, pools),
+        message=no_subnet_message(network, pools),
     )

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
-from swarmpy.core.allocator.addresses import FreeAddresses, HeldAddresses
-from swarmpy.core.allocator.subnets import needs_subnet, why_no_subnet
-from swarmpy.core.allocator.volume_affinity import Homes
-from swarmpy.core.allocator.vxlan_ids import needs_vxlan_id, why_no_vxlan_id
+from swarmpy.core.allocator.addresses import AddressPool, HeldAddresses
+from swarmpy.core.allocator.subnets import needs_subnet, no_subnet_message
+from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
+from swarmpy.core.allocator.vxlan_ids import needs_vxlan_id, no_vxlan_id_message
 from swarmpy.core.model.actions import Action, AllocateTask, SetPendingReason
-from swarmpy.core.model.events import Tell
-from swarmpy.core.model.task import keeps_slot
+from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.model.task import occupies_slot
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_WARNING,
     Event,
@@ -26,43 +26,43 @@ from swarmpy.pb.objects_pb2 import (
 )
 
 
-class Networks:
+class NetworkIndex:
     """The networks and their allocations so far, looked up by name or id."""
 
     def __init__(
         self,
-        rows: Mapping[str, Network],
+        networks: Mapping[str, Network],
         subnets: Mapping[str, str],
-        numbered: Container[str],
+        with_vxlan_id: Container[str],
         pools: Sequence[str],
         vxlan_ids: range,
     ) -> None:
-        self._rows = rows
-        self._by_name = {network.spec.name: network for network in rows.values()}
+        self._by_id = networks
+        self._by_name = {network.spec.name: network for network in networks.values()}
         self.subnets = subnets
         """Subnets by network id. Networks without a subnet are absent."""
-        self._numbered = numbered
+        self._with_vxlan_id = with_vxlan_id
         """Ids of the networks that have a VXLAN id."""
         self._vxlan_ids = vxlan_ids
         self.pools = pools
 
     def find(self, reference: str) -> Network | None:
-        return self._by_name.get(reference) or self._rows.get(reference)
+        return self._by_name.get(reference) or self._by_id.get(reference)
 
-    def missing(self, task: Task) -> str:
+    def unavailable_reason(self, task: Task) -> str:
         """Return why one of the task's networks is not usable yet, or "" if all are."""
         for attachment in task.spec.networks:
             network = self.find(attachment.network)
             if network is None:
                 return f"network {attachment.network!r} not found"
             if needs_subnet(network) and network.id not in self.subnets:
-                return why_no_subnet(network, self.pools)
-            if needs_vxlan_id(network) and network.id not in self._numbered:
-                return why_no_vxlan_id(network, self._vxlan_ids)
+                return no_subnet_message(network, self.pools)
+            if needs_vxlan_id(network) and network.id not in self._with_vxlan_id:
+                return no_vxlan_id_message(network, self._vxlan_ids)
         return ""
 
 
-class Addresses:
+class AddressPools:
     """The address pool of each network, built on first use."""
 
     def __init__(
@@ -73,11 +73,11 @@ class Addresses:
     ) -> None:
         """`owners` are the services and load balancers that may hold VIPs."""
         self._subnets = subnets
-        self._free: dict[str, FreeAddresses] = {}
+        self._free: dict[str, AddressPool] = {}
         self._held = held
         self._owners = owners
 
-    def of(self, network_id: str) -> FreeAddresses:
+    def of(self, network_id: str) -> AddressPool:
         if network_id not in self._free:
             taken = [
                 held.address
@@ -85,79 +85,85 @@ class Addresses:
                 for held in owner.virtual_addresses
                 if held.network_id == network_id
             ]
-            kept = [
+            reserved = [
                 attachment.address
                 for owner in self._owners
                 if isinstance(owner, Service)
                 for attachment in owner.spec.task.networks
                 if attachment.address  # an address of another network is outside this subnet
             ]
-            self._free[network_id] = FreeAddresses(
-                self._subnets[network_id], taken, kept, self._held.of(network_id)
+            self._free[network_id] = AddressPool(
+                self._subnets[network_id], taken, reserved, self._held.of(network_id)
             )
         return self._free[network_id]
 
-    def conflict(self, task: Task, networks: Networks) -> str:
+    def conflict(self, task: Task, networks: NetworkIndex) -> str:
         """Return why a static address that the task requests is unavailable, or ""."""
         for attachment in task.spec.networks:
             network = networks.find(attachment.network)
             if network is None or not attachment.address or not needs_subnet(network):
                 continue
-            why = self.of(network.id).why_not(attachment.address)
-            if why:
-                return f"address {attachment.address} of network {network.spec.name} {why}"
+            reason = self.of(network.id).unavailable_reason(attachment.address)
+            if reason:
+                return f"address {attachment.address} of network {network.spec.name} {reason}"
         return ""
 
 
 def allocate_tasks(
-    waiting: Iterable[Task],
-    networks: Networks,
-    homes: Homes,
-    addresses: Addresses,
+    new_tasks: Iterable[Task],
+    networks: NetworkIndex,
+    affinities: VolumeAffinityResolver,
+    addresses: AddressPools,
 ) -> Iterator[Action]:
     """Yield the actions for each NEW task that still occupies its slot."""
-    told: set[str] = set()
-    for task in waiting:
-        if not keeps_slot(task):
+    reported: set[str] = set()
+    for task in new_tasks:
+        if not occupies_slot(task):
             continue
-        home = homes.of(task)
-        reason = home.conflict or networks.missing(task) or addresses.conflict(task, networks)
-        given: tuple[NetworkAddress, ...] = ()
+        affinity = affinities.resolve(task)
+        reason = (
+            affinity.conflict
+            or networks.unavailable_reason(task)
+            or addresses.conflict(task, networks)
+        )
+        allocated: tuple[NetworkAddress, ...] = ()
         if not reason:
-            given, exhausted = _take(task, networks, addresses)
+            allocated, exhausted = _allocate_addresses(task, networks, addresses)
             if exhausted is not None:
-                reason = why_no_address(exhausted, networks, addresses)
-                if exhausted.id not in told:
-                    told.add(exhausted.id)
-                    yield Tell(_no_address(exhausted, reason))
+                reason = no_address_message(exhausted, networks, addresses)
+                if exhausted.id not in reported:
+                    reported.add(exhausted.id)
+                    yield RecordEvent(_no_address_event(exhausted, reason))
         if not reason:
-            yield AllocateTask(task.id, given, home)
+            yield AllocateTask(task.id, allocated, affinity)
         elif reason != task.pending_reason:
             yield SetPendingReason(task.id, reason)
 
 
-def _take(
-    task: Task, networks: Networks, addresses: Addresses
+def _allocate_addresses(
+    task: Task, networks: NetworkIndex, addresses: AddressPools
 ) -> tuple[tuple[NetworkAddress, ...], Network | None]:
     """Return an address in each of the task's networks, or no addresses and the full network."""
-    given: list[NetworkAddress] = []
+    allocated: list[NetworkAddress] = []
     for attachment in task.spec.networks:
         network = networks.find(attachment.network)
         assert network is not None, "the caller checks for missing networks"
         if not needs_subnet(network):
             continue
         free = addresses.of(network.id)
-        address = free.take_this(attachment.address) if attachment.address else free.take()
+        address = (
+            free.allocate_specific(attachment.address) if attachment.address else free.allocate()
+        )
         if address is None:
-            for back in given:
-                addresses.of(back.network_id).give_back(back.address)
+            for entry in allocated:
+                addresses.of(entry.network_id).release(entry.address)
             return (), network
         aliases = dict.fromkeys((*attachment.aliases, *filter(None, (task.name, task.hostname))))
-        given.append(NetworkAddress(network_id=network.id, address=address, aliases=aliases))
-    return tuple(given), None
+        allocated.append(NetworkAddress(network_id=network.id, address=address, aliases=aliases))
+    return tuple(allocated), None
 
 
-def why_no_address(network: Network, networks: Networks, addresses: Addresses) -> str:
+def no_address_message(network: Network, networks: NetworkIndex, addresses: AddressPools) -> str:
     """Return the message for a network that has no free address."""
     return (
         f"network {network.spec.name} has no free address: all "
@@ -166,7 +172,7 @@ def why_no_address(network: Network, networks: Networks, addresses: Addresses) -
     )
 
 
-def _no_address(network: Network, reason: str) -> Event:
+def _no_address_event(network: Network, reason: str) -> Event:
     return Event(
         level=EVENT_LEVEL_WARNING,
         kind="network",

@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.allocator.subnets import needs_subnet
-from swarmpy.core.allocator.tasks import Addresses, Networks, why_no_address
+from swarmpy.core.allocator.tasks import AddressPools, NetworkIndex, no_address_message
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, AllocateVirtualAddresses
-from swarmpy.core.model.service import LASTING, mode_of
+from swarmpy.core.model.service import LONG_RUNNING_MODES, mode_of
 from swarmpy.pb.objects_pb2 import Network, Service, VirtualAddress
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_VIRTUAL_ADDRESS, NetworkAttachment
 
 
 def allocate_virtual_addresses(
-    services: Iterable[Service], networks: Networks, addresses: Addresses
+    services: Iterable[Service], networks: NetworkIndex, addresses: AddressPools
 ) -> Iterator[Action]:
     """Yield the updates for services whose VIPs do not match their spec.
 
@@ -28,43 +28,45 @@ def allocate_virtual_addresses(
     for service in services:
         if service.removing:
             continue
-        attached = service.spec.task.networks if _has_address(service) else ()
-        wanted, error = addresses_on(attached, service.virtual_addresses, networks, addresses)
-        if wanted != tuple(service.virtual_addresses) or error != service.virtual_address_error:
-            yield AllocateVirtualAddresses(service.id, wanted, error)
+        attached = service.spec.task.networks if _needs_vip(service) else ()
+        vips, error = allocate_vips(attached, service.virtual_addresses, networks, addresses)
+        if vips != tuple(service.virtual_addresses) or error != service.virtual_address_error:
+            yield AllocateVirtualAddresses(service.id, vips, error)
         if error:
-            said = f"has no virtual address: {error}"
-            yield events.of_service(service, "NoVirtualAddress", said, warning=True)
+            message = f"has no virtual address: {error}"
+            yield events.service_event(service, "NoVirtualAddress", message, warning=True)
 
 
-def _has_address(service: Service) -> bool:
+def _needs_vip(service: Service) -> bool:
     """Return whether the service needs a VIP. Jobs serve no traffic and get none."""
     by_address = service.spec.endpoint.mode == ENDPOINT_MODE_VIRTUAL_ADDRESS
-    return by_address and mode_of(service) in LASTING
+    return by_address and mode_of(service) in LONG_RUNNING_MODES
 
 
-def addresses_on(
+def allocate_vips(
     attached: Iterable[NetworkAttachment],
     held: Iterable[VirtualAddress],
-    networks: Networks,
-    addresses: Addresses,
+    networks: NetworkIndex,
+    addresses: AddressPools,
 ) -> tuple[tuple[VirtualAddress, ...], str]:
     """Return a VIP on each network, reusing those in `held`, and an error for any missing ones."""
-    before = {one.network_id: one for one in held}
-    wanted: list[VirtualAddress] = []
+    previous = {vip.network_id: vip for vip in held}
+    vips: list[VirtualAddress] = []
     errors: list[str] = []
-    for network in _each_once(attached, networks):
-        if network.id in before:
-            wanted.append(before[network.id])
-        elif (address := addresses.of(network.id).take()) is not None:
+    for network in _attached_networks(attached, networks):
+        if network.id in previous:
+            vips.append(previous[network.id])
+        elif (address := addresses.of(network.id).allocate()) is not None:
             bare = address.partition("/")[0]
-            wanted.append(VirtualAddress(network_id=network.id, address=bare))
+            vips.append(VirtualAddress(network_id=network.id, address=bare))
         else:
-            errors.append(why_no_address(network, networks, addresses))
-    return tuple(wanted), "; ".join(errors)
+            errors.append(no_address_message(network, networks, addresses))
+    return tuple(vips), "; ".join(errors)
 
 
-def _each_once(attached: Iterable[NetworkAttachment], networks: Networks) -> Iterator[Network]:
+def _attached_networks(
+    attached: Iterable[NetworkAttachment], networks: NetworkIndex
+) -> Iterator[Network]:
     """Yield the distinct attached networks that have a subnet."""
     seen: set[str] = set()
     for attachment in attached:

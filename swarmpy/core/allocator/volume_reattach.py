@@ -19,8 +19,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, EndTask, SetDesiredState, SetVolumeNodes
 from swarmpy.core.model.node import is_down, is_ready
-from swarmpy.core.model.task import has_node, is_live, keeps_slot
-from swarmpy.core.model.volumes import is_made_for_a_slot
+from swarmpy.core.model.task import has_node, is_live, occupies_slot
+from swarmpy.core.model.volumes import is_slot_volume
 from swarmpy.errors import InUse, WrongState
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
@@ -29,7 +29,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN
 
 def can_be_reattached(volume: Volume) -> bool:
     """Return whether the volume's data is on a single node and is to be kept."""
-    is_single = volume.spec.scope == VOLUME_SCOPE_PINNED or is_made_for_a_slot(volume)
+    is_single = volume.spec.scope == VOLUME_SCOPE_PINNED or is_slot_volume(volume)
     return is_single and not volume.removing
 
 
@@ -44,10 +44,10 @@ def replaces(node: Node, old: Node) -> bool:
     Two daemons cannot listen on one gossip address, so the old one no longer runs.
     """
 
-    def machine(one: Node) -> tuple[str, str, str]:
-        return (one.description.hostname, one.status.address, one.status.gossip_address)
+    def host_identity(member: Node) -> tuple[str, str, str]:
+        return (member.description.hostname, member.status.address, member.status.gossip_address)
 
-    return node.created_at_ms > old.created_at_ms and machine(node) == machine(old)
+    return node.created_at_ms > old.created_at_ms and host_identity(node) == host_identity(old)
 
 
 def reconcile(
@@ -60,11 +60,13 @@ def reconcile(
     if not can_be_reattached(volume) or not volume.candidate_node_ids:
         return
     owner = nodes.get(owner_id(volume))
-    holders = [nodes[one] for one in volume.candidate_node_ids if one in nodes]
-    if owner is not None and not (is_down(owner) and any(replaces(one, owner) for one in holders)):
+    holders = [nodes[candidate] for candidate in volume.candidate_node_ids if candidate in nodes]
+    if owner is not None and not (
+        is_down(owner) and any(replaces(candidate, owner) for candidate in holders)
+    ):
         # A candidate that left counts as a second copy until the owner is seen working again.
         if is_ready(owner) and len(holders) < len(volume.candidate_node_ids):
-            remaining = tuple(one.id for one in holders)
+            remaining = tuple(candidate.id for candidate in holders)
             yield SetVolumeNodes(volume.id, owner.id, remaining, volume.confirmed_at_ms)
         return
     current_since_ms = max(volume.created_at_ms, volume.confirmed_at_ms)
@@ -77,7 +79,7 @@ def reconcile(
             f"its node is gone, and its data is on {_names(holders)}; choose the node that has the "
             f"current data: swarmpy volume reattach {volume.spec.name} NODE"
         )
-        yield events.of_volume(volume, "VolumeStranded", message, warning=True)
+        yield events.volume_event(volume, "VolumeStranded", message, warning=True)
 
 
 def reattach(
@@ -87,17 +89,21 @@ def reattach(
 
     `members` holds at least the ids of the candidates that are still in the swarm.
     """
-    others = tuple(one for one in volume.candidate_node_ids if one != node.id and one in members)
+    others = tuple(
+        candidate_id
+        for candidate_id in volume.candidate_node_ids
+        if candidate_id != node.id and candidate_id in members
+    )
     yield SetVolumeNodes(volume.id, node.id, others, now_ms)
-    rows = list(tasks)
-    yield from stop_waiting(volume, rows)
-    for task in _users(volume, rows):
-        if keeps_slot(task):
+    all_tasks = list(tasks)
+    yield from stop_waiting(volume, all_tasks)
+    for task in _users(volume, all_tasks):
+        if occupies_slot(task):
             yield SetDesiredState(task.id, TASK_STATE_SHUTDOWN)
         error = f"volume {volume.spec.name} was reattached to {_names([node])}"
         yield EndTask(task.id, TASK_STATE_ORPHANED, error)
     message = f"reattached to {_names([node])}; its previous node was {owner_id(volume) or 'none'}"
-    yield events.of_volume(volume, "VolumeReattached", message)
+    yield events.volume_event(volume, "VolumeReattached", message)
 
 
 def stop_waiting(volume: Volume, tasks: Iterable[Task]) -> Iterator[Action]:
@@ -106,7 +112,7 @@ def stop_waiting(volume: Volume, tasks: Iterable[Task]) -> Iterator[Action]:
     A task never changes its node, so the orchestrator has to create replacements.
     """
     for task in tasks:
-        is_pending = task.bound_by and keeps_slot(task) and not has_node(task)
+        is_pending = task.bound_by and occupies_slot(task) and not has_node(task)
         if is_pending and volume.spec.name in task.bound_by.split(", "):
             yield SetDesiredState(task.id, TASK_STATE_SHUTDOWN)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.core.model.actions import Action, AllocateVxlanId
-from swarmpy.core.model.events import Tell
+from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.network.overlay import is_overlay
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Network
 
@@ -15,17 +15,17 @@ VXLAN_IDS = range(4097, 1 << 24)
 
 def allocate_vxlan_ids(networks: Iterable[Network], ids: range) -> list[Action]:
     """Return the lowest free id, or a warning event, for each overlay network without an id."""
-    rows = list(networks)
-    taken = {row.vxlan_id for row in rows}
+    all_networks = list(networks)
+    taken = {network.vxlan_id for network in all_networks}
     free = (number for number in ids if number not in taken)
     actions: list[Action] = []
-    for row in rows:
-        if needs_vxlan_id(row) and not row.vxlan_id:
+    for network in all_networks:
+        if needs_vxlan_id(network) and not network.vxlan_id:
             number = next(free, None)
             if number is None:
-                actions.append(Tell(_no_vxlan_id(row, ids)))
+                actions.append(RecordEvent(_no_vxlan_id_event(network, ids)))
             else:
-                actions.append(AllocateVxlanId(row.id, number))
+                actions.append(AllocateVxlanId(network.id, number))
     return actions
 
 
@@ -34,7 +34,7 @@ def needs_vxlan_id(network: Network) -> bool:
     return is_overlay(network.spec)
 
 
-def why_no_vxlan_id(network: Network, ids: range) -> str:
+def no_vxlan_id_message(network: Network, ids: range) -> str:
     """Return a message that explains why the network has no VXLAN id."""
     return (
         f"network {network.spec.name} has no VXLAN id: all ids from {ids.start} to {ids.stop - 1} "
@@ -42,12 +42,12 @@ def why_no_vxlan_id(network: Network, ids: range) -> str:
     )
 
 
-def _no_vxlan_id(network: Network, ids: range) -> Event:
+def _no_vxlan_id_event(network: Network, ids: range) -> Event:
     return Event(
         level=EVENT_LEVEL_WARNING,
         kind="network",
         object_id=network.id,
         object_name=network.spec.name,
         reason="NoVxlanId",
-        message=why_no_vxlan_id(network, ids),
+        message=no_vxlan_id_message(network, ids),
     )

@@ -75,10 +75,10 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
     entry.verb = verb.lower()
     entry.dry_run = getattr(request, "dry_run", False)
     kind = _singular("-".join(words).lower())
-    questions = _questions(request)
+    questions = _access_checks(request)
     if questions:
         entry.verb = printable(questions[0].verb)
-    names = _named_by_questions(questions) if questions else _objects(kind, request, name_of)
+    names = _objects_of_checks(questions) if questions else _objects(kind, request, name_of)
     entry.objects.extend(map(printable, islice(names, OBJECTS_MAX)))
     if omitted := sum(1 for _ in names):
         entry.objects.append(f"and {omitted} more")
@@ -86,7 +86,7 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
         entry.objects.append(kind)
 
 
-def _questions(request: Any) -> list[Any]:
+def _access_checks(request: Any) -> list[Any]:
     if isinstance(request, WatchRequest):
         return list(request.reads)
     if isinstance(request, CheckAccessRequest) and request.HasField("question"):
@@ -94,10 +94,10 @@ def _questions(request: Any) -> list[Any]:
     return []
 
 
-def _named_by_questions(questions: Iterable[Any]) -> Iterator[str]:
-    for one in questions:
-        name = f"{one.namespace}_{one.name or '*'}" if one.namespace else one.name or "*"
-        resource, slash, subresource = one.resource.partition("/")
+def _objects_of_checks(questions: Iterable[Any]) -> Iterator[str]:
+    for item in questions:
+        name = f"{item.namespace}_{item.name or '*'}" if item.namespace else item.name or "*"
+        resource, slash, subresource = item.resource.partition("/")
         yield f"{_singular(resource)}/{name}{slash}{subresource}"
 
 
@@ -107,9 +107,9 @@ def _objects(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator
             yield from (f"stack/{name}" for name in request.declared)
             for holder in (request, *request.stacks):
                 yield from _specs_in(holder)
-            yield from (f"service/{one.service or one.stack + '_*'}" for one in request.care)
+            yield from (f"service/{item.service or item.stack + '_*'}" for item in request.care)
         case DeleteObjectsRequest():
-            yield from (f"{one.kind.replace(' ', '-')}/{one.name}" for one in request.objects)
+            yield from (f"{item.kind.replace(' ', '-')}/{item.name}" for item in request.objects)
         case ExecClientFrame():
             yield f"task/{name_of(request.start.task_id)}"
         case WatchRequest():
@@ -121,7 +121,7 @@ def _objects(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator
                     yield f"{own}/{name_of(value)}"
                 elif field.name in {"spec", "specs"} and not hasattr(request, "service"):
                     yield from (
-                        f"{kind}/{one.name}" for one in (value if field.is_repeated else [value])
+                        f"{kind}/{item.name}" for item in (value if field.is_repeated else [value])
                     )
 
 
@@ -129,7 +129,7 @@ def _specs_in(holder: Any) -> Iterator[str]:
     for field, value in holder.ListFields():
         spec = field.message_type
         if spec is not None and spec.name.endswith("Spec") and field.name != "stacks":
-            yield from (f"{_singular(field.name)}/{one.name}" for one in value)
+            yield from (f"{_singular(field.name)}/{item.name}" for item in value)
 
 
 def _singular(plural: str) -> str:
@@ -141,7 +141,7 @@ def _singular(plural: str) -> str:
     )
 
 
-def conclude(entry: AuditEntry, error: BaseException | None) -> None:
+def set_outcome(entry: AuditEntry, error: BaseException | None) -> None:
     """Fill in the outcome. Only a denial's message is kept: others may quote request content."""
     if error is None:
         entry.outcome = AUDIT_OUTCOME_SUCCEEDED
@@ -158,7 +158,7 @@ def printable(text: str) -> str:
     text = text[:TEXT_MAX]
     if text.isprintable():
         return text
-    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+    return "".join(item if item.isprintable() else ascii(item)[1:-1] for item in text)
 
 
 def limit_of(query: AuditQuery) -> int:
@@ -178,7 +178,7 @@ def matches(query: AuditQuery, entry: AuditEntry) -> bool:
         and (query.user in entry.user or query.user in entry.impersonated_user)
         and query.source in {"", entry.source}
         and query.verb in {"", entry.verb}
-        and (not query.object or any(query.object in one for one in entry.objects))
+        and (not query.object or any(query.object in item for item in entry.objects))
         and (not query.HasField("outcome") or query.outcome == entry.outcome)
     )
 

@@ -37,11 +37,11 @@ def parse_id(text: str) -> str:
 
 
 def unexpired(records: Iterable[Credential], now_ms: int) -> list[Credential]:
-    return [one for one in records if one.expires_at_ms >= now_ms]
+    return [record for record in records if record.expires_at_ms >= now_ms]
 
 
 def is_revoked(account: Account, serial: str) -> bool:
-    return any(one.id == serial and one.revoked_at_ms for one in account.credentials)
+    return any(record.id == serial and record.revoked_at_ms for record in account.credentials)
 
 
 def with_issued(records: Iterable[Credential], new: Credential, now_ms: int) -> list[Credential]:
@@ -51,9 +51,9 @@ def with_issued(records: Iterable[Credential], new: Credential, now_ms: int) -> 
     can be revoked by serial number. A revocation is never dropped before it expires.
     """
     kept = unexpired(records, now_ms)
-    active = [one for one in kept if not one.revoked_at_ms]
+    active = [record for record in kept if not record.revoked_at_ms]
     if len(active) >= ACTIVE_MAX:
-        kept.remove(min(active, key=lambda one: one.expires_at_ms))
+        kept.remove(min(active, key=lambda record: record.expires_at_ms))
     return [*kept, new]
 
 
@@ -65,8 +65,8 @@ def with_revoked(
     Raises:
         WrongState: the account has too many revoked credentials.
     """
-    kept = {one.id: one for one in unexpired(records, now_ms)} | {revoked.id: revoked}
-    if sum(bool(one.revoked_at_ms) for one in kept.values()) > REVOKED_MAX:
+    kept = {record.id: record for record in unexpired(records, now_ms)} | {revoked.id: revoked}
+    if sum(bool(record.revoked_at_ms) for record in kept.values()) > REVOKED_MAX:
         raise WrongState(
             f"this account already has {REVOKED_MAX} revoked credentials that have not expired",
             remedy="delete the account and create it again, which invalidates all its credentials",

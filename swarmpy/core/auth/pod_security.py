@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
-from swarmpy.core.model.pod import CARED_FOR, all_containers
+from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec, ServiceSpec, VolumeSpec
@@ -100,7 +100,7 @@ def violations(
     """
     if not is_weaker(PRIVILEGED, level):
         return []
-    found = [f"host network {one.name!r}" for one in networks if one.driver == "host"]
+    found = [f"host network {item.name!r}" for item in networks if item.driver == "host"]
     found += [
         f"host port {port.published or port.target}"
         for port in spec.endpoint.ports
@@ -153,7 +153,7 @@ def _baseline(container: ContainerSpec) -> Iterator[str]:
         if not _SAFE_SECURITY_OPTION.fullmatch(option):
             yield f"security option {option[:60]}"
     yield from (f"sysctl {name}" for name in sorted(set(host.sysctls) - SAFE_SYSCTLS))
-    for name in CARED_FOR:
+    for name in PROBE_AND_HOOK_FIELDS:
         if getattr(container, name).http_get.host:
             yield f"host in {name}"
     if container.log_driver not in LOCAL_LOG_DRIVERS:
@@ -162,8 +162,8 @@ def _baseline(container: ContainerSpec) -> Iterator[str]:
 
 def _restricted(container: ContainerSpec) -> Iterator[str]:
     """The engine applies its default seccomp profile, so that control needs no setting here."""
-    options = [one for one in container.host.security_options if one.startswith("no-new-priv")]
-    if not options or any(one.endswith("false") for one in options):
+    options = [item for item in container.host.security_options if item.startswith("no-new-priv")]
+    if not options or any(item.endswith("false") for item in options):
         yield "must set allowPrivilegeEscalation=false (no-new-privileges)"
     if "ALL" not in map(str.upper, container.cap_drop):
         yield "must drop ALL capabilities"

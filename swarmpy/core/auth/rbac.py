@@ -17,16 +17,16 @@ EVERYTHING = AccessQuestion(verb=ANY, resource=ANY)
 READ = ("get", "list", "watch")
 USE = "use"
 """The verb for referring to shared resources that have no Kubernetes object."""
-USER = "system:serviceaccount:"
+USER_PREFIX = "system:serviceaccount:"
 """Prefix of a service account's user name: system:serviceaccount:NAMESPACE:NAME."""
 GROUP = "system:serviceaccounts"
 SUPERUSERS = "system:masters"
 
-_OF_SWARM = {"nodes", "persistentvolumes"}
+_CLUSTER_SCOPED = {"nodes", "persistentvolumes"}
 _SHARED = [
     name
-    for name, one in RESOURCES.items()
-    if ACCESS not in one.groups and name not in {*_OF_SWARM, "secrets"}
+    for name, item in RESOURCES.items()
+    if ACCESS not in item.groups and name not in {*_CLUSTER_SCOPED, "secrets"}
 ]
 _EDIT = [
     AccessRule(
@@ -36,7 +36,7 @@ _EDIT = [
     ),
     AccessRule(verbs=[USE], groups=[ANY], resources=["networks", "registrycredentials"]),
 ]
-BUILT_IN: Mapping[str, Sequence[AccessRule]] = {
+BUILT_IN_ROLES: Mapping[str, Sequence[AccessRule]] = {
     "cluster-admin": [AccessRule(verbs=[ANY], groups=[ANY], resources=[ANY])],
     "view": [AccessRule(verbs=READ, groups=[ANY], resources=[*_SHARED, "pods/log"])],
     "edit": _EDIT,
@@ -55,22 +55,22 @@ class Grant:
 
 
 @dataclass(frozen=True, slots=True)
-class Rights:
+class Authorizer:
     """Authorizes the requests of one user."""
 
     user: str
     """The Kubernetes user name: "system:serviceaccount:shop:viewer"."""
     grants: tuple[Grant, ...]
 
-    def allow(self, question: AccessQuestion) -> bool:
+    def allows(self, question: AccessQuestion) -> bool:
         return allows(self.grants, question)
 
     def require(self, questions: Iterable[AccessQuestion]) -> None:
         """Raise PermissionDenied, naming the missing rule, unless every request is allowed."""
         for question in questions:
-            if not self.allow(question):
+            if not self.allows(question):
                 raise PermissionDenied(
-                    f"{self.user} may not {told(question)}",
+                    f"{self.user} may not {describe_request(question)}",
                     remedy=f"bind a role to it that has the rule {rule_for(question)}",
                 )
 
@@ -89,21 +89,21 @@ def grants_to(
     """
     groups = {*explicit_groups, "system:authenticated"}
     if SUPERUSERS in groups:
-        return [Grant("", BUILT_IN["cluster-admin"])]
+        return [Grant("", BUILT_IN_ROLES["cluster-admin"])]
     if not explicit_groups and (account := service_account(user)):
         groups |= {GROUP, f"{GROUP}:{account[0]}"}
-    known = {**BUILT_IN, **roles}
+    known = {**BUILT_IN_ROLES, **roles}
     return [
-        Grant(where, known[binding.role])
-        for where, binding in bindings
+        Grant(scope, known[binding.role])
+        for scope, binding in bindings
         if binding.role in known and (user in binding.users or groups & {*binding.groups})
     ]
 
 
 def service_account(user: str) -> tuple[str, str] | None:
     """Return the namespace and name in a service account's user name; None for other users."""
-    namespace, _, name = user.removeprefix(USER).partition(":")
-    return (namespace, name) if user.startswith(USER) and namespace and name else None
+    namespace, _, name = user.removeprefix(USER_PREFIX).partition(":")
+    return (namespace, name) if user.startswith(USER_PREFIX) and namespace and name else None
 
 
 def needed_to_impersonate(user: str, groups: Iterable[str]) -> Iterator[AccessQuestion]:
@@ -115,19 +115,19 @@ def needed_to_impersonate(user: str, groups: Iterable[str]) -> Iterator[AccessQu
         )
     else:
         yield AccessQuestion(verb="impersonate", resource="users", name=user)
-    yield from (AccessQuestion(verb="impersonate", resource="groups", name=one) for one in groups)
+    yield from (AccessQuestion(verb="impersonate", resource="groups", name=item) for item in groups)
 
 
 def allows(grants: Iterable[Grant], question: AccessQuestion) -> bool:
     """Return whether any of the grants allows the request."""
     return any(
-        grant.namespace in {"", question.namespace} and _fits(rule, question)
+        grant.namespace in {"", question.namespace} and _rule_matches(rule, question)
         for grant in grants
         for rule in grant.rules
     )
 
 
-def _fits(rule: AccessRule, question: AccessQuestion) -> bool:
+def _rule_matches(rule: AccessRule, question: AccessQuestion) -> bool:
     resource, slash, part = question.resource.partition("/")
     resources = {ANY, question.resource, *([f"{ANY}/{part}"] if slash else ())}
     return (
@@ -146,22 +146,22 @@ def groups_of(resource: str) -> tuple[str, ...]:
     return known.groups if known else (CORE,)
 
 
-def told(question: AccessQuestion) -> str:
+def describe_request(question: AccessQuestion) -> str:
     """Describe a request for an error message: 'list pods in namespace "shop"'."""
     if question == EVERYTHING:
         return "do this: it requires cluster-admin permissions"
     what = f"{question.verb} {question.resource}"
     if question.name:
         what += f" {question.name!r}"
-    where = f"namespace {question.namespace!r}" if question.namespace else "every namespace"
-    return f"{what} in {where}"
+    scope = f"namespace {question.namespace!r}" if question.namespace else "every namespace"
+    return f"{what} in {scope}"
 
 
 def rule_for(question: AccessQuestion) -> str:
     """Return the rule that would allow the request, in manifest syntax."""
-    asked = {
+    rule = {
         "apiGroups": groups_of(question.resource)[0],
         "resources": question.resource,
         "verbs": question.verb,
     }
-    return "{" + ", ".join(f'{key}: ["{value}"]' for key, value in asked.items()) + "}"
+    return "{" + ", ".join(f'{key}: ["{value}"]' for key, value in rule.items()) + "}"

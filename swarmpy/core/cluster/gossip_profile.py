@@ -11,7 +11,7 @@ import math
 from dataclasses import dataclass, replace
 from typing import Final
 
-from swarmpy.core.cluster.suspicion import Bounds
+from swarmpy.core.cluster.suspicion import SuspicionTimeouts
 from swarmpy.errors import InvalidInput
 
 
@@ -50,7 +50,7 @@ class Profile:
     """suspicion_min_s = this * log10 N * probe_interval_s. Higher: deaths are declared
     proportionally later. At 3, slow nodes cause six times as many false positives.
     """
-    stillness_s: float = 6.0
+    pause_tolerance_s: float = 6.0
     """silence_min_s = max(this, suspicion_min_s): the timeout of a confirmed suspicion if the
     member is unresponsive but does not refuse connections. A pause (stopped, swapping, live
     migration) of up to a second less is tolerated. Higher: small swarms detect lost hosts later. It
@@ -64,7 +64,7 @@ class Profile:
     """The number of independent confirmations that reduce the timeout from max to min: max - (max -
     min) * log(c + 1) / log(this + 1). Higher: slower when few members probe.
     """
-    tells_suspects: bool = True
+    notify_suspects: bool = True
     """Lifeguard's buddy system: pings and acks notify a suspect, so that it can refute at once.
     Disable it only to measure its effect.
     """
@@ -84,18 +84,18 @@ class Profile:
     """Each member transmits a broadcast this * ceil(log10(N + 1)) times. Higher: more traffic.
     Lower: more members miss it and depend on anti-entropy.
     """
-    lone_rumours: int = 6
+    burst_threshold: int = 6
     """With more queued broadcasts than this, each is sent only `burst_retransmits` times and
     anti-entropy does the rest. Higher: bursts saturate the packets. Lower: two concurrent changes
     spread as slowly as a burst.
     """
-    crowd_sends: int = 3
+    burst_retransmits: int = 3
     """Transmissions per broadcast during a burst. Higher: proportionally more traffic."""
-    rumours_waiting: int = 128
+    broadcast_queue_size: int = 128
     """Capacity of each broadcast queue (members and endpoints). The oldest entries are dropped and
     left to anti-entropy. Higher: more memory, and more redundant traffic.
     """
-    told_dead_s: float = 30.0
+    gossip_to_dead_s: float = 30.0
     """How long dead members still receive gossip, so that a live one can refute its death."""
     retry_interval_s: float = 1.0
     """The interval between pings to dead members, multiplied by N / (4 * dead) if that exceeds 1,
@@ -122,7 +122,7 @@ class Profile:
     """
     stream_retry_s: float = 2.0
     """How long to wait for a response on a stream before trying another member."""
-    streams_a_second: int = 8
+    syncs_per_second: int = 8
     """Rate limit on state syncs, started and served. Higher: more load when many nodes return."""
     tombstone_s: float = 3600.0
     """How long a tombstone is kept: twice hidden_s, so that every node has either received it or
@@ -146,18 +146,18 @@ class Profile:
         assert self.tombstone_s >= 2 * self.hidden_s
         assert self.suspicion_max_factor >= 1
 
-    def suspicion_bounds(self, alive: int) -> Bounds:
+    def suspicion_bounds(self, alive: int) -> SuspicionTimeouts:
         """Return the suspicion timeouts for a swarm with `alive` members."""
         low_s = self.suspicion_min_s(alive)
-        silent_s = max(self.stillness_s, low_s)
-        return Bounds(low_s, silent_s, max(self.suspicion_max_factor * low_s, silent_s))
+        silent_s = max(self.pause_tolerance_s, low_s)
+        return SuspicionTimeouts(low_s, silent_s, max(self.suspicion_max_factor * low_s, silent_s))
 
     def suspicion_min_s(self, alive: int) -> float:
         """Return the timeout of a confirmed suspicion if the member refuses connections."""
         scale = max(1.0, math.log10(max(1, alive)))
         return self.suspicion_multiplier * scale * self.probe_interval_s
 
-    def sends(self, alive: int) -> int:
+    def retransmit_limit(self, alive: int) -> int:
         """Return the transmissions per broadcast outside a burst: 4 * ceil(log10(N + 1)) by
         default.
         """

@@ -43,19 +43,19 @@ def preshared_keys(ring: GossipKeyRing, members: Iterable[GossipMember]) -> dict
 
 KEYS_MAX: Final = 3
 KEY_BYTES: Final = 32
-ROTATE_EVERY_MS: Final = 12 * 3600 * 1000
+ROTATION_INTERVAL_MS: Final = 12 * 3600 * 1000
 """Higher: a stolen key stays valid for longer, and more packets share one key."""
-SPREAD_MS: Final = 10 * 60 * 1000
+PROPAGATION_MS: Final = 10 * 60 * 1000
 """Time allowed for a step to reach all nodes. Higher: nodes may be disconnected from the managers
 for longer during a rotation. Below an agent's reconnect time, packets are lost.
 """
-SPREAD_SOON_MS: Final = 60 * 1000
+URGENT_PROPAGATION_MS: Final = 60 * 1000
 """The same while keys are distrusted. Higher: a removed node can decrypt gossip for longer."""
 
 
 class _Step(Enum):
     ADD = auto()
-    SEAL = auto()
+    PROMOTE = auto()
     DROP = auto()
 
 
@@ -65,7 +65,7 @@ def first_ring(key: bytes, now_ms: int) -> GossipKeyRing:
     return GossipKeyRing(keys=[GossipKey(id=1, key=key)], primary_id=1, changed_at_ms=now_ms)
 
 
-def distrusted(ring: GossipKeyRing) -> GossipKeyRing:
+def distrust_keys(ring: GossipKeyRing) -> GossipKeyRing:
     """Return the ring with all current keys distrusted, for use after a node is removed."""
     after = GossipKeyRing()
     after.CopyFrom(ring)
@@ -79,13 +79,13 @@ def due_at_ms(ring: GossipKeyRing) -> int:
     return ring.changed_at_ms + _next_step(ring)[1]
 
 
-def next_ring(ring: GossipKeyRing, fresh: bytes, now_ms: int) -> GossipKeyRing | None:
+def next_ring(ring: GossipKeyRing, new_key: bytes, now_ms: int) -> GossipKeyRing | None:
     """Return the ring after the next rotation step, or None if no step is due.
 
     `new_key` is used if the step adds a key.
     """
     if not ring.keys:
-        return first_ring(fresh, now_ms)
+        return first_ring(new_key, now_ms)
     step, wait_ms = _next_step(ring)
     if now_ms < ring.changed_at_ms + wait_ms:
         return None
@@ -94,11 +94,11 @@ def next_ring(ring: GossipKeyRing, fresh: bytes, now_ms: int) -> GossipKeyRing |
     after.changed_at_ms = now_ms
     newest_id = ring.keys[-1].id
     match step:
-        case _Step.SEAL:
+        case _Step.PROMOTE:
             after.primary_id = newest_id
         case _Step.ADD:
-            assert len(fresh) == KEY_BYTES
-            after.keys.append(GossipKey(id=newest_id + 1, key=fresh))
+            assert len(new_key) == KEY_BYTES
+            after.keys.append(GossipKey(id=newest_id + 1, key=new_key))
             del after.keys[:-KEYS_MAX]
         case _Step.DROP:
             kept = [key for key in ring.keys if key.id > ring.distrusted_id]
@@ -111,13 +111,13 @@ def next_ring(ring: GossipKeyRing, fresh: bytes, now_ms: int) -> GossipKeyRing |
 def _next_step(ring: GossipKeyRing) -> tuple[_Step, int]:
     """Return the next step and its delay after the last change, in milliseconds."""
     newest_id = ring.keys[-1].id
-    spread_ms = SPREAD_SOON_MS if ring.distrusted_id else SPREAD_MS
+    propagation_ms = URGENT_PROPAGATION_MS if ring.distrusted_id else PROPAGATION_MS
     is_full = len(ring.keys) == KEYS_MAX
     if ring.primary_id != newest_id:
-        return _Step.SEAL, spread_ms
+        return _Step.PROMOTE, propagation_ms
     if ring.distrusted_id == newest_id:
         # Adding to a full ring evicts the oldest key, so wait until no node encrypts with it.
-        return _Step.ADD, spread_ms if is_full else 0
+        return _Step.ADD, propagation_ms if is_full else 0
     if ring.distrusted_id or is_full:
-        return _Step.DROP, spread_ms
-    return _Step.ADD, ROTATE_EVERY_MS
+        return _Step.DROP, propagation_ms
+    return _Step.ADD, ROTATION_INTERVAL_MS

@@ -60,7 +60,9 @@ def from_wire(advertised: Iterable[ProtocolVersions]) -> Supported:
 
     A protocol that the peer does not list has version 1: the first release lists none.
     """
-    listed = {one.protocol: VersionRange(one.min_version, one.max_version) for one in advertised}
+    listed = {
+        entry.protocol: VersionRange(entry.min_version, entry.max_version) for entry in advertised
+    }
     return {name: listed.get(name, VersionRange(1, 1)) for name in SUPPORTED}
 
 

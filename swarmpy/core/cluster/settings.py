@@ -5,11 +5,11 @@ from __future__ import annotations
 import ipaddress
 from itertools import combinations
 
-from swarmpy.core.allocator.subnets import CUT_BITS
+from swarmpy.core.allocator.subnets import SUBNET_PREFIX_LENGTH
 from swarmpy.core.auth.pod_security import LEVELS
 from swarmpy.core.cluster.gossip_profile import PROFILES
 from swarmpy.core.routes.host_claims import ANY_HOST
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.placement import check_strategy
 from swarmpy.core.validation.route import check_acme, check_host
 from swarmpy.core.validation.update import check_rebalance
@@ -27,7 +27,7 @@ def certificate_grace_s(spec: ClusterSpec) -> float:
     return spec.node_certificate_grace_s if is_set else CERTIFICATE_GRACE_S
 
 
-def take_over(spec: ClusterSpec, settings: ClusterSpec) -> None:
+def merge_settings(spec: ClusterSpec, settings: ClusterSpec) -> None:
     """Overwrite the fields of `spec` that are set in `settings`, replacing lists and messages
     whole.
     """
@@ -37,7 +37,7 @@ def take_over(spec: ClusterSpec, settings: ClusterSpec) -> None:
     spec.shared_hosts[:] = sorted({host.lower() for host in spec.shared_hosts} - {""})
 
 
-def check_settings(settings: ClusterSpec, faults: Faults) -> None:
+def check_settings(settings: ClusterSpec, faults: ErrorList) -> None:
     """Record a validation error for each invalid cluster setting."""
     check_strategy(settings.strategy, faults)
     check_rebalance(settings.rebalance, faults.under("rebalance"))
@@ -46,37 +46,39 @@ def check_settings(settings: ClusterSpec, faults: Faults) -> None:
         known = f"one of {', '.join(PROFILES)}"
         faults.add("gossip_profile", f"is {profile!r}", known, "use lan for less traffic")
     if settings.heartbeat_s:
-        least, most = HEARTBEAT_MIN_S, HEARTBEAT_MAX_S
-        faults.check_number("heartbeat_s", settings.heartbeat_s, least, most)
+        minimum, maximum = HEARTBEAT_MIN_S, HEARTBEAT_MAX_S
+        faults.check_number("heartbeat_s", settings.heartbeat_s, minimum, maximum)
     faults.check_number("task_history", settings.task_history, 0, HISTORY_MAX)
     if settings.node_certificate_ttl_s:  # nodes renew at most once an hour
-        least, most = DAY_S, 3650 * DAY_S
-        faults.check_number("node_certificate_ttl_s", settings.node_certificate_ttl_s, least, most)
+        minimum, maximum = DAY_S, 3650 * DAY_S
+        faults.check_number(
+            "node_certificate_ttl_s", settings.node_certificate_ttl_s, minimum, maximum
+        )
     grace_s = settings.node_certificate_grace_s
     faults.check_number("node_certificate_grace_s", grace_s, 0, 3650 * DAY_S)
-    for number, host in enumerate(settings.shared_hosts):
+    for index, host in enumerate(settings.shared_hosts):
         if host not in {"", ANY_HOST}:
-            check_host(f"shared_hosts[{number}]", host, faults)
+            check_host(f"shared_hosts[{index}]", host, faults)
     if (level := settings.default_pod_security) and level not in LEVELS:
         known = f"one of {', '.join(LEVELS)}"
         faults.add("default_pod_security", f"is {level!r}", known, "use one of these levels")
     _check_pools(list(settings.address_pools), faults)
 
 
-def _check_pools(texts: list[str], faults: Faults) -> None:
+def _check_pools(texts: list[str], faults: ErrorList) -> None:
     pools = []
-    for number, text in enumerate(texts):
+    for index, text in enumerate(texts):
         try:
             pools.append(ipaddress.IPv4Network(text))
         except ValueError as error:
             expected = "an IPv4 network such as 10.48.0.0/12"
-            faults.add(f"address_pools[{number}]", f"is {text!r} ({error})", expected, "correct it")
+            faults.add(f"address_pools[{index}]", f"is {text!r} ({error})", expected, "correct it")
             continue
-        if pools[-1].prefixlen > CUT_BITS:
+        if pools[-1].prefixlen > SUBNET_PREFIX_LENGTH:
             faults.add(
-                f"address_pools[{number}]",
+                f"address_pools[{index}]",
                 f"is {text}",
-                f"at least a /{CUT_BITS}, the size of one network",
+                f"at least a /{SUBNET_PREFIX_LENGTH}, the size of one network",
                 "use a larger pool",
             )
     for first, second in combinations(pools, 2):

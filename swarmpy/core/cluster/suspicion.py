@@ -24,12 +24,12 @@ def timeout_s(low_s: float, high_s: float, confirmed: int, needed: int) -> float
     """
     if needed <= 0:
         return low_s
-    part = math.log(confirmed + 1) / math.log(needed + 1)
-    return max(low_s, high_s - (high_s - low_s) * part)
+    fraction = math.log(confirmed + 1) / math.log(needed + 1)
+    return max(low_s, high_s - (high_s - low_s) * fraction)
 
 
 @dataclass(frozen=True, slots=True)
-class Bounds:
+class SuspicionTimeouts:
     """The timeouts of a suspicion, in ascending order."""
 
     refused_s: float
@@ -45,7 +45,7 @@ class Suspicion:
 
     __slots__ = ("_bounds", "_me", "_needed", "_refused", "_sources", "_started")
 
-    def __init__(self, me: str, now: float, bounds: Bounds, needed: int) -> None:
+    def __init__(self, me: str, now: float, bounds: SuspicionTimeouts, needed: int) -> None:
         """`me` is this node's id. The suspicion starts with no sources, not even `me`."""
         assert bounds.refused_s <= bounds.silent_s <= bounds.high_s
         self._me = me
@@ -76,18 +76,18 @@ class Suspicion:
         """Add a confirmation. Return whether it may shorten the timeout and should be
         rebroadcast.
         """
-        is_news = _admit(self._sources, source, self._needed)
+        is_new = _add_source(self._sources, source, self._needed)
         if refused and (source == self._me or len(self._refused) <= self._needed):
-            is_news |= source not in self._refused
+            is_new |= source not in self._refused
             self._refused.add(source)
-        return is_news
+        return is_new
 
     def was_refused(self, source: str) -> bool:
         """Return whether this source reported a refused connection."""
         return source in self._refused
 
 
-def _admit(sources: set[str], source: str, needed: int) -> bool:
+def _add_source(sources: set[str], source: str, needed: int) -> bool:
     """Add a source. Return False if it is a duplicate or there are enough already."""
     if source in sources or len(sources) > needed:
         return False

@@ -51,14 +51,14 @@ def parse_device(text: str) -> Device:
     if len(more) == 1 and not more[0].startswith("/"):
         more = [path, more[0]]
     inside, permissions = (*more, *(path, "rwm")[len(more) :])[:2]
-    is_one = (
+    is_valid = (
         len(more) <= 2
         and path.startswith("/")
         and inside.startswith("/")
         and 0 < len(set(permissions)) == len(permissions)
         and set(permissions) <= set("rwm")
     )
-    if not is_one:
+    if not is_valid:
         raise InvalidInput(
             f"is {text!r}, expected PATH[:PATH_INSIDE[:rwm]]", remedy="use a path such as /dev/fuse"
         )
@@ -67,7 +67,9 @@ def parse_device(text: str) -> Device:
 
 def gpus_of(container: ContainerSpec) -> int:
     """Return the number of GPUs that a container requests; `ALL` or more if it requests all."""
-    return sum(_count(one) for one in container.device_requests if GPU in one.capabilities)
+    return sum(
+        _count(request) for request in container.device_requests if GPU in request.capabilities
+    )
 
 
 def _count(request: DeviceRequest) -> int:

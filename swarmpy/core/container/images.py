@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from swarmpy.core.model.pod import PAUSE_IMAGE, all_containers
-from swarmpy.core.model.task import is_live, keeps_slot
+from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_ROLLING_BACK, ImagePins, Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec
@@ -40,16 +40,16 @@ class ImageBuild:
     """Build secrets by id. Build steps can read them, but they are not stored in the image."""
 
 
-def wanted(builds: Iterable[ImageBuild], spec: StackSpec) -> list[ImageBuild]:
+def used_builds(builds: Iterable[ImageBuild], spec: StackSpec) -> list[ImageBuild]:
     """Return the builds whose images the stack uses, without duplicates."""
-    tasks = [one.task for one in spec.services] + [one.job.task for one in spec.cron_jobs]
+    tasks = [item.task for item in spec.services] + [item.job.task for item in spec.cron_jobs]
     images = {container.image for task in tasks for container in all_containers(task)}
-    return list({one.image: one for one in builds if one.image in images}.values())
+    return list({item.image: item for item in builds if item.image in images}.values())
 
 
-def use(spec: StackSpec, image: str, reference: str) -> None:
+def replace_image(spec: StackSpec, image: str, reference: str) -> None:
     """Replace `image` with `reference` in every container of the stack."""
-    for task in [one.task for one in spec.services] + [one.job.task for one in spec.cron_jobs]:
+    for task in [item.task for item in spec.services] + [item.job.task for item in spec.cron_jobs]:
         for container in all_containers(task):
             if container.image == image:
                 container.image = reference
@@ -82,9 +82,9 @@ def registry_of(image: str) -> str:
     return registry_name(image.partition("/")[0]) if has_registry(image) else DOCKER_HUB
 
 
-def registry_name(typed: str) -> str:
+def registry_name(text: str) -> str:
     """Normalize a registry name by removing any scheme and path."""
-    host = typed.strip().removeprefix("https://").removeprefix("http://").partition("/")[0].lower()
+    host = text.strip().removeprefix("https://").removeprefix("http://").partition("/")[0].lower()
     return DOCKER_HUB if host in _HUB_NAMES else host
 
 
@@ -95,7 +95,7 @@ def repository_of(image: str) -> str:
     return path if colon and "/" not in tag else name
 
 
-def pinned(image: str, digests: Mapping[str, str]) -> str:
+def pinned_reference(image: str, digests: Mapping[str, str]) -> str:
     """Return `image` pinned to its digest, or unchanged if `digests` has none for it."""
     digest = digests.get(image, "")
     return f"{repository_of(image)}@{digest}" if digest and "@" not in image else image
@@ -113,8 +113,8 @@ NO_DIGESTS: Mapping[str, str] = {}
 def digests_for(service: Service) -> Mapping[str, str]:
     """Return the digests that a new task of the service must run, by image."""
     pins = service.image_pins
-    is_of_now = pins.spec_version == service.spec_version and not service.spec.no_resolve_image
-    return pins.digests if is_of_now else {}
+    is_current = pins.spec_version == service.spec_version and not service.spec.no_resolve_image
+    return pins.digests if is_current else {}
 
 
 def pins_after(service: Service, task: Task) -> ImagePins | None:
@@ -125,11 +125,11 @@ def pins_after(service: Service, task: Task) -> ImagePins | None:
     if service.spec.no_resolve_image or task.spec_version != service.spec_version:
         return None
     known = digests_for(service)
-    said = task.status.image_digests
+    reported = task.status.image_digests
     added = {
-        image: said[image]
+        image: reported[image]
         for image in images_of(service.spec.task)
-        if image in said and image not in known and "@" not in image
+        if image in reported and image not in known and "@" not in image
     }
     if not added:
         return None
@@ -143,8 +143,14 @@ def resolvable_images(spec: ServiceSpec) -> list[str]:
     """Return the images of a service whose tags are looked up at a registry."""
     if spec.no_resolve_image:
         return []
-    pulled = (one for one in all_containers(spec.task) if one.pull_policy != PULL_POLICY_NEVER)
-    return sorted({one.image for one in pulled if is_tagged_name(one.image)} - {PAUSE_IMAGE})
+    pulled = (
+        container
+        for container in all_containers(spec.task)
+        if container.pull_policy != PULL_POLICY_NEVER
+    )
+    return sorted(
+        {container.image for container in pulled if is_tagged_name(container.image)} - {PAUSE_IMAGE}
+    )
 
 
 def validate_digests(digests: Mapping[str, str]) -> None:
@@ -199,12 +205,12 @@ def changed_digests(
     live = [
         task
         for task in tasks
-        if task.spec_version == service.spec_version and is_live(task) and keeps_slot(task)
+        if task.spec_version == service.spec_version and is_live(task) and occupies_slot(task)
     ]
     for image in images:
         new = resolved[image]
         running = (task.status.image_digests.get(image, new) for task in live)
-        old = next((one for one in (current.get(image, ""), *running) if one != new), new)
+        old = next((digest for digest in (current.get(image, ""), *running) if digest != new), new)
         if old != new:
             changed[image] = (old, new)
     return changed

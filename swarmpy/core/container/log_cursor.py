@@ -76,14 +76,16 @@ class LogCursor:
         options = LogOptions()
         options.CopyFrom(self._options)
         options.tail = -1
-        options.since_ms = min([self._floor_ms, *(one.at_ms for one in self._positions.values())])
+        options.since_ms = min(
+            [self._floor_ms, *(entry.at_ms for entry in self._positions.values())]
+        )
         return options
 
     def resume_container(self) -> LogOptions:
         """Like `resume`, for a stream of one container, which can continue near its last line."""
         options = self.resume()
         if self._positions:
-            last_ms = max(one.at_ms for one in self._positions.values())
+            last_ms = max(entry.at_ms for entry in self._positions.values())
             options.since_ms = max(options.since_ms, last_ms - REORDER_MS)
         return options
 

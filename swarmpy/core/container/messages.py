@@ -16,7 +16,7 @@ from typing import Final
 from swarmpy.core.container.state import Exit
 
 _SIGNALED: Final = 128
-_MEANINGS: Final = {
+_EXIT_CODE_CAUSES: Final = {
     126: "command is not executable",
     127: "command not found in the image",
     128 + signal.SIGABRT: "aborted",
@@ -26,30 +26,30 @@ _MEANINGS: Final = {
 }
 
 
-def how_it_ended(ended: Exit) -> str:
+def describe_exit(result: Exit) -> str:
     """Describe how a container exited."""
-    if ended.oom_killed:
+    if result.oom_killed:
         return "killed for exceeding its memory limit"
-    return ended.error or ended.interrupted or of_code(ended.code)
+    return result.error or result.interrupted or describe_exit_code(result.code)
 
 
-def how_it_stopped(ended: Exit) -> str:
+def describe_stop(result: Exit) -> str:
     """Describe how a container exited after it was sent its stop signal."""
-    match ended:
+    match result:
         case Exit(code=137, oom_killed=False):
             return "killed after its stop grace period expired"
         case Exit(code=0 | 143):
             return "stopped gracefully"
         case _:
-            return how_it_ended(ended)
+            return describe_exit(result)
 
 
-def of_code(code: int) -> str:
+def describe_exit_code(code: int) -> str:
     """Describe an exit code, with its signal and usual meaning."""
     name = _signal_name(code - _SIGNALED)
-    by = f" ({name})" if name else ""
-    meaning = f": {_MEANINGS[code]}" if code in _MEANINGS else ""
-    return f"terminated with exit code {code}{by}{meaning}"
+    signal_suffix = f" ({name})" if name else ""
+    cause = f": {_EXIT_CODE_CAUSES[code]}" if code in _EXIT_CODE_CAUSES else ""
+    return f"terminated with exit code {code}{signal_suffix}{cause}"
 
 
 def _signal_name(number: int) -> str:
@@ -59,7 +59,7 @@ def _signal_name(number: int) -> str:
         return ""
 
 
-_KNOWN: Final = tuple(
+_START_ERRORS: Final = tuple(
     (re.compile(pattern), template)
     for pattern, template in (
         (r'exec: "(.*?)": executable file not found', "command not found in the image: {}"),
@@ -89,10 +89,10 @@ _KNOWN: Final = tuple(
 )
 
 
-def why_refused(words: str) -> str:
+def describe_start_error(message: str) -> str:
     """Return the cause of an engine error, or the error unchanged if it is not recognized."""
-    for pattern, meaning in _KNOWN:
-        found = pattern.search(words)
+    for pattern, template in _START_ERRORS:
+        found = pattern.search(message)
         if found is not None:
-            return meaning.format(next((one for one in found.groups() if one), '""'))
-    return words
+            return template.format(next((group for group in found.groups() if group), '""'))
+    return message

@@ -38,19 +38,22 @@ def persistent_sources(spec: TaskSpec) -> set[str]:
     }
 
 
-def shared_source(ours: Iterable[str], theirs: Collection[str]) -> str:
+def shared_source(sources: Iterable[str], others: Collection[str]) -> str:
     """Return the first of `sources` that is also in `others`, or "". A host path also matches its
     parent directories and everything below it.
     """
-    return next((one for one in sorted(ours) if any(_overlap(one, two) for two in theirs)), "")
+    return next(
+        (source for source in sorted(sources) if any(_overlap(source, other) for other in others)),
+        "",
+    )
 
 
-def slots_overlap(one: int, other: int) -> bool:
+def slots_overlap(slot: int, other: int) -> bool:
     """Compare two slot numbers of one service on one node.
 
     Slot 0, of a global service, matches any: the service may have been recreated in another mode.
     """
-    return one == other or not one or not other
+    return slot == other or not slot or not other
 
 
 def is_same_slot(task: Task, other: Task) -> bool:
@@ -94,8 +97,8 @@ def wait_reason(
     return ""
 
 
-def _overlap(one: str, other: str) -> bool:
-    if not (one.startswith("/") and other.startswith("/")):
-        return one == other
-    first, second = PurePosixPath(one), PurePosixPath(other)
+def _overlap(source: str, other: str) -> bool:
+    if not (source.startswith("/") and other.startswith("/")):
+        return source == other
+    first, second = PurePosixPath(source), PurePosixPath(other)
     return first.is_relative_to(second) or second.is_relative_to(first)

@@ -12,10 +12,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.core.container.messages import how_it_ended
-from swarmpy.core.container.probe import Kind, ProbeKey, ProbeState, probe_of
+from swarmpy.core.container.messages import describe_exit
+from swarmpy.core.container.probe import ProbeKey, ProbeKind, ProbeState, probe_of
 from swarmpy.core.container.state import Container, Exit
-from swarmpy.core.model.pod import BACK_OFF_MAX_S, GOOD_RUN_S, back_off_s, is_restarted
+from swarmpy.core.model.pod import (
+    BACK_OFF_MAX_S,
+    BACK_OFF_RESET_S,
+    back_off_s,
+    should_restart_container,
+)
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import (
     CONTAINER_STATE_ENDED,
@@ -30,12 +35,12 @@ class HookResult:
     """The result of a post-start hook."""
 
     run_id: str
-    failed: str = ""
+    error: str = ""
     """The error message; empty on success."""
 
 
 @dataclass(frozen=True, slots=True)
-class PodSight:
+class PodObservation:
     """The observed state of a pod's containers, probes and hooks. Not checkpointed."""
 
     containers: Mapping[str, Container] = field(default_factory=dict)
@@ -45,32 +50,36 @@ class PodSight:
     probes: Mapping[ProbeKey, ProbeState] = field(default_factory=dict)
     hooks: Mapping[str, HookResult] = field(default_factory=dict)
 
-    def probe(self, name: str, kind: Kind, run_id: str) -> ProbeState:
+    def probe(self, name: str, kind: ProbeKind, run_id: str) -> ProbeState:
         """Return the state of a probe for the given run."""
         state = self.probes.get((name, kind))
         return state if state is not None and state.run_id == run_id else ProbeState(run_id)
 
 
-def status_now(
-    task: TaskSpec, spec: ContainerSpec, before: ContainerStatus, sight: PodSight, now_ms: int
+def current_container_status(
+    task: TaskSpec,
+    spec: ContainerSpec,
+    before: ContainerStatus,
+    observed: PodObservation,
+    now_ms: int,
 ) -> ContainerStatus:
     """Return the current status of one container of a task that should be running."""
     status = ContainerStatus()
     status.CopyFrom(before)
-    container = sight.containers.get(spec.name)
+    container = observed.containers.get(spec.name)
     if container is None:
         return status
     status.container_id = container.container_id
     if container.running:
-        _while_it_runs(status, spec, container, sight, now_ms)
-    elif container.exit is not None and _is_news(before, container):
-        _at_its_end(status, task, container, container.exit, now_ms)
+        _update_running(status, spec, container, observed, now_ms)
+    elif container.exit is not None and _is_new_exit(before, container):
+        _update_exited(status, task, container, container.exit, now_ms)
     return status
 
 
 def is_done(task: TaskSpec, status: ContainerStatus) -> bool:
     """Return whether the container has exited and will not be restarted."""
-    return status.state == CONTAINER_STATE_ENDED and not is_restarted(task, status)
+    return status.state == CONTAINER_STATE_ENDED and not should_restart_container(task, status)
 
 
 def has_failed(task: TaskSpec, status: ContainerStatus) -> bool:
@@ -78,16 +87,16 @@ def has_failed(task: TaskSpec, status: ContainerStatus) -> bool:
     return is_done(task, status) and bool(status.exit_code or status.killed_because)
 
 
-def _is_news(before: ContainerStatus, container: Container) -> bool:
+def _is_new_exit(before: ContainerStatus, container: Container) -> bool:
     """Return whether this exit has not been processed yet."""
     return before.run_id != container.run_id or before.state == CONTAINER_STATE_RUNNING
 
 
-def _while_it_runs(
+def _update_running(
     status: ContainerStatus,
     spec: ContainerSpec,
     container: Container,
-    sight: PodSight,
+    observed: PodObservation,
     now_ms: int,
 ) -> None:
     if status.run_id != container.run_id:
@@ -97,45 +106,45 @@ def _while_it_runs(
         status.killed_because = ""
     status.state = CONTAINER_STATE_RUNNING
     status.back_off_until_ms = 0
-    hook = sight.hooks.get(spec.name)
+    hook = observed.hooks.get(spec.name)
     if hook is not None and hook.run_id == container.run_id:
-        status.post_started = not hook.failed
-    startup, readiness, liveness = (sight.probe(spec.name, kind, container.run_id) for kind in Kind)
+        status.post_started = not hook.error
+    startup, readiness, liveness = (
+        observed.probe(spec.name, kind, container.run_id) for kind in ProbeKind
+    )
     has_hook = spec.HasField("post_start")
     if not status.started:
         status.started = (
             (status.post_started or not has_hook)
             and container.healthy is not False
-            and (probe_of(spec, Kind.STARTUP) is None or startup.verdict is True)
+            and (probe_of(spec, ProbeKind.STARTUP) is None or startup.passing is True)
         )
-    passes = readiness.verdict
-    if probe_of(spec, Kind.READINESS) is None:
+    passes = readiness.passing
+    if probe_of(spec, ProbeKind.READINESS) is None:
         passes = True
     elif passes is None:
         passes = status.ready
     status.ready = status.started and passes and container.healthy is not False
-    status.killed_because = status.killed_because or _why_it_must_end(
+    status.killed_because = status.killed_because or _kill_reason(
         container, hook, startup, liveness
     )
-    status.message = status.killed_because or _what_it_suffers_from(status, container, readiness)
+    status.message = status.killed_because or _unready_reason(status, container, readiness)
 
 
-def _why_it_must_end(
+def _kill_reason(
     container: Container, hook: HookResult | None, startup: ProbeState, liveness: ProbeState
 ) -> str:
-    if hook is not None and hook.run_id == container.run_id and hook.failed:
-        return f"post-start hook failed: {hook.failed}"
-    for name, state in ((Kind.STARTUP, startup), (Kind.LIVENESS, liveness)):
-        if state.verdict is False:
-            return f"{name} probe failed: {state.why}"
-    return container.why_unhealthy
+    if hook is not None and hook.run_id == container.run_id and hook.error:
+        return f"post-start hook failed: {hook.error}"
+    for name, state in ((ProbeKind.STARTUP, startup), (ProbeKind.LIVENESS, liveness)):
+        if state.passing is False:
+            return f"{name} probe failed: {state.error}"
+    return container.unhealthy_reason
 
 
-def _what_it_suffers_from(
-    status: ContainerStatus, container: Container, readiness: ProbeState
-) -> str:
-    if readiness.verdict is False:
-        return f"readiness probe failed: {readiness.why}"
+def _unready_reason(status: ContainerStatus, container: Container, readiness: ProbeState) -> str:
+    if readiness.passing is False:
+        return f"readiness probe failed: {readiness.error}"
     if not status.started:
         return "starting"
     if container.healthy is False:
@@ -143,7 +152,7 @@ def _what_it_suffers_from(
     return "" if status.ready else "readiness probe has not passed yet"
 
 
-def _at_its_end(
+def _update_exited(
     status: ContainerStatus, task: TaskSpec, container: Container, ended: Exit, now_ms: int
 ) -> None:
     ran_ms = now_ms - status.started_at_ms if status.run_id == container.run_id else 0
@@ -153,12 +162,12 @@ def _at_its_end(
     status.run_id = container.run_id
     status.state = CONTAINER_STATE_ENDED
     status.started = status.ready = False
-    status.exited, status.exit_code = True, _code(ended)
-    status.message = status.killed_because or how_it_ended(ended)
+    status.exited, status.exit_code = True, _exit_code(ended)
+    status.message = status.killed_because or describe_exit(ended)
     status.back_off_until_ms = 0
-    if ran_ms >= GOOD_RUN_S * 1000:
+    if ran_ms >= BACK_OFF_RESET_S * 1000:
         status.failures = 0
-    if not is_restarted(task, status):
+    if not should_restart_container(task, status):
         return
     delay_s = back_off_s(status.failures)
     status.failures += 1
@@ -170,7 +179,7 @@ def _at_its_end(
         )
 
 
-def _code(ended: Exit) -> int:
+def _exit_code(ended: Exit) -> int:
     """Return the exit code, which is never 0 after an error or an OOM kill."""
     return ended.code or (1 if ended.oom_killed or ended.error else 0)
 
@@ -187,11 +196,11 @@ def count_restart(status: ContainerStatus) -> ContainerStatus:
 
 def is_restart_due(task: TaskSpec, status: ContainerStatus, now_ms: int) -> bool:
     """Return whether the container has exited, restarts in place, and its back-off has expired."""
-    ended = status.state == CONTAINER_STATE_ENDED and is_restarted(task, status)
-    return ended and now_ms >= until_ms(status, now_ms)
+    ended = status.state == CONTAINER_STATE_ENDED and should_restart_container(task, status)
+    return ended and now_ms >= back_off_deadline_ms(status, now_ms)
 
 
-def until_ms(status: ContainerStatus, now_ms: int) -> int:
+def back_off_deadline_ms(status: ContainerStatus, now_ms: int) -> int:
     """Return when the back-off expires.
 
     Returns `now_ms` if the stored deadline is too far ahead, because the managers' clock was set

@@ -14,11 +14,11 @@ from swarmpy.pb.types_pb2 import Probe
 
 PERIOD_S = 10.0
 TIMEOUT_S = 1.0
-SUCCESSES = 1
-FAILURES = 3
+SUCCESS_THRESHOLD = 1
+FAILURE_THRESHOLD = 3
 
 
-class Kind(StrEnum):
+class ProbeKind(StrEnum):
     """The purpose of a probe."""
 
     STARTUP = "startup"
@@ -26,7 +26,7 @@ class Kind(StrEnum):
     LIVENESS = "liveness"
 
 
-ProbeKey: TypeAlias = tuple[str, Kind]
+ProbeKey: TypeAlias = tuple[str, ProbeKind]
 """A container name and a probe kind."""
 
 
@@ -41,24 +41,24 @@ class ProbeState:
     """Consecutive failures."""
     last_attempt_ms: int | None = None
     """When the last attempt ended."""
-    verdict: bool | None = None
+    passing: bool | None = None
     """Whether the probe passes; None until a threshold is reached."""
-    why: str = ""
+    error: str = ""
     """The error of the attempt that reached the failure threshold."""
 
-    def after(self, probe: Probe, *, passed: bool, why: str, now_ms: int) -> ProbeState:
+    def after(self, probe: Probe, *, passed: bool, error: str, now_ms: int) -> ProbeState:
         """Return the state after one more attempt."""
         if passed:
             passes = self.passes + 1
-            found = replace(self, passes=passes, failures=0, last_attempt_ms=now_ms)
-            if passes >= (probe.success_threshold or SUCCESSES):
-                return replace(found, verdict=True, why="")
-            return found
+            state = replace(self, passes=passes, failures=0, last_attempt_ms=now_ms)
+            if passes >= (probe.success_threshold or SUCCESS_THRESHOLD):
+                return replace(state, passing=True, error="")
+            return state
         failures = self.failures + 1
-        found = replace(self, passes=0, failures=failures, last_attempt_ms=now_ms)
-        if failures >= (probe.failure_threshold or FAILURES) and self.verdict is not False:
-            return replace(found, verdict=False, why=why)
-        return found
+        state = replace(self, passes=0, failures=failures, last_attempt_ms=now_ms)
+        if failures >= (probe.failure_threshold or FAILURE_THRESHOLD) and self.passing is not False:
+            return replace(state, passing=False, error=error)
+        return state
 
     def due_ms(self, probe: Probe, started_ms: int, now_ms: int) -> int:
         """Return when the next attempt is due, for a run that started at `started_ms`.
@@ -73,7 +73,7 @@ class ProbeState:
         return max(first_ms, self.last_attempt_ms + round((probe.period_s or PERIOD_S) * 1000))
 
 
-def probe_of(container: ContainerSpec, kind: Kind) -> Probe | None:
+def probe_of(container: ContainerSpec, kind: ProbeKind) -> Probe | None:
     """Return a container's probe of the given kind, or None."""
     field = f"{kind}_probe"
     if not container.HasField(field):  # type: ignore[arg-type]  # a valid field name

@@ -8,7 +8,13 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.core.auth.pod_security import volume_violations
-from swarmpy.core.container.template import check_template, expand, expand_all, is_template, render
+from swarmpy.core.container.template import (
+    check_template,
+    expand_environment,
+    expand_variables,
+    is_template,
+    render,
+)
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.pod import all_containers
 from swarmpy.errors import InvalidInput, TaskRefused
@@ -16,14 +22,14 @@ from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, EnvironmentSource, SecretSpec
 from swarmpy.pb.types_pb2 import FileReference
 
-MODE = 0o444
+DEFAULT_MODE = 0o444
 
-Find: TypeAlias = Callable[[str, FileReference], ConfigSpec | SecretSpec | None]
+FindSpec: TypeAlias = Callable[[str, FileReference], ConfigSpec | SecretSpec | None]
 """Resolves a reference to its current spec. The first argument is "config" or "secret"."""
 
 
 @dataclass(frozen=True, slots=True)
-class ShownFile:
+class ProjectedFile:
     """One file in a container."""
 
     target: str
@@ -38,7 +44,9 @@ class ShownFile:
     secret: bool = False
 
 
-def shown_files(container: ContainerSpec, find: Find, values: Mapping[str, str]) -> list[ShownFile]:
+def projected_files(
+    container: ContainerSpec, find: FindSpec, values: Mapping[str, str]
+) -> list[ProjectedFile]:
     """Return all files of an expanded container. `values` is the task's template context.
 
     Raises:
@@ -53,7 +61,7 @@ def shown_files(container: ContainerSpec, find: Find, values: Mapping[str, str])
     ]
 
 
-def expanded(task: Task, find: Find, values: Mapping[str, str]) -> Task:
+def expand_task(task: Task, find: FindSpec, values: Mapping[str, str]) -> Task:
     """Return a copy of the task with all references and templates expanded.
 
     This adds the variables from configs and secrets, renders the templates in the environment,
@@ -65,19 +73,19 @@ def expanded(task: Task, find: Find, values: Mapping[str, str]) -> Task:
     copy = Task()
     copy.CopyFrom(task)
     for container in all_containers(copy.spec):
-        given = dict(container.environment)
+        explicit = dict(container.environment)
         for source in container.environment_from:
             for name, value in _variables(source, find):
-                if name not in given:
+                if name not in explicit:
                     container.environment[name] = value
-        for name, value in given.items():
-            container.environment[name] = _filled(f"environment {name}", value, values)
+        for name, value in explicit.items():
+            container.environment[name] = _render_field(f"environment {name}", value, values)
         if container.expands:
             _expand(container, task.environment)
-        container.hostname = _filled("hostname", container.hostname, values)
+        container.hostname = _render_field("hostname", container.hostname, values)
         for mount in container.mounts:
-            mount.source = _filled("mount source", mount.source, values)
-            mount.target = _filled("mount target", mount.target, values)
+            mount.source = _render_field("mount source", mount.source, values)
+            mount.target = _render_field("mount target", mount.target, values)
     return copy
 
 
@@ -93,7 +101,9 @@ def expand_volume(volume: Volume, task: Task, values: Mapping[str, str]) -> Volu
     for kind, pairs in (("label", copy.spec.labels), ("option", copy.spec.options)):
         for key, text in dict(pairs).items():
             if _is_valid_template(text):
-                pairs[key] = _filled(f"{kind} {key} of volume {volume.spec.name}", text, values)
+                pairs[key] = _render_field(
+                    f"{kind} {key} of volume {volume.spec.name}", text, values
+                )
     if task.pod_security and copy.spec.options != volume.spec.options:
         for violation in volume_violations(copy.spec, task.pod_security):
             raise TaskRefused(f'violates PodSecurity "{task.pod_security}:latest": {violation}')
@@ -110,12 +120,12 @@ def _is_valid_template(text: str) -> bool:
     return is_template(text)
 
 
-def _expand(container: ContainerSpec, given: Mapping[str, str]) -> None:
+def _expand(container: ContainerSpec, task_environment: Mapping[str, str]) -> None:
     """Expand $(NAME) references, including those to task-level variables."""
-    environment = expand_all({**given, **container.environment})
+    environment = expand_environment({**task_environment, **container.environment})
     container.environment.update(environment)
-    for words in (container.command, container.args):
-        words[:] = [expand(word, environment) for word in words]
+    for argv in (container.command, container.args):
+        argv[:] = [expand_variables(argument, environment) for argument in argv]
 
 
 def uses_templates(task: Task) -> bool:
@@ -136,10 +146,10 @@ def _files(
     kind: str,
     reference: FileReference,
     container: ContainerSpec,
-    find: Find,
+    find: FindSpec,
     values: Mapping[str, str],
-) -> Iterator[ShownFile]:
-    spec = _found(kind, reference, find)
+) -> Iterator[ProjectedFile]:
+    spec = _require(kind, reference, find)
     parts = _parts(kind, reference, spec)
     is_directory = not reference.key and "" not in parts
     directory = reference.target if is_directory else ""
@@ -148,20 +158,20 @@ def _files(
     for key, data in parts.items():
         target = posixpath.join(reference.target, key) if is_directory else reference.target
         if spec.template:
-            data = _rendered(kind, reference, data, container, find, values)  # noqa: PLW2901
-        yield ShownFile(
+            data = _render_file(kind, reference, data, container, find, values)  # noqa: PLW2901
+        yield ProjectedFile(
             target,
             data,
             reference.uid,
             reference.gid,
-            reference.mode or (0 if reference.no_permissions else MODE),
+            reference.mode or (0 if reference.no_permissions else DEFAULT_MODE),
             directory,
             is_live(reference),
             kind == "secret",
         )
 
 
-def _found(kind: str, reference: FileReference, find: Find) -> ConfigSpec | SecretSpec:
+def _require(kind: str, reference: FileReference, find: FindSpec) -> ConfigSpec | SecretSpec:
     spec = find(kind, reference)
     if spec is None:
         raise TaskRefused(f"{kind} {reference.name!r} was not sent to the node with the task")
@@ -179,12 +189,12 @@ def _parts(
     return {reference.key: spec.entries[reference.key]}
 
 
-def _variables(source: EnvironmentSource, find: Find) -> Iterator[tuple[str, str]]:
+def _variables(source: EnvironmentSource, find: FindSpec) -> Iterator[tuple[str, str]]:
     """Yield (name, value) of the variables of one source."""
     kind = source.WhichOneof("source") or "config"
     reference = source.config if kind == "config" else source.secret
     try:
-        parts = _parts(kind, reference, _found(kind, reference, find))
+        parts = _parts(kind, reference, _require(kind, reference, find))
     except TaskRefused:
         if source.optional:
             return
@@ -197,15 +207,15 @@ def _variables(source: EnvironmentSource, find: Find) -> Iterator[tuple[str, str
         )
     for key, data in parts.items():
         name = source.variable or source.prefix + (key or reference.name)
-        yield name, _text(f"variable {name}", data)
+        yield name, _decode(f"variable {name}", data)
 
 
-def _rendered(
+def _render_file(
     kind: str,
     reference: FileReference,
     data: bytes,
     container: ContainerSpec,
-    find: Find,
+    find: FindSpec,
     values: Mapping[str, str],
 ) -> bytes:
     """Render a templated file. It can read only its container's variables, configs and secrets."""
@@ -214,42 +224,42 @@ def _rendered(
         references = container.configs if of_kind == "config" else container.secrets
         for one in references:
             if name in {one.name, one.target, posixpath.basename(one.target)}:
-                parts = _parts(of_kind, one, _found(of_kind, one, find))
+                parts = _parts(of_kind, one, _require(of_kind, one, find))
                 if len(parts) == 1:
-                    return _text(f"{of_kind} {name!r}", next(iter(parts.values())))
+                    return _decode(f"{of_kind} {name!r}", next(iter(parts.values())))
         raise TaskRefused(
             f"{kind} {reference.name!r} uses {{{{{of_kind} {name!r}}}}}, "
             f"but the container has no single-file {of_kind} with that name"
         )
 
-    what = f"{kind} {reference.name!r}"
+    subject = f"{kind} {reference.name!r}"
     functions = {
         "env": lambda name: container.environment.get(name, ""),
         "config": lambda name: other("config", name),
         "secret": lambda name: other("secret", name),
     }
     try:
-        return render(_text(what, data), values, functions).encode()
-    except InvalidInput as wrong:
-        raise TaskRefused(f"{what} {wrong.message}", remedy=wrong.remedy) from wrong
+        return render(_decode(subject, data), values, functions).encode()
+    except InvalidInput as error:
+        raise TaskRefused(f"{subject} {error.message}", remedy=error.remedy) from error
 
 
-def _filled(what: str, text: str, values: Mapping[str, str]) -> str:
+def _render_field(subject: str, text: str, values: Mapping[str, str]) -> str:
     if not is_template(text):
         return text
     try:
         return render(text, values, {})
-    except InvalidInput as wrong:
-        raise TaskRefused(f"{what} {wrong.message}", remedy=wrong.remedy) from wrong
+    except InvalidInput as error:
+        raise TaskRefused(f"{subject} {error.message}", remedy=error.remedy) from error
 
 
-def _text(what: str, data: bytes) -> str:
+def _decode(subject: str, data: bytes) -> str:
     try:
         text = data.decode()
-    except UnicodeDecodeError as wrong:
+    except UnicodeDecodeError as error:
         raise TaskRefused(
-            f"{what} is not valid UTF-8: {wrong.reason} at byte {wrong.start}"
-        ) from wrong
+            f"{subject} is not valid UTF-8: {error.reason} at byte {error.start}"
+        ) from error
     if "\0" in text:
-        raise TaskRefused(f"{what} contains a NUL byte")
+        raise TaskRefused(f"{subject} contains a NUL byte")
     return text

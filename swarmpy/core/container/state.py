@@ -50,7 +50,7 @@ class Container:
     """The grace period it was created with; 0 if the runtime has no record of it."""
 
     @property
-    def why_unhealthy(self) -> str:
+    def unhealthy_reason(self) -> str:
         """The status message for an unhealthy container; "" for any other."""
         if not self.unhealthy:
             return ""

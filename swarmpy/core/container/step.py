@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from swarmpy.core.container.mount_conflicts import persistent_sources
-from swarmpy.core.container.pod_container import PodSight
-from swarmpy.core.container.probe import Kind
+from swarmpy.core.container.pod_container import PodObservation
+from swarmpy.core.container.probe import ProbeKind
 from swarmpy.core.container.state import Container
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec
@@ -18,7 +18,7 @@ DRAIN_MAX_S = 2.0
 """The longest that a stopping task waits for nodes to remove it from their routes and for requests
 in flight to finish.
 """
-UNDER_WAY_S = 0.5
+IN_FLIGHT_S = 0.5
 """Additional time for requests that have already arrived; many programs drop them on stop."""
 RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
@@ -38,7 +38,7 @@ class MountCheck:
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class ObservedState:
     """A node's local knowledge of one of its tasks."""
 
     status: TaskStatus
@@ -61,7 +61,7 @@ class Seen:
     """When the task had been removed from the routes of all nodes."""
     mount_check: MountCheck | None = None
     """The latest one; None before the first."""
-    pod: PodSight = field(default_factory=PodSight)
+    pod: PodObservation = field(default_factory=PodObservation)
     """The state of a pod's containers. For a pod, `container` is None."""
 
 
@@ -96,7 +96,7 @@ class Stop:
     """Send the stop signal, and kill the container after the grace period."""
 
     grace_s: float
-    because: str = ""
+    reason: str = ""
     """The reason, if this node decided to stop the task."""
     container: str = ""
     """As in `Start`. The container's pre-stop hook runs first, within the grace period."""
@@ -118,11 +118,11 @@ class PostStart:
 
 
 @dataclass(frozen=True, slots=True)
-class AskProbe:
+class RunProbe:
     """Run one probe attempt on a container of a pod."""
 
     container: str
-    kind: Kind
+    kind: ProbeKind
     run_id: str
 
 
@@ -146,17 +146,17 @@ class Wait:
 
 
 @dataclass(frozen=True, slots=True)
-class Nothing:
+class Idle:
     """Wait until the assignment changes."""
 
 
-PodStep: TypeAlias = Start | Stop | Restart | PostStart | AskProbe
+PodStep: TypeAlias = Start | Stop | Restart | PostStart | RunProbe
 """Steps that act on one container of a pod, concurrently with steps for the others."""
 Step: TypeAlias = (
-    Prepare | Start | AwaitExit | Stop | Remove | Report | Wait | Nothing
-    | Restart | PostStart | AskProbe | CheckMounts
+    Prepare | Start | AwaitExit | Stop | Remove | Report | Wait | Idle
+    | Restart | PostStart | RunProbe | CheckMounts
 )  # fmt: skip
-ASKED_OF_THE_ENGINE = (Prepare, CheckMounts, Start, Stop, Remove, Restart)
+ENGINE_STEPS = (Prepare, CheckMounts, Start, Stop, Remove, Restart)
 
 
 def retry_delay_s(failures: int) -> float:
@@ -164,41 +164,41 @@ def retry_delay_s(failures: int) -> float:
     return min(RETRY_MAX_S, RETRY_MIN_S * 2.0 ** min(failures - 1, 10))
 
 
-def wanted_stopped(task: Task) -> bool:
+def should_stop(task: Task) -> bool:
     """Return whether the task's desired state requires it to stop."""
     return task.desired_state > TASK_STATE_COMPLETE
 
 
-def grace_of(container: ContainerSpec) -> float:
+def stop_grace_period_s(container: ContainerSpec) -> float:
     """Return a container's stop grace period in seconds."""
     return container.stop_grace_s or (0.0 if container.no_stop_grace else DEFAULT_GRACE_S)
 
 
-def wait_for_mounts(task: Task, seen: Seen, now_ms: int) -> Step | None:
+def wait_for_mounts(task: Task, observed: ObservedState, now_ms: int) -> Step | None:
     """Return the step of a task that is due to start and may share its data with an earlier
     container; None when it may start.
     """
-    check = seen.mount_check
+    check = observed.mount_check
     if check is None:
         return CheckMounts() if persistent_sources(task.spec) else None
     if not check.wait_reason:
         return None
-    if seen.status.message != check.wait_reason:
+    if observed.status.message != check.wait_reason:
         status = TaskStatus()
-        status.CopyFrom(seen.status)
+        status.CopyFrom(observed.status)
         status.message = check.wait_reason
         return Report(status)
     next_ms = check.at_ms + int(MOUNT_CHECK_S * 1000)
     return Wait(next_ms) if check.at_ms <= now_ms < next_ms else CheckMounts()
 
 
-def drained_ms(task: Task, seen: Seen, now_ms: int) -> int:
+def drain_deadline_ms(task: Task, observed: ObservedState, now_ms: int) -> int:
     """Return the latest time until which a stopping task keeps running to drain its traffic."""
-    is_reached = task.ports or task.addresses or seen.status.ports
-    if seen.status.state != TASK_STATE_RUNNING or not is_reached:
+    receives_traffic = task.ports or task.addresses or observed.status.ports
+    if observed.status.state != TASK_STATE_RUNNING or not receives_traffic:
         return now_ms
-    since_ms = now_ms if seen.stop_since_ms is None else seen.stop_since_ms
+    since_ms = now_ms if observed.stop_since_ms is None else observed.stop_since_ms
     until_ms = since_ms + int((task.drain_s or DRAIN_MAX_S) * 1000)
-    if seen.unrouted_at_ms is None or task.drain_s:
+    if observed.unrouted_at_ms is None or task.drain_s:
         return until_ms
-    return min(until_ms, seen.unrouted_at_ms + (int(UNDER_WAY_S * 1000) if task.ports else 0))
+    return min(until_ms, observed.unrouted_at_ms + (int(IN_FLIGHT_S * 1000) if task.ports else 0))

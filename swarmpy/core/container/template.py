@@ -30,7 +30,7 @@ from swarmpy.pb.objects_pb2 import NodeDescription, Task
 _REFERENCE = re.compile(r"\$(\$\(|\(([^()]+)\))")
 
 
-def expand(text: str, environment: Mapping[str, str]) -> str:
+def expand_variables(text: str, environment: Mapping[str, str]) -> str:
     """Replace each $(NAME) that `environment` defines with its value."""
 
     def value(found: re.Match[str]) -> str:
@@ -41,7 +41,7 @@ def expand(text: str, environment: Mapping[str, str]) -> str:
     return _REFERENCE.sub(value, text) if "$" in text else text
 
 
-def expand_all(environment: Mapping[str, str]) -> dict[str, str]:
+def expand_environment(environment: Mapping[str, str]) -> dict[str, str]:
     """Expand the references between the variables. Circular references are left unexpanded."""
     done: dict[str, str] = {}
 
@@ -53,7 +53,7 @@ def expand_all(environment: Mapping[str, str]) -> dict[str, str]:
                 for _, other in _REFERENCE.findall(text)
                 if other in environment and other not in above and other != name
             }
-            done[name] = expand(text, inner)
+            done[name] = expand_variables(text, inner)
         return done[name]
 
     return {name: resolve(name, ()) for name in environment}

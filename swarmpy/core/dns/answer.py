@@ -15,25 +15,25 @@ from dataclasses import replace
 
 from swarmpy.core.dns.query import (
     SVC,
-    Meaning,
-    address_in,
+    ResolvedName,
     address_of,
     addresses_of,
-    canonical,
+    canonical_name,
     is_reverse,
-    meaning,
+    parse_reverse_name,
+    resolve_name,
 )
 from swarmpy.core.dns.records import (
-    NO_SUCH_NAME,
+    NXDOMAIN,
     AddressRecord,
     Answer,
-    Asker,
+    ClientScope,
     PointerRecord,
     ServiceRecord,
 )
-from swarmpy.core.dns.zone import Book, shared
-from swarmpy.core.model.protocol import protocol_word
-from swarmpy.core.network.endpoints import replaced
+from swarmpy.core.dns.zone import Zone, shared_networks
+from swarmpy.core.model.protocol import format_protocol
+from swarmpy.core.network.endpoints import copy_with
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork, VirtualPort
 from swarmpy.pb.types_pb2 import PortConfig
 
@@ -48,7 +48,7 @@ def same_engine(node_id: str, address: str, hosts: Mapping[str, str]) -> set[str
     return {node_id, *(key for key, host in hosts.items() if _is_loopback(host))}
 
 
-def leads_to_other_ports(service: ServiceEndpoints) -> bool:
+def remaps_ports(service: ServiceEndpoints) -> bool:
     """Return whether any port of a load balancer maps to a different target port.
 
     A client that connected directly to the tasks would then use the wrong port.
@@ -56,10 +56,10 @@ def leads_to_other_ports(service: ServiceEndpoints) -> bool:
     return any(to != port.port for port in service.balancer.ports for to in port.targets.values())
 
 
-def within_reach(
+def reachable_services(
     services: Iterable[ServiceEndpoints],
-    spanning: Collection[str],
-    here: Collection[str],
+    multi_node: Collection[str],
+    local_nodes: Collection[str],
     *,
     with_virtual: bool,
 ) -> Iterator[ServiceEndpoints]:
@@ -69,15 +69,15 @@ def within_reach(
     reachable. `with_virtual` is False if this node does not serve VIPs.
     """
     for service in services:
-        local = {network.network_id for network in service.networks} - set(spanning)
+        local = {network.network_id for network in service.networks} - set(multi_node)
         if not local and with_virtual:
             yield service
             continue
-        yield replaced(
+        yield copy_with(
             service,
             networks=[_network(network, with_virtual=with_virtual) for network in service.networks],
             members=[
-                member if member.node_id in here else _far(member, local)
+                member if member.node_id in local_nodes else _without_local_addresses(member, local)
                 for member in service.members
             ],
         )
@@ -89,7 +89,7 @@ def _network(network: ServiceNetwork, *, with_virtual: bool) -> ServiceNetwork:
     return ServiceNetwork(network_id=network.network_id, aliases=network.aliases)
 
 
-def _far(member: ServiceMember, local: Collection[str]) -> ServiceMember:
+def _without_local_addresses(member: ServiceMember, local: Collection[str]) -> ServiceMember:
     return ServiceMember(
         task_id=member.task_id,
         node_id=member.node_id,
@@ -109,121 +109,134 @@ NAME_MAX = 255
 """Maximum length of a name, in characters. Source: RFC 1035, 2.3.4."""
 
 
-def answer(book: Book, asker: Asker, name: str, kind: str) -> Answer | None:
+def answer(zone: Zone, scope: ClientScope, name: str, record_type: str) -> Answer | None:
     """Return the answer for a client, or None if the query must be forwarded upstream.
 
     `name` has no trailing dot. `record_type` is "A", "AAAA", "PTR", "SRV" or any other type.
     """
     name = name.lower()
     if len(name) > NAME_MAX:
-        return NO_SUCH_NAME
+        return NXDOMAIN
     if is_reverse(name):
-        return _reverse(book, asker, name, kind)
-    found = _port(book, asker, name, kind) if name.startswith("_") else None
-    if found is None and (what := meaning(book, name, asker)) is not None:
-        found = _elsewhere(book, asker, what, kind) or _addresses(book, what, asker, kind)
-    if found is None and _is_ours(book, name):
-        return NO_SUCH_NAME
+        return _ptr_answer(zone, scope, name, record_type)
+    found = _srv_answer(zone, scope, name, record_type) if name.startswith("_") else None
+    if found is None and (resolved := resolve_name(zone, name, scope)) is not None:
+        found = _external_name_answer(zone, scope, resolved, record_type) or _address_answer(
+            zone, resolved, scope, record_type
+        )
+    if found is None and _is_cluster_name(zone, name):
+        return NXDOMAIN
     return found
 
 
-def _is_ours(book: Book, name: str) -> bool:
+def _is_cluster_name(zone: Zone, name: str) -> bool:
     """Return whether the name is in the cluster domain. Such queries never leave the node."""
-    return name == book.domain or name.endswith((f".{book.domain}", SVC))
+    return name == zone.domain or name.endswith((f".{zone.domain}", SVC))
 
 
-def _elsewhere(book: Book, asker: Asker, what: Meaning, kind: str) -> Answer | None:
+def _external_name_answer(
+    zone: Zone, scope: ClientScope, resolved: ResolvedName, record_type: str
+) -> Answer | None:
     """Answer for a service with an external name, which may itself be a name in the cluster."""
     name = next(
-        (service.external_name for service in what.services if service.external_name), ""
+        (service.external_name for service in resolved.services if service.external_name), ""
     ).strip(".")
     if not name:
         return None
-    known = meaning(book, name.lower(), asker)
-    if known is not None and not any(service.external_name for service in known.services):
-        return _addresses(book, known, asker, kind)
-    return Answer(instead=name)
+    target = resolve_name(zone, name.lower(), scope)
+    if target is not None and not any(service.external_name for service in target.services):
+        return _address_answer(zone, target, scope, record_type)
+    return Answer(cname=name)
 
 
-def _addresses(book: Book, what: Meaning, asker: Asker, kind: str) -> Answer:
-    match kind:
+def _address_answer(
+    zone: Zone, resolved: ResolvedName, scope: ClientScope, record_type: str
+) -> Answer:
+    match record_type:
         case "A":
-            found = addresses_of(what, asker)
+            found = addresses_of(resolved, scope)
         case "AAAA":
-            ipv4 = addresses_of(_tasks_alone(what), asker)
-            found = [ipv6 for address in ipv4 if (ipv6 := book.dual_stack.ipv6(address))]
+            ipv4 = addresses_of(_tasks_only(resolved), scope)
+            found = [ipv6 for address in ipv4 if (ipv6 := zone.dual_stack.ipv6(address))]
         case _:
             found = []
     return Answer(tuple(map(AddressRecord, found)))
 
 
-def _tasks_alone(what: Meaning) -> Meaning:
+def _tasks_only(resolved: ResolvedName) -> ResolvedName:
     """Resolve services to their tasks instead of their VIPs, which are IPv4 only.
 
     Load balancers with their own ports are omitted, because the tasks' ports may differ.
     """
-    direct = tuple(service for service in what.services if not service.balancer.ports)
-    return replace(what, services=direct, each=True)
+    direct = tuple(service for service in resolved.services if not service.balancer.ports)
+    return replace(resolved, services=direct, all_tasks=True)
 
 
-def _port(book: Book, asker: Asker, name: str, kind: str) -> Answer | None:
+def _srv_answer(zone: Zone, scope: ClientScope, name: str, record_type: str) -> Answer | None:
     """Answer a query for `_port._protocol.SERVICE`. The port is given by name or by number."""
     port, _, rest = name[1:].partition("._")
     protocol, _, service_name = rest.partition(".")
-    what = meaning(book, service_name, asker) if service_name else None
-    if what is None or not what.services:
+    resolved = resolve_name(zone, service_name, scope) if service_name else None
+    if resolved is None or not resolved.services:
         return None
     records: list[ServiceRecord] = []
-    further: list[tuple[str, AddressRecord]] = []
+    additional: list[tuple[str, AddressRecord]] = []
     exists = False
-    for service in what.services:
-        for number in _ports(service, port, protocol, asker):
+    for service in resolved.services:
+        for number in _ports(service, port, protocol, scope):
             exists = True
-            for target, address in _targets(book, service, asker):
+            for target, address in _targets(zone, service, scope):
                 records.append(ServiceRecord(number, target))
-                further.append((target, AddressRecord(address)))
+                additional.append((target, AddressRecord(address)))
     if not exists:
-        return NO_SUCH_NAME
-    if kind != "SRV":
+        return NXDOMAIN
+    if record_type != "SRV":
         return Answer()
-    return Answer(tuple(dict.fromkeys(records)), further=tuple(dict.fromkeys(further)))
+    return Answer(tuple(dict.fromkeys(records)), additional=tuple(dict.fromkeys(additional)))
 
 
-def _ports(service: ServiceEndpoints, port: str, protocol: str, asker: Asker) -> Iterator[int]:
+def _ports(
+    service: ServiceEndpoints, port: str, protocol: str, scope: ClientScope
+) -> Iterator[int]:
     """Yield the matching port numbers: a load balancer's own if it has a VIP, else the tasks'."""
     if not service.HasField("balancer"):
         for frontend in service.frontends:
-            if _is_meant(frontend.port, frontend.port.target, port, protocol):
+            if _matches_port(frontend.port, frontend.port.target, port, protocol):
                 yield frontend.port.target
         return
-    has_address = any(network.virtual_address for network in shared(service, asker))
+    has_vip = any(network.virtual_address for network in shared_networks(service, scope))
     for entry in service.balancer.ports:
-        if _is_meant(entry, entry.port, port, protocol):
-            yield entry.port if has_address else min(entry.targets.values(), default=entry.port)
+        if _matches_port(entry, entry.port, port, protocol):
+            yield entry.port if has_vip else min(entry.targets.values(), default=entry.port)
 
 
-def _is_meant(one: PortConfig | VirtualPort, number: int, port: str, protocol: str) -> bool:
-    return protocol_word(one.protocol) == protocol and port in (one.name.lower(), str(number))
+def _matches_port(config: PortConfig | VirtualPort, number: int, port: str, protocol: str) -> bool:
+    return format_protocol(config.protocol) == protocol and port in (
+        config.name.lower(),
+        str(number),
+    )
 
 
-def _targets(book: Book, service: ServiceEndpoints, asker: Asker) -> Iterator[tuple[str, str]]:
+def _targets(
+    zone: Zone, service: ServiceEndpoints, scope: ClientScope
+) -> Iterator[tuple[str, str]]:
     """Yield (FQDN, address) for the service's VIP, or for each of its tasks if it has no VIP."""
-    members = {address_of(member, asker): member for member in service.members}
-    for address in addresses_of(Meaning(services=(service,)), asker):
-        yield canonical(book, service, members.get(address), address), address
+    members = {address_of(member, scope): member for member in service.members}
+    for address in addresses_of(ResolvedName(services=(service,)), scope):
+        yield canonical_name(zone, service, members.get(address), address), address
 
 
-def _reverse(book: Book, asker: Asker, name: str, kind: str) -> Answer | None:
-    address = address_in(name)
+def _ptr_answer(zone: Zone, scope: ClientScope, name: str, record_type: str) -> Answer | None:
+    address = parse_reverse_name(name)
     if address is None:
         return None
     if ":" in address:
-        address = book.dual_stack.ipv4(address) or address
-    owner = book.owner(address)
-    if owner is None or owner.network_id not in asker.networks:
-        inside = (book.subnets.get(key) for key in asker.networks)
-        known = ipaddress.ip_address(address)
-        return NO_SUCH_NAME if any(known in subnet for subnet in inside if subnet) else None
-    if kind != "PTR":
+        address = zone.dual_stack.ipv4(address) or address
+    owner = zone.owner(address)
+    if owner is None or owner.network_id not in scope.networks:
+        subnets = (zone.subnets.get(key) for key in scope.networks)
+        parsed = ipaddress.ip_address(address)
+        return NXDOMAIN if any(parsed in subnet for subnet in subnets if subnet) else None
+    if record_type != "PTR":
         return Answer()
-    return Answer((PointerRecord(canonical(book, owner.service, owner.member, address)),))
+    return Answer((PointerRecord(canonical_name(zone, owner.service, owner.member, address)),))

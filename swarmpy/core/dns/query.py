@@ -18,8 +18,15 @@ import ipaddress
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from swarmpy.core.dns.records import Asker
-from swarmpy.core.dns.zone import Book, namespace, own_names, plain, shared, short_name
+from swarmpy.core.dns.records import ClientScope
+from swarmpy.core.dns.zone import (
+    Zone,
+    bare_address,
+    namespace,
+    shared_networks,
+    short_name,
+    task_names,
+)
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember
 
 V4 = ".in-addr.arpa"
@@ -31,7 +38,7 @@ def is_reverse(name: str) -> bool:
     return name.endswith((V4, V6))
 
 
-def address_in(name: str) -> str | None:
+def parse_reverse_name(name: str) -> str | None:
     """Return the address in a reverse name, or None if it is not a complete address."""
     if name.endswith(V4):
         text = ".".join(reversed(name.removesuffix(V4).split(".")))
@@ -40,7 +47,7 @@ def address_in(name: str) -> str | None:
         if any(len(digit) != 1 for digit in digits):
             return None
         text = "".join(reversed(digits))
-        text = ":".join(text[at : at + 4] for at in range(0, len(text), 4))
+        text = ":".join(text[index : index + 4] for index in range(0, len(text), 4))
     try:
         return str(ipaddress.ip_address(text))
     except ValueError:
@@ -58,57 +65,61 @@ POD = ".pod"
 
 
 @dataclass(frozen=True, slots=True)
-class Meaning:
+class ResolvedName:
     """What a name refers to. With no services and no tasks, it is an empty non-terminal."""
 
     services: tuple[ServiceEndpoints, ...] = ()
-    each: bool = False
+    all_tasks: bool = False
     """Resolve `services` to all their ready tasks, even if they have a VIP."""
     tasks: tuple[tuple[ServiceEndpoints, ServiceMember], ...] = ()
 
 
-def meaning(book: Book, name: str, asker: Asker) -> Meaning | None:
+def resolve_name(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | None:
     """Resolve a lowercase name. Return None if no such name is visible to the client."""
-    domain = f".{book.domain}"
+    domain = f".{zone.domain}"
     if f".{name}".endswith(domain):
-        return _in_domain(book, f".{name}".removesuffix(domain).removeprefix("."), asker)
+        return _in_domain(zone, f".{name}".removesuffix(domain).removeprefix("."), scope)
     if name.endswith(SVC):
-        return _in_namespaces(book, name.removesuffix(SVC), asker)
+        return _in_namespaces(zone, name.removesuffix(SVC), scope)
     return (
-        _of_services(_services(book, name, asker))
-        or _of_tasks(book.tasks_called(name, asker))
-        or _each(_services(book, name.removeprefix(TASKS), asker), is_asked=name.startswith(TASKS))
-        or _one_of(book, name, asker)
+        _of_services(_services(zone, name, scope))
+        or _of_tasks(zone.tasks_named(name, scope))
+        or _all_tasks(
+            _services(zone, name.removeprefix(TASKS), scope), has_prefix=name.startswith(TASKS)
+        )
+        or _task_of_service(zone, name, scope)
     )
 
 
-def addresses_of(what: Meaning, asker: Asker) -> list[str]:
+def addresses_of(resolved: ResolvedName, scope: ClientScope) -> list[str]:
     """Return the distinct addresses of a resolved name on the client's networks."""
     found: list[str] = []
-    for service in what.services:
-        own = next((n.virtual_address for n in shared(service, asker) if n.virtual_address), "")
-        if own and not what.each:
-            found.append(plain(own))
+    for service in resolved.services:
+        vip = next(
+            (n.virtual_address for n in shared_networks(service, scope) if n.virtual_address), ""
+        )
+        if vip and not resolved.all_tasks:
+            found.append(bare_address(vip))
         else:
-            found += (a for member in service.members if (a := address_of(member, asker)))
-    found += (a for _, member in what.tasks if (a := address_of(member, asker)))
+            found += (a for member in service.members if (a := address_of(member, scope)))
+    found += (a for _, member in resolved.tasks if (a := address_of(member, scope)))
     return list(dict.fromkeys(found))
 
 
-def address_of(member: ServiceMember, asker: Asker) -> str:
+def address_of(member: ServiceMember, scope: ClientScope) -> str:
     """Return a task's address on a network that it shares with the client, or "" if none."""
-    on = {address.network_id: address.address for address in member.addresses}
-    return plain(next((on[key] for key in asker.networks if key in on), ""))
+    by_network = {address.network_id: address.address for address in member.addresses}
+    return bare_address(next((by_network[key] for key in scope.networks if key in by_network), ""))
 
 
-def canonical(
-    book: Book, service: ServiceEndpoints, member: ServiceMember | None, address: str
+def canonical_name(
+    zone: Zone, service: ServiceEndpoints, member: ServiceMember | None, address: str
 ) -> str:
     """Return the FQDN of a service, or of one of its tasks."""
-    name = f"{short_name(service)}.{namespace(service)}{SVC}.{book.domain}"
+    name = f"{short_name(service)}.{namespace(service)}{SVC}.{zone.domain}"
     if member is None:
         return name
-    return f"{next(own_names(service, member), dashed(address))}.{name}"
+    return f"{next(task_names(service, member), dashed(address))}.{name}"
 
 
 def dashed(address: str) -> str:
@@ -116,47 +127,47 @@ def dashed(address: str) -> str:
     return address.replace(".", "-").replace(":", "-")
 
 
-def _in_domain(book: Book, name: str, asker: Asker) -> Meaning | None:
+def _in_domain(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | None:
     if name in ("", SVC[1:], POD[1:]):
-        return Meaning()
+        return ResolvedName()
     if name.endswith(SVC):
-        return _in_namespaces(book, name.removesuffix(SVC), asker)
+        return _in_namespaces(zone, name.removesuffix(SVC), scope)
     if name.endswith(POD):
         label, _, stack = name.removesuffix(POD).partition(".")
-        owner = book.owner(label.replace("-", ".")) or book.owner(label.replace("-", ":"))
+        owner = zone.owner(label.replace("-", ".")) or zone.owner(label.replace("-", ":"))
         if owner and owner.member and namespace(owner.service) == stack:
             return _of_tasks(
-                [(owner.service, owner.member)] if shared(owner.service, asker) else []
+                [(owner.service, owner.member)] if shared_networks(owner.service, scope) else []
             )
     return None
 
 
-def _in_namespaces(book: Book, name: str, asker: Asker) -> Meaning | None:
+def _in_namespaces(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | None:
     """Resolve a name that ends with a stack name."""
-    if book.has_namespace(name, asker):
-        return Meaning()
+    if zone.has_namespace(name, scope):
+        return ResolvedName()
     for left, stack in reversed(list(_splits(name))):
-        if services := book.in_namespace(left, stack, asker):
+        if services := zone.in_namespace(left, stack, scope):
             return _of_services(services)
         for label, rest in _splits(left):
-            tasks = _tasks_named(label, book.in_namespace(rest, stack, asker))
+            tasks = _tasks_named(label, zone.in_namespace(rest, stack, scope))
             if tasks:
                 return _of_tasks(tasks)
     return None
 
 
-def _services(book: Book, name: str, asker: Asker) -> list[ServiceEndpoints]:
-    if found := book.called(name, asker):
+def _services(zone: Zone, name: str, scope: ClientScope) -> list[ServiceEndpoints]:
+    if found := zone.services_named(name, scope):
         return found
     for left, stack in reversed(list(_splits(name))):
-        if found := book.in_namespace(left, stack, asker):
+        if found := zone.in_namespace(left, stack, scope):
             return found
     return []
 
 
-def _one_of(book: Book, name: str, asker: Asker) -> Meaning | None:
+def _task_of_service(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | None:
     for label, rest in _splits(name):
-        if tasks := _tasks_named(label, _services(book, rest, asker)):
+        if tasks := _tasks_named(label, _services(zone, rest, scope)):
             return _of_tasks(tasks)
     return None
 
@@ -168,20 +179,20 @@ def _tasks_named(
         (service, member)
         for service in services
         for member in service.members
-        if label in own_names(service, member)
-        or any(label == dashed(plain(address.address)) for address in member.addresses)
+        if label in task_names(service, member)
+        or any(label == dashed(bare_address(address.address)) for address in member.addresses)
     ]
 
 
 def _splits(name: str) -> Iterator[tuple[str, str]]:
     """Yield the parts before and after each dot, from left to right."""
-    at = name.find(".")
-    while at >= 0:
-        yield name[:at], name[at + 1 :]
-        at = name.find(".", at + 1)
+    index = name.find(".")
+    while index >= 0:
+        yield name[:index], name[index + 1 :]
+        index = name.find(".", index + 1)
 
 
-def _nearest(services: Iterable[ServiceEndpoints]) -> tuple[ServiceEndpoints, ...]:
+def _prefer_balancers(services: Iterable[ServiceEndpoints]) -> tuple[ServiceEndpoints, ...]:
     """Return only the standalone load balancers, if there are any.
 
     A service may have the same name as the load balancer in front of it.
@@ -190,16 +201,16 @@ def _nearest(services: Iterable[ServiceEndpoints]) -> tuple[ServiceEndpoints, ..
     return tuple(service for service in found if service.HasField("balancer")) or found
 
 
-def _of_services(services: Iterable[ServiceEndpoints]) -> Meaning | None:
-    found = _nearest(services)
-    return Meaning(services=found) if found else None
+def _of_services(services: Iterable[ServiceEndpoints]) -> ResolvedName | None:
+    found = _prefer_balancers(services)
+    return ResolvedName(services=found) if found else None
 
 
-def _each(services: Iterable[ServiceEndpoints], *, is_asked: bool) -> Meaning | None:
-    found = _nearest(services)
-    return Meaning(services=found, each=True) if found and is_asked else None
+def _all_tasks(services: Iterable[ServiceEndpoints], *, has_prefix: bool) -> ResolvedName | None:
+    found = _prefer_balancers(services)
+    return ResolvedName(services=found, all_tasks=True) if found and has_prefix else None
 
 
-def _of_tasks(tasks: Iterable[tuple[ServiceEndpoints, ServiceMember]]) -> Meaning | None:
+def _of_tasks(tasks: Iterable[tuple[ServiceEndpoints, ServiceMember]]) -> ResolvedName | None:
     found = tuple(tasks)
-    return Meaning(tasks=found) if found else None
+    return ResolvedName(tasks=found) if found else None

@@ -10,7 +10,7 @@ TTL_S = 1
 
 
 @dataclass(frozen=True, slots=True)
-class Asker:
+class ClientScope:
     """Determines which services a container can see, and how its short names are resolved."""
 
     networks: tuple[str, ...]
@@ -51,10 +51,10 @@ class Answer:
     records: tuple[Record, ...] = ()
     """Records of the requested type. Empty if the name exists but has none of that type."""
     exists: bool = True
-    further: tuple[tuple[str, AddressRecord], ...] = ()
+    additional: tuple[tuple[str, AddressRecord], ...] = ()
     """The additional section: addresses of the names in `records`."""
-    instead: str = ""
+    cname: str = ""
     """If set, the name is an alias of this one, which must be resolved upstream."""
 
 
-NO_SUCH_NAME = Answer(exists=False)
+NXDOMAIN = Answer(exists=False)

@@ -10,8 +10,8 @@ from itertools import chain
 from operator import attrgetter, ior
 from typing import NamedTuple, TypeAlias, TypeVar
 
-from swarmpy.core.dns.records import Asker
-from swarmpy.core.model.task import is_ended
+from swarmpy.core.dns.records import ClientScope
+from swarmpy.core.model.task import is_terminated
 from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
@@ -20,7 +20,7 @@ T = TypeVar("T")
 Subnet: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 DOMAIN = "cluster.local"
-IPV4_ALONE = DualStack()
+IPV4_ONLY = DualStack()
 NO_STACK = "default"
 """The namespace of services that belong to no stack."""
 
@@ -34,19 +34,19 @@ class Owner(NamedTuple):
     """None if the address is the service's VIP."""
 
 
-class Page:
+class ServiceEntry:
     """The records of one service. They are computed lazily and shared between zones."""
 
     def __init__(self, service: ServiceEndpoints) -> None:
         self.service = service
         self.order = (service.HasField("balancer"), service.id)
-        self.whole = service.name.lower()
+        self.full_name = service.name.lower()
         self.short = (namespace(service), short_name(service))
         aliases = (alias.lower() for network in service.networks for alias in network.aliases)
-        self.others = {self.short[1], *aliases}
+        self.aliases = {self.short[1], *aliases}
 
     @cached_property
-    def askers(self) -> dict[str, Asker]:
+    def scopes(self) -> dict[str, ClientScope]:
         """Client scopes by task address.
 
         Empty for a load balancer, because its tasks may belong to another stack.
@@ -54,49 +54,55 @@ class Page:
         service = self.service
         members = () if service.HasField("balancer") else service.members
         return {
-            at: who for member in members for at, who in _asking(member.addresses, service.stack)
+            address: scope
+            for member in members
+            for address, scope in _scopes_by_address(member.addresses, service.stack)
         }
 
     @cached_property
-    def own_names(self) -> list[tuple[str, ServiceMember]]:
+    def task_names(self) -> list[tuple[str, ServiceMember]]:
         service = self.service
-        return [(name, member) for member in service.members for name in own_names(service, member)]
+        return [
+            (name, member) for member in service.members for name in task_names(service, member)
+        ]
 
     @cached_property
     def owners(self) -> dict[str, Owner]:
         service = self.service
         return {
-            plain(address.address): Owner(service, address.network_id, member)
+            bare_address(address.address): Owner(service, address.network_id, member)
             for member in service.members
             for address in member.addresses
         } | {
-            plain(network.virtual_address): Owner(service, network.network_id, None)
+            bare_address(network.virtual_address): Owner(service, network.network_id, None)
             for network in service.networks
             if network.virtual_address
         }
 
     @cached_property
-    def samples(self) -> dict[str, str]:
-        return _samples(address for member in self.service.members for address in member.addresses)
+    def sample_addresses(self) -> dict[str, str]:
+        return _sample_addresses(
+            address for member in self.service.members for address in member.addresses
+        )
 
 
 class _Index:
     """Services indexed by full name, by name within their stack, by alias and by stack."""
 
-    def __init__(self, pages: Iterable[Page]) -> None:
-        self.whole: dict[str, list[ServiceEndpoints]] = defaultdict(list)
+    def __init__(self, entries: Iterable[ServiceEntry]) -> None:
+        self.full_name: dict[str, list[ServiceEndpoints]] = defaultdict(list)
         self.short: dict[tuple[str, str], list[ServiceEndpoints]] = defaultdict(list)
-        self.other: dict[str, list[ServiceEndpoints]] = defaultdict(list)
+        self.alias: dict[str, list[ServiceEndpoints]] = defaultdict(list)
         self.stack: dict[str, list[ServiceEndpoints]] = defaultdict(list)
-        for page in pages:
-            self.whole[page.whole].append(page.service)
-            self.short[page.short].append(page.service)
-            self.stack[page.short[0]].append(page.service)
-            for name in page.others:
-                self.other[name].append(page.service)
+        for entry in entries:
+            self.full_name[entry.full_name].append(entry.service)
+            self.short[entry.short].append(entry.service)
+            self.stack[entry.short[0]].append(entry.service)
+            for name in entry.aliases:
+                self.alias[name].append(entry.service)
 
 
-class Book:
+class Zone:
     """An immutable snapshot; any change creates a new zone. Names are lowercase.
 
     Indexes are built by the first query that needs them, so creating a zone is cheap.
@@ -104,113 +110,127 @@ class Book:
 
     def __init__(
         self,
-        services: Iterable[ServiceEndpoints | Page] = (),
+        services: Iterable[ServiceEndpoints | ServiceEntry] = (),
         tasks: Iterable[Task] = (),
         *,
         domain: str = DOMAIN,
-        dual_stack: DualStack = IPV4_ALONE,
+        dual_stack: DualStack = IPV4_ONLY,
     ) -> None:
         """`services` are those that the node has received; `tasks` are its local tasks."""
         self.dual_stack = dual_stack
         self.domain = domain.strip(".").lower()
-        self._given = list(services)
-        self._tasks = [task for task in tasks if not is_ended(task)]
+        self._sources = list(services)
+        self._tasks = [task for task in tasks if not is_terminated(task)]
 
     @cached_property
-    def _pages(self) -> list[Page]:
-        pages = (source if isinstance(source, Page) else Page(source) for source in self._given)
-        return sorted(pages, key=attrgetter("order"))
+    def _entries(self) -> list[ServiceEntry]:
+        entries = (
+            source if isinstance(source, ServiceEntry) else ServiceEntry(source)
+            for source in self._sources
+        )
+        return sorted(entries, key=attrgetter("order"))
 
     @cached_property
     def services(self) -> list[ServiceEndpoints]:
-        return [page.service for page in self._pages]
+        return [entry.service for entry in self._entries]
 
     @cached_property
     def _index(self) -> _Index:
-        return _Index(self._pages)
+        return _Index(self._entries)
 
     # --- client scopes
 
-    def asker(self, network_id: str, address: str) -> Asker | None:
+    def client_scope(self, network_id: str, address: str) -> ClientScope | None:
         """Return the scope of the client at `address`, or None if it cannot be on this network."""
-        known = self._own_askers.get(address) or self._askers.get(address)
+        known = self._local_scopes.get(address) or self._scopes.get(address)
         if known is not None:
             return known
         subnet = self.subnets.get(network_id)
         if subnet is None or ipaddress.ip_address(address) not in subnet:
             return None
-        return Asker((network_id,))
+        return ClientScope((network_id,))
 
     @cached_property
-    def _own_askers(self) -> dict[str, Asker]:
+    def _local_scopes(self) -> dict[str, ClientScope]:
         stacks = {service.id: service.stack for service in self.services}
-        each = (_asking(task.addresses, stacks.get(task.service_id, "")) for task in self._tasks)
-        return dict(chain.from_iterable(each))
+        per_task = (
+            _scopes_by_address(task.addresses, stacks.get(task.service_id, ""))
+            for task in self._tasks
+        )
+        return dict(chain.from_iterable(per_task))
 
     @cached_property
-    def _askers(self) -> dict[str, Asker]:
+    def _scopes(self) -> dict[str, ClientScope]:
         """Includes other nodes' tasks, because several nodes may share one engine."""
-        return _joined(page.askers for page in self._pages)
+        return _merge(entry.scopes for entry in self._entries)
 
     @cached_property
     def subnets(self) -> dict[str, Subnet]:
         """Network id -> subnet, for each network in which a task address is known."""
-        samples = _samples(address for task in self._tasks for address in task.addresses)
-        samples |= _joined(page.samples for page in self._pages)
+        samples = _sample_addresses(address for task in self._tasks for address in task.addresses)
+        samples |= _merge(entry.sample_addresses for entry in self._entries)
         return {key: ipaddress.ip_interface(cidr).network for key, cidr in samples.items()}
 
-    def on(self, network_id: str) -> list[ServiceEndpoints]:
+    def services_on(self, network_id: str) -> list[ServiceEndpoints]:
         """Return the services attached to a network."""
         return [s for s in self.services if any(n.network_id == network_id for n in s.networks)]
 
     # --- lookup by name
 
-    def called(self, name: str, asker: Asker) -> list[ServiceEndpoints]:
+    def services_named(self, name: str, scope: ClientScope) -> list[ServiceEndpoints]:
         """Return the services that match `name` and share a network with the client.
 
         Services in the client's own stack take precedence, then an exact match of the full name,
         then services in other stacks. Several services can share a name only as an alias.
         """
         others = [
-            service for service in self._index.other.get(name, ()) if _goes_by(service, name, asker)
+            service
+            for service in self._index.alias.get(name, ())
+            if _has_name(service, name, scope)
         ]
         for found in (
-            self.in_namespace(name, asker.stack.lower() or NO_STACK, asker),
-            [service for service in others if service.stack == asker.stack],
-            [service for service in self._index.whole.get(name, ()) if shared(service, asker)],
+            self.in_namespace(name, scope.stack.lower() or NO_STACK, scope),
+            [service for service in others if service.stack == scope.stack],
+            [
+                service
+                for service in self._index.full_name.get(name, ())
+                if shared_networks(service, scope)
+            ],
             others,
         ):
             if found:
                 return found
         return []
 
-    def in_namespace(self, name: str, stack: str, asker: Asker) -> list[ServiceEndpoints]:
+    def in_namespace(self, name: str, stack: str, scope: ClientScope) -> list[ServiceEndpoints]:
         """Return the service that has this name in the stack's manifest."""
         return [
             service
             for service in self._index.short.get((stack, name), ())
-            if shared(service, asker)
+            if shared_networks(service, scope)
         ]
 
-    def has_namespace(self, stack: str, asker: Asker) -> bool:
-        return any(shared(service, asker) for service in self._index.stack.get(stack, ()))
+    def has_namespace(self, stack: str, scope: ClientScope) -> bool:
+        return any(shared_networks(service, scope) for service in self._index.stack.get(stack, ()))
 
-    def tasks_called(self, name: str, asker: Asker) -> list[tuple[ServiceEndpoints, ServiceMember]]:
+    def tasks_named(
+        self, name: str, scope: ClientScope
+    ) -> list[tuple[ServiceEndpoints, ServiceMember]]:
         """Return the tasks with this name, preferring those in the client's stack."""
         found = [
             (service, member)
-            for service, member in self._own_names.get(name, ())
-            if shared(service, asker)
+            for service, member in self._task_names.get(name, ())
+            if shared_networks(service, scope)
         ]
-        near = [match for match in found if match[0].stack == asker.stack]
-        return near or found
+        same_stack = [match for match in found if match[0].stack == scope.stack]
+        return same_stack or found
 
     @cached_property
-    def _own_names(self) -> dict[str, list[tuple[ServiceEndpoints, ServiceMember]]]:
+    def _task_names(self) -> dict[str, list[tuple[ServiceEndpoints, ServiceMember]]]:
         names: dict[str, list[tuple[ServiceEndpoints, ServiceMember]]] = defaultdict(list)
-        for page in self._pages:
-            for name, member in page.own_names:
-                names[name].append((page.service, member))
+        for entry in self._entries:
+            for name, member in entry.task_names:
+                names[name].append((entry.service, member))
         return names
 
     def owner(self, address: str) -> Owner | None:
@@ -219,27 +239,29 @@ class Book:
 
     @cached_property
     def _owners(self) -> dict[str, Owner]:
-        return _joined(page.owners for page in reversed(self._pages))
+        return _merge(entry.owners for entry in reversed(self._entries))
 
 
-def _asking(held: Sequence[NetworkAddress], stack: str) -> Iterator[tuple[str, Asker]]:
-    asker = Asker(tuple(entry.network_id for entry in held), stack)
-    return ((plain(entry.address), asker) for entry in held)
+def _scopes_by_address(
+    addresses: Sequence[NetworkAddress], stack: str
+) -> Iterator[tuple[str, ClientScope]]:
+    scope = ClientScope(tuple(entry.network_id for entry in addresses), stack)
+    return ((bare_address(entry.address), scope) for entry in addresses)
 
 
-def _samples(held: Iterable[NetworkAddress]) -> dict[str, str]:
+def _sample_addresses(addresses: Iterable[NetworkAddress]) -> dict[str, str]:
     """Return one address per network, with its prefix length."""
-    return {entry.network_id: entry.address for entry in held if "/" in entry.address}
+    return {entry.network_id: entry.address for entry in addresses if "/" in entry.address}
 
 
-def _joined(parts: Iterable[dict[str, T]]) -> dict[str, T]:
+def _merge(parts: Iterable[dict[str, T]]) -> dict[str, T]:
     return reduce(ior, parts, {})
 
 
-def shared(service: ServiceEndpoints, asker: Asker) -> list[ServiceNetwork]:
+def shared_networks(service: ServiceEndpoints, scope: ClientScope) -> list[ServiceNetwork]:
     """Return the networks that the service shares with the client, in the client's order."""
     of_service = {network.network_id: network for network in service.networks}
-    return [of_service[key] for key in asker.networks if key in of_service]
+    return [of_service[key] for key in scope.networks if key in of_service]
 
 
 def namespace(service: ServiceEndpoints) -> str:
@@ -251,7 +273,7 @@ def short_name(service: ServiceEndpoints) -> str:
     return _without_stack(service.name, service)
 
 
-def own_names(service: ServiceEndpoints, member: ServiceMember) -> Iterator[str]:
+def task_names(service: ServiceEndpoints, member: ServiceMember) -> Iterator[str]:
     """Yield the names that identify a task within its service, shortest first."""
     common = {alias for network in service.networks for alias in network.aliases}
     names = {
@@ -262,7 +284,7 @@ def own_names(service: ServiceEndpoints, member: ServiceMember) -> Iterator[str]
     yield from sorted({name.lower() for name in names}, key=lambda name: (len(name), name))
 
 
-def plain(address: str) -> str:
+def bare_address(address: str) -> str:
     """Return an address in canonical form, without its prefix length."""
     host = address.partition("/")[0]
     return str(ipaddress.ip_address(host)) if ":" in host else host
@@ -274,9 +296,9 @@ def _without_stack(name: str, service: ServiceEndpoints) -> str:
     return name.removeprefix(f"{service.stack}_").lower()
 
 
-def _goes_by(service: ServiceEndpoints, name: str, asker: Asker) -> bool:
+def _has_name(service: ServiceEndpoints, name: str, scope: ClientScope) -> bool:
     """Return whether the service has this name or alias on one of the client's networks."""
-    networks = shared(service, asker)
+    networks = shared_networks(service, scope)
     if short_name(service) == name:
         return bool(networks)
     return any(alias.lower() == name for network in networks for alias in network.aliases)

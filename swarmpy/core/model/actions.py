@@ -6,8 +6,8 @@ from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from swarmpy.core.model.events import Tell
-from swarmpy.core.model.volumes import ANYWHERE, Home
+from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.model.volumes import NO_AFFINITY, VolumeAffinity
 from swarmpy.pb.objects_pb2 import (
     JobStatus,
     NetworkAddress,
@@ -61,7 +61,7 @@ class AllocateTask:
 
     task_id: str
     addresses: tuple[NetworkAddress, ...]
-    home: Home = ANYWHERE
+    affinity: VolumeAffinity = NO_AFFINITY
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +182,7 @@ class SetReplicas:
 
 
 @dataclass(frozen=True, slots=True)
-class SetJob:
+class SetJobStatus:
     """Record the status of a job's current run."""
 
     service_id: str
@@ -207,7 +207,7 @@ class CreateRun:
 
 
 @dataclass(frozen=True, slots=True)
-class NoteSchedule:
+class RecordSchedule:
     """Record how far a cron job's schedule has been processed, and whether a run was started."""
 
     cron_job_id: str
@@ -269,15 +269,15 @@ Action: TypeAlias = (
     | AllocateVxlanId
     | SetRollout
     | SetReplicas
-    | SetJob
+    | SetJobStatus
     | RemoveService
     | CreateRun
-    | NoteSchedule
+    | RecordSchedule
     | RemoveVolume
     | SetVolumeNodes
     | SetRevisionOutcome
     | DeleteRow
-    | Tell
+    | RecordEvent
 )
 
 
@@ -286,27 +286,27 @@ class Decision:
     """The actions to apply now, and when to reconcile again even if nothing changes."""
 
     actions: tuple[Action, ...] = ()
-    look_again_ms: int | None = None
-    cuts: Container[int] = field(default=(), compare=False, repr=False)
+    requeue_at_ms: int | None = None
+    split_points: Container[int] = field(default=(), compare=False, repr=False)
     """Action counts after which the remaining actions may be deferred to a later decision."""
 
 
-IN_ORDER = Decision()
+NO_ACTION = Decision()
 
-ACTIONS_AT_ONCE = 1000
+MAX_ACTIONS_PER_DECISION = 1000
 """Soft limit on the actions in one decision, so that it does not delay other work."""
 
 
-def take(steps: Iterable[tuple[Action, ...]], look_again_ms: int | None = None) -> Decision:
+def batch_steps(steps: Iterable[tuple[Action, ...]], requeue_at_ms: int | None = None) -> Decision:
     """Return a decision with as many whole steps as fit in `MAX_ACTIONS_PER_DECISION`.
 
     If some steps do not fit, the decision requests an immediate requeue.
     """
     actions: list[Action] = []
-    cuts: set[int] = set()
+    split_points: set[int] = set()
     for step in steps:
-        if len(actions) >= ACTIONS_AT_ONCE:
-            return Decision(tuple(actions), look_again_ms=0, cuts=cuts)
+        if len(actions) >= MAX_ACTIONS_PER_DECISION:
+            return Decision(tuple(actions), requeue_at_ms=0, split_points=split_points)
         actions.extend(step)
-        cuts.add(len(actions))
-    return Decision(tuple(actions), look_again_ms, cuts)
+        split_points.add(len(actions))
+    return Decision(tuple(actions), requeue_at_ms, split_points)

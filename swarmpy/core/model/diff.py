@@ -22,17 +22,17 @@ def changed_keys(old: Mapping[K, V], new: Mapping[K, V]) -> list[K]:
         return []
     keys = list(new)
     if keys[: len(old)] == list(old):  # common case: same key order, so no lookups
-        others = compress(keys, map(is_not, old.values(), new.values()))
-        return [key for key in others if old[key] != new[key]] + keys[len(old) :]
-    others = compress(keys, map(is_not, map(old.get, keys), new.values()))
-    return [key for key in others if old.get(key) != new[key]] + [
+        candidates = compress(keys, map(is_not, old.values(), new.values()))
+        return [key for key in candidates if old[key] != new[key]] + keys[len(old) :]
+    candidates = compress(keys, map(is_not, map(old.get, keys), new.values()))
+    return [key for key in candidates if old.get(key) != new[key]] + [
         *filterfalse(new.__contains__, old)
     ]
 
 
-def patched(old: Mapping[K, V], news: Iterable[tuple[K, V | None]]) -> Mapping[K, V]:
+def patched(old: Mapping[K, V], updates: Iterable[tuple[K, V | None]]) -> Mapping[K, V]:
     """Return a copy with the updates applied (None deletes a key), or `old` if nothing changes."""
-    differing = [(key, value) for key, value in news if old.get(key) != value]
+    differing = [(key, value) for key, value in updates if old.get(key) != value]
     if not differing:
         return old
     new = dict(old)
@@ -49,23 +49,25 @@ def without(old: Mapping[K, V], keys: Collection[K]) -> Mapping[K, V]:
     return patched(old, dict.fromkeys(keys).items())
 
 
-class Derived(Generic[K, V, W]):
+class DerivedMapping(Generic[K, V, W]):
     """Incrementally maps a function over successive versions of a mapping, dropping None
     results.
     """
 
-    def __init__(self, make: Callable[..., W | None]) -> None:
+    def __init__(self, derive: Callable[..., W | None]) -> None:
         """The function is called with a key, its value and the context."""
-        self._make = make
+        self._derive = derive
         self._source: Mapping[K, V] = {}
         self._context: tuple[object, ...] = ()
-        self._made: Mapping[K, W] = {}
+        self._derived: Mapping[K, W] = {}
 
-    def of(self, source: Mapping[K, V], *context: object) -> Mapping[K, W]:
+    def update(self, source: Mapping[K, V], *context: object) -> Mapping[K, W]:
         """Return the derived mapping. A changed context recomputes every entry."""
         same = context == self._context
-        due = changed_keys(self._source, source) if same else {**self._source, **source}
-        news = ((k, self._make(k, source[k], *context) if k in source else None) for k in due)
-        self._made = patched(self._made, news)
+        stale_keys = changed_keys(self._source, source) if same else {**self._source, **source}
+        updates = (
+            (k, self._derive(k, source[k], *context) if k in source else None) for k in stale_keys
+        )
+        self._derived = patched(self._derived, updates)
         self._source, self._context = dict(source), context
-        return self._made
+        return self._derived

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 
-def word(enum: Any, number: int) -> str:
+def enum_value_name(enum: Any, number: int) -> str:
     """Return the display name of an enum value: "running" for TaskState 512."""
     prefix = "".join(f"_{char}" if char.isupper() else char for char in enum.name)
     value = enum.values_by_number.get(number)

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from swarmpy.core.container.messages import of_code
-from swarmpy.core.model.protocol import protocol_word
+from swarmpy.core.container.messages import describe_exit_code
+from swarmpy.core.model.protocol import format_protocol
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_NORMAL,
     EVENT_LEVEL_WARNING,
@@ -23,50 +23,62 @@ from swarmpy.pb.objects_pb2 import (
 
 
 @dataclass(frozen=True, slots=True)
-class Tell:
+class RecordEvent:
     """Action that records an event. The event's id is generated when the action is applied."""
 
     event: Event
 
 
-def of_task(task: Task, reason: str, message: str, *, warning: bool = False) -> Tell:
+def task_event(task: Task, reason: str, message: str, *, warning: bool = False) -> RecordEvent:
     """Return an event about a task. `reason` is one CamelCase word."""
-    told = _tell("task", task.id, task_name(task), reason, message, warning=warning)
-    told.event.service_name = task.service_name
-    return told
+    action = _record_event("task", task.id, task_name(task), reason, message, warning=warning)
+    action.event.service_name = task.service_name
+    return action
 
 
-def of_service(service: Service, reason: str, message: str, *, warning: bool = False) -> Tell:
+def service_event(
+    service: Service, reason: str, message: str, *, warning: bool = False
+) -> RecordEvent:
     """Return an event about a service. `reason` is one CamelCase word."""
-    return _tell("service", service.id, service.spec.name, reason, message, warning=warning)
+    return _record_event("service", service.id, service.spec.name, reason, message, warning=warning)
 
 
-def of_node(node: Node, reason: str, message: str, *, warning: bool = False) -> Tell:
+def node_event(node: Node, reason: str, message: str, *, warning: bool = False) -> RecordEvent:
     """Return an event about a node. `reason` is one CamelCase word."""
-    return _tell("node", node.id, node_name(node, node.id), reason, message, warning=warning)
+    return _record_event(
+        "node", node.id, node_name(node, node.id), reason, message, warning=warning
+    )
 
 
-def of_balancer(row: LoadBalancer, reason: str, message: str) -> Tell:
+def balancer_event(balancer: LoadBalancer, reason: str, message: str) -> RecordEvent:
     """Return a warning event about a load balancer. `reason` is one CamelCase word."""
-    return _tell("load balancer", row.id, row.spec.name, reason, message, warning=True)
+    return _record_event(
+        "load balancer", balancer.id, balancer.spec.name, reason, message, warning=True
+    )
 
 
-def of_cron_job(cron_job: CronJob, reason: str, message: str, *, warning: bool = False) -> Tell:
+def cron_job_event(
+    cron_job: CronJob, reason: str, message: str, *, warning: bool = False
+) -> RecordEvent:
     """Return an event about a cron job. `reason` is one CamelCase word."""
-    return _tell("cron job", cron_job.id, cron_job.spec.name, reason, message, warning=warning)
+    return _record_event(
+        "cron job", cron_job.id, cron_job.spec.name, reason, message, warning=warning
+    )
 
 
-def of_route(route: Route, reason: str, message: str, *, warning: bool = False) -> Tell:
+def route_event(route: Route, reason: str, message: str, *, warning: bool = False) -> RecordEvent:
     """Return an event about a route. `reason` is one CamelCase word."""
-    return _tell("route", route.id, route.spec.name, reason, message, warning=warning)
+    return _record_event("route", route.id, route.spec.name, reason, message, warning=warning)
 
 
-def of_volume(volume: Volume, reason: str, message: str, *, warning: bool = False) -> Tell:
+def volume_event(
+    volume: Volume, reason: str, message: str, *, warning: bool = False
+) -> RecordEvent:
     """Return an event about a volume. `reason` is one CamelCase word."""
-    return _tell("volume", volume.id, volume.spec.name, reason, message, warning=warning)
+    return _record_event("volume", volume.id, volume.spec.name, reason, message, warning=warning)
 
 
-def concerns(event: Event, reference: str) -> bool:
+def event_matches(event: Event, reference: str) -> bool:
     """Return whether an event is about the object with this id or name.
 
     A service name also matches the events of its tasks. "" matches every event.
@@ -93,32 +105,32 @@ def node_name(node: Node | None, node_id: str) -> str:
 
 def port_name(protocol: int, number: int) -> str:
     """Format a port: "8080/tcp"."""
-    return f"{number}/{protocol_word(protocol)}"
+    return f"{number}/{format_protocol(protocol)}"
 
 
-def why_ended(task: Task) -> str:
+def termination_reason(task: Task) -> str:
     """Return a one-line description of why a task terminated."""
     if task.status.error:
         return task.status.error
     if task.status.exited:
-        return of_code(task.status.exit_code)
+        return describe_exit_code(task.status.exit_code)
     return task.status.message or "terminated"
 
 
-def seconds(milliseconds: float) -> str:
+def format_ms_as_seconds(milliseconds: float) -> str:
     """Format a duration in seconds: "0.5 s", "64 s"."""
     return f"{milliseconds / 1000:g} s"
 
 
-def moment(time_ms: int) -> str:
+def format_utc_time(time_ms: int) -> str:
     """Format a time in UTC: "2026-11-25 21:30:00Z"."""
     return f"{datetime.fromtimestamp(time_ms / 1000, UTC):%Y-%m-%d %H:%M:%SZ}"
 
 
-def _tell(
+def _record_event(
     kind: str, object_id: str, name: str, reason: str, message: str, *, warning: bool
-) -> Tell:
-    return Tell(
+) -> RecordEvent:
+    return RecordEvent(
         Event(
             level=EVENT_LEVEL_WARNING if warning else EVENT_LEVEL_NORMAL,
             kind=kind,

@@ -34,49 +34,49 @@ def revision_of(stored_name: str) -> tuple[str, int]:
     return stored_name, 0
 
 
-def family_of(row: File) -> str:
+def family_of(file: File) -> str:
     """Return the name that all versions of a config or secret share."""
-    name = row.spec.name
+    name = file.spec.name
     if "." not in name:
         return name
-    if number := row.number:
+    if number := file.number:
         return name.removesuffix(f".{number}")
-    return revision_of(name)[0] if row.stack_id else name
+    return revision_of(name)[0] if file.stack_id else name
 
 
-def number_of(row: File) -> int:
+def version_number(file: File) -> int:
     """Return the version number within the family, starting at 1."""
-    return row.number or (revision_of(row.spec.name)[1] if row.stack_id else 0) or 1
+    return file.number or (revision_of(file.spec.name)[1] if file.stack_id else 0) or 1
 
 
-def newest_of(rows: Iterable[R]) -> R | None:
+def newest_of(files: Iterable[R]) -> R | None:
     """Return the newest version of one family."""
-    return max(rows, key=number_of, default=None)
+    return max(files, key=version_number, default=None)
 
 
 def next_number(family: str, newest: File | None, is_taken: Callable[[str], bool]) -> int:
     """Return the first version number after `newest` whose stored name is free."""
-    number = 1 if newest is None else number_of(newest) + 1
+    number = 1 if newest is None else version_number(newest) + 1
     while is_taken(f"{family}.{number}"):
         number += 1
     return number
 
 
-def new_version(row_type: type[R], row_id: str, spec: Any, number: int, stack_id: str = "") -> R:
+def new_version(file_type: type[R], file_id: str, spec: Any, number: int, stack_id: str = "") -> R:
     """Return the object to store for version `number` of `spec`."""
-    row = row_type(id=row_id, stack_id=stack_id, number=number)
-    stored = row.spec
+    file = file_type(id=file_id, stack_id=stack_id, number=number)
+    stored = file.spec
     stored.CopyFrom(spec)
     stored.name = f"{spec.name}.{number}"
-    return row
+    return file
 
 
 # --- contents
 
 
-def same_content(one: ConfigSpec | SecretSpec, other: ConfigSpec | SecretSpec) -> bool:
+def same_content(spec: ConfigSpec | SecretSpec, other: ConfigSpec | SecretSpec) -> bool:
     """Return whether two specs are equal apart from their names."""
-    return (one.data, one.template, dict(one.entries), dict(one.labels)) == (
+    return (spec.data, spec.template, dict(spec.entries), dict(spec.labels)) == (
         other.data,
         other.template,
         dict(other.entries),
@@ -101,14 +101,18 @@ def config_references(task: TaskSpec) -> Iterator[FileReference]:
     """Yield every reference of a task to a config."""
     for container in all_containers(task):
         yield from container.configs
-        yield from (one.config for one in container.environment_from if one.HasField("config"))
+        yield from (
+            source.config for source in container.environment_from if source.HasField("config")
+        )
 
 
 def secret_references(task: TaskSpec) -> Iterator[FileReference]:
     """Yield every reference of a task to a secret."""
     for container in all_containers(task):
         yield from container.secrets
-        yield from (one.secret for one in container.environment_from if one.HasField("secret"))
+        yield from (
+            source.secret for source in container.environment_from if source.HasField("secret")
+        )
 
 
 REFERENCES: dict[str, Callable[[TaskSpec], Iterator[FileReference]]] = {
@@ -127,30 +131,34 @@ def newest_id(table: str, reference: FileReference) -> str:
     return f"{table}/{reference.name}"
 
 
-def refers_to(reference: FileReference, row: File) -> bool:
+def refers_to(reference: FileReference, file: File) -> bool:
     """Return whether a resolved reference needs, or may need, this version."""
     if reference.id:
-        return reference.id == row.id
-    return reference.name in {row.spec.name, family_of(row)}
+        return reference.id == file.id
+    return reference.name in {file.spec.name, family_of(file)}
 
 
-def followed(spec: ServiceSpec, kind: str, before: Collection[str], row: File) -> bool:
+def follow_newest(spec: ServiceSpec, kind: str, older_ids: Collection[str], file: File) -> bool:
     """Point references that follow the newest version at this one. Return whether any changed.
 
     The collection holds the ids of the earlier versions. Pinned references are left unchanged.
     """
     changed = False
     for reference in REFERENCES[kind](spec.task):
-        if not reference.version and reference.name == family_of(row) and reference.id in before:
-            reference.id, changed = row.id, True
+        if (
+            not reference.version
+            and reference.name == family_of(file)
+            and reference.id in older_ids
+        ):
+            reference.id, changed = file.id, True
     return changed
 
 
 # --- garbage collection
 
 
-def outdated(rows: Iterable[R], used: Collection[str]) -> list[R]:
+def unused_versions(files: Iterable[R], used: Collection[str]) -> list[R]:
     """Return the versions of one family that are neither the newest nor in `used`."""
-    versions = list(rows)
+    versions = list(files)
     newest = newest_of(versions)
-    return [row for row in versions if row is not newest and row.id not in used]
+    return [file for file in versions if file is not newest and file.id not in used]

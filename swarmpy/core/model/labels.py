@@ -36,13 +36,13 @@ def labels_of(spec: TaskSpec) -> Mapping[str, str]:
     return own if own or not containers else containers[0].labels
 
 
-def label_texts(spec: TaskSpec) -> Sequence[str]:
+def label_strings(spec: TaskSpec) -> Sequence[str]:
     """Return a task's labels as "key=value" strings. Called on every task change."""
     labels = labels_of(spec)
-    return [label_of(key, labels[key]) for key in labels] if labels else ()
+    return [format_label(key, labels[key]) for key in labels] if labels else ()
 
 
-def label_of(key: str, value: str) -> str:
+def format_label(key: str, value: str) -> str:
     return f"{key}={value}"
 
 
@@ -51,4 +51,4 @@ def first_label(selector: Mapping[str, str]) -> str:
 
     It is the index key for finding the tasks of a load balancer, and the reverse.
     """
-    return label_of(*min(selector.items())) if selector else ""
+    return format_label(*min(selector.items())) if selector else ""

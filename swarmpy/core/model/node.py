@@ -34,8 +34,8 @@ def is_drained(node: Node) -> bool:
     return node.spec.availability == AVAILABILITY_DRAIN or node.in_maintenance
 
 
-def takes_new_tasks(node: Node) -> bool:
+def is_schedulable(node: Node) -> bool:
     """Return whether the node is ready, its engine responds, and it is not paused or drained."""
     is_paused = node.spec.availability == AVAILABILITY_PAUSE
-    is_able = is_ready(node) and not node.status.engine_silence
-    return is_able and not is_paused and not is_drained(node)
+    is_healthy = is_ready(node) and not node.status.engine_silence
+    return is_healthy and not is_paused and not is_drained(node)

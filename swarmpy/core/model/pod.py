@@ -21,14 +21,20 @@ PAUSE_IMAGE = "swarmpy-pause:2"
 """The image that holds a pod's namespaces and does nothing else. Each node builds it locally."""
 SANDBOX = ":sandbox"
 """The runtime key of the pause container. No user container can have this name."""
-CARED_FOR = ("startup_probe", "readiness_probe", "liveness_probe", "post_start", "pre_stop")
+PROBE_AND_HOOK_FIELDS = (
+    "startup_probe",
+    "readiness_probe",
+    "liveness_probe",
+    "post_start",
+    "pre_stop",
+)
 BACK_OFF_MIN_S = 10.0
 BACK_OFF_MAX_S = 300.0
-CRASHES_ALLOWED = 3
+CRASH_LOOP_THRESHOLD = 3
 """Consecutive crashes that count as a crash loop, after which callers stop waiting for
 readiness.
 """
-GOOD_RUN_S = 600.0
+BACK_OFF_RESET_S = 600.0
 """A run of this length resets the count of consecutive failures."""
 
 
@@ -38,13 +44,13 @@ def is_pod(spec: TaskSpec) -> bool:
         len(spec.containers) != 1
         or bool(spec.init_containers)
         or bool(spec.container_restart)
-        or any(map(_is_cared_for, spec.containers))
+        or any(map(_needs_pod, spec.containers))
     )
 
 
-def _is_cared_for(container: ContainerSpec) -> bool:
+def _needs_pod(container: ContainerSpec) -> bool:
     shares = any(mount.type == MOUNT_TYPE_EPHEMERAL for mount in container.mounts)
-    return shares or any(container.HasField(field) for field in CARED_FOR)  # type: ignore[arg-type]
+    return shares or any(container.HasField(field) for field in PROBE_AND_HOOK_FIELDS)  # type: ignore[arg-type]
 
 
 def all_containers(spec: TaskSpec) -> Iterator[ContainerSpec]:
@@ -75,7 +81,7 @@ def back_off_s(failures: int) -> float:
     return min(BACK_OFF_MAX_S, BACK_OFF_MIN_S * 2.0 ** min(failures - 1, 10))
 
 
-def is_restarted(spec: TaskSpec, status: ContainerStatus) -> bool:
+def should_restart_container(spec: TaskSpec, status: ContainerStatus) -> bool:
     """Return whether a container that exited with `status` is restarted in place.
 
     A container that the agent killed as unhealthy is restarted unless the policy is `never`.
@@ -94,10 +100,14 @@ def is_restarted(spec: TaskSpec, status: ContainerStatus) -> bool:
             return bool(status.killed_because)
 
 
-def crash_loop(statuses: Iterable[ContainerStatus]) -> str:
+def crash_loop_message(statuses: Iterable[ContainerStatus]) -> str:
     """Return the status message of a container that is in crash loop backoff, or ""."""
-    looping = (one for one in statuses if one.failures >= CRASHES_ALLOWED and one.back_off_until_ms)
-    return next((one.message for one in looping), "")
+    looping = (
+        status
+        for status in statuses
+        if status.failures >= CRASH_LOOP_THRESHOLD and status.back_off_until_ms
+    )
+    return next((status.message for status in looping), "")
 
 
 def restarts_of(statuses: Iterable[ContainerStatus]) -> int:

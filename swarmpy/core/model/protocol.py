@@ -18,13 +18,13 @@ PROTOCOLS: Final[Mapping[str, Protocol.ValueType]] = {
 """Keyed by the names that /etc/protocols, Compose and nft use."""
 NUMBERS: Final[Mapping[str, int]] = {TCP: 6, UDP: 17, SCTP: 132}
 """IP protocol numbers. Source: IANA, Protocol Numbers."""
-OF_NUMBER: Final[Mapping[int, str]] = {number: word for word, number in NUMBERS.items()}
-KNOWN: Final = "tcp, udp or sctp"
+PROTOCOL_BY_NUMBER: Final[Mapping[int, str]] = {number: word for word, number in NUMBERS.items()}
+SUPPORTED_PROTOCOLS_TEXT: Final = "tcp, udp or sctp"
 """The supported protocols, for error messages."""
 
-_WORDS: Final[Mapping[int, str]] = {number: word for word, number in PROTOCOLS.items()}
+_NAMES: Final[Mapping[int, str]] = {number: word for word, number in PROTOCOLS.items()}
 
 
-def protocol_word(protocol: int) -> str:
+def format_protocol(protocol: int) -> str:
     """Return a protocol's name, such as "tcp". Unknown values default to "tcp"."""
-    return _WORDS.get(protocol, TCP)
+    return _NAMES.get(protocol, TCP)

@@ -10,8 +10,8 @@ from swarmpy.core.model.file_versions import (
     config_references,
     family_of,
     is_live,
-    number_of,
     secret_references,
+    version_number,
 )
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.pb.objects_pb2 import Config, CronJob, Network, Secret, Service
@@ -20,19 +20,19 @@ from swarmpy.pb.types_pb2 import FileReference
 
 
 @dataclass(frozen=True, slots=True)
-class Names:
+class NameIndex:
     """Maps the names that a spec can refer to onto ids. A network id also maps to itself."""
 
     networks: Mapping[str, str]
     configs: Mapping[str, str]
     secrets: Mapping[str, str]
-    rows: Mapping[str, File] = field(default_factory=dict)
+    files_by_id: Mapping[str, File] = field(default_factory=dict)
     """Configs and secrets by id, for resolving versions and keys."""
 
     @classmethod
     def of(
         cls, networks: Iterable[Network], configs: Iterable[Config], secrets: Iterable[Secret]
-    ) -> Names:
+    ) -> NameIndex:
         """Build the index from these objects."""
         known = {row.spec.name: row.id for row in networks}
         rows: list[File] = [*(configs := list(configs)), *(secrets := list(secrets))]
@@ -45,36 +45,38 @@ class Names:
 
     def by_id(self) -> dict[str, str]:
         """Return display names by id."""
-        networks = {row_id: name for name, row_id in self.networks.items() if name != row_id}
-        return networks | {row_id: row.spec.name for row_id, row in self.rows.items()}
+        networks = {
+            object_id: name for name, object_id in self.networks.items() if name != object_id
+        }
+        return networks | {object_id: row.spec.name for object_id, row in self.files_by_id.items()}
 
     def with_files(
         self,
         configs: Mapping[str, str],
         secrets: Mapping[str, str],
         rows: Iterable[File] = (),
-    ) -> Names:
+    ) -> NameIndex:
         """Return a copy with additional files, which take precedence over the existing ones."""
-        return Names(
+        return NameIndex(
             self.networks,
             {**self.configs, **configs},
             {**self.secrets, **secrets},
-            {**self.rows, **{row.id: row for row in rows}},
+            {**self.files_by_id, **{row.id: row for row in rows}},
         )
 
 
-def _files(rows: Iterable[Config] | Iterable[Secret]) -> dict[str, str]:
+def _files(files: Iterable[Config] | Iterable[Secret]) -> dict[str, str]:
     """Map each stored name to its id, and each family name to the id of its newest version."""
     exact: dict[str, str] = {}
     newest: dict[str, tuple[int, str]] = {}
-    for row in rows:
-        exact[row.spec.name] = row.id
-        name = family_of(row)
-        newest[name] = max(newest.get(name, (0, "")), (number_of(row), row.id))
-    return {**exact, **{name: row_id for name, (_, row_id) in newest.items()}}
+    for file in files:
+        exact[file.spec.name] = file.id
+        name = family_of(file)
+        newest[name] = max(newest.get(name, (0, "")), (version_number(file), file.id))
+    return {**exact, **{name: object_id for name, (_, object_id) in newest.items()}}
 
 
-def resolve_references(spec: ServiceSpec, names: Names) -> ServiceSpec:
+def resolve_references(spec: ServiceSpec, names: NameIndex) -> ServiceSpec:
     """Return a copy of `spec` in which every file reference, except live ones, has an id.
 
     A reference that already has a known id keeps it, so a spec that is read and written back
@@ -91,27 +93,35 @@ def resolve_references(spec: ServiceSpec, names: Names) -> ServiceSpec:
         for i, attachment in enumerate(resolved.task.networks)
         if attachment.network not in names.networks
     ]
-    keyless: list[str] = []
-    for where, kind, reference, is_optional in _placed(resolved.task):
-        row_id = _resolve(kind, reference, names)
-        if not row_id and not is_optional:
-            missing.append(f"{where}.name: {_what_is_missing(kind, reference)}")
-        elif row_id in names.rows and not is_optional:
-            keyless.extend(_keyless(where, kind, reference, names.rows[row_id]))
-    lines = [f"{spec.name}: {line}" for line in (*missing, *keyless)]
+    key_errors: list[str] = []
+    for field_path, kind, reference, is_optional in _references_with_paths(resolved.task):
+        object_id = _resolve(kind, reference, names)
+        if not object_id and not is_optional:
+            missing.append(f"{field_path}.name: {_not_found_message(kind, reference)}")
+        elif object_id in names.files_by_id and not is_optional:
+            key_errors.extend(
+                _missing_key_errors(field_path, kind, reference, names.files_by_id[object_id])
+            )
+    lines = [f"{spec.name}: {line}" for line in (*missing, *key_errors)]
     if missing:
         raise NotFound("\n".join(lines), remedy="create the missing objects, or correct the names")
-    if keyless:
+    if key_errors:
         raise InvalidInput(
             "\n".join(lines), remedy="correct the key, or add it to the config or secret"
         )
     return resolved
 
 
-def _placed(task: TaskSpec) -> Iterator[tuple[str, str, FileReference, bool]]:
+def _references_with_paths(task: TaskSpec) -> Iterator[tuple[str, str, FileReference, bool]]:
     """Yield (path, kind, reference, whether it is optional) for every reference of a task."""
-    named = [(f"task.containers[{i}]", one) for i, one in enumerate(task.containers)]
-    named += [(f"task.init_containers[{i}]", one) for i, one in enumerate(task.init_containers)]
+    named = [
+        (f"task.containers[{i}]", container_spec)
+        for i, container_spec in enumerate(task.containers)
+    ]
+    named += [
+        (f"task.init_containers[{i}]", container_spec)
+        for i, container_spec in enumerate(task.init_containers)
+    ]
     for path, container in named:
         for n, reference in enumerate(container.configs):
             yield f"{path}.configs[{n}]", "config", reference, reference.optional
@@ -124,46 +134,50 @@ def _placed(task: TaskSpec) -> Iterator[tuple[str, str, FileReference, bool]]:
                 yield f"{path}.environment_from[{n}].{kind}", kind, reference, source.optional
 
 
-def _resolve(kind: str, reference: FileReference, names: Names) -> str:
+def _resolve(kind: str, reference: FileReference, names: NameIndex) -> str:
     """Set the reference's id. Return the id of the version it currently resolves to, or ""."""
     ids = names.configs if kind == "config" else names.secrets
     if is_live(reference):
         reference.id = ""
         return ids.get(reference.name, "")
-    of_kind = Config if kind == "config" else Secret
-    is_known = isinstance(names.rows.get(reference.id), of_kind) or reference.id in ids.values()
+    file_type = Config if kind == "config" else Secret
+    is_known = (
+        isinstance(names.files_by_id.get(reference.id), file_type) or reference.id in ids.values()
+    )
     if not is_known:
         reference.id = ids.get(reference.name, "")
     if reference.version:
-        reference.id = _pinned(of_kind, reference, names)
+        reference.id = _pinned(file_type, reference, names)
     return reference.id
 
 
-def _pinned(of_kind: type[File], reference: FileReference, names: Names) -> str:
-    for row in names.rows.values():
-        is_of_family = isinstance(row, of_kind) and family_of(row) == reference.name
-        if is_of_family and number_of(row) == reference.version:
-            return row.id
+def _pinned(file_type: type[File], reference: FileReference, names: NameIndex) -> str:
+    for file in names.files_by_id.values():
+        is_of_family = isinstance(file, file_type) and family_of(file) == reference.name
+        if is_of_family and version_number(file) == reference.version:
+            return file.id
     return ""
 
 
-def _what_is_missing(kind: str, reference: FileReference) -> str:
+def _not_found_message(kind: str, reference: FileReference) -> str:
     if reference.version:
         return f"{kind} {reference.name!r} has no version {reference.version}"
     return f"{kind} {reference.name!r} not found"
 
 
-def _keyless(where: str, kind: str, reference: FileReference, row: File) -> Iterator[str]:
+def _missing_key_errors(
+    field_path: str, kind: str, reference: FileReference, file: File
+) -> Iterator[str]:
     """Yield an error if the config or secret lacks the key that the reference names."""
-    if reference.key and reference.key not in row.spec.entries:
-        there = ", ".join(sorted(row.spec.entries)) or "none (it is a single file)"
-        what = f"{kind} {reference.name!r} has no key {reference.key!r}"
-        yield f"{where}.key: {what}; available keys: {there}"
+    if reference.key and reference.key not in file.spec.entries:
+        available = ", ".join(sorted(file.spec.entries)) or "none (it is a single file)"
+        problem = f"{kind} {reference.name!r} has no key {reference.key!r}"
+        yield f"{field_path}.key: {problem}; available keys: {available}"
 
 
-def task_spec(row: Service | CronJob) -> TaskSpec:
+def task_spec(owner: Service | CronJob) -> TaskSpec:
     """Return the task template of a service or cron job."""
-    return row.spec.task if isinstance(row, Service) else row.spec.job.task
+    return owner.spec.task if isinstance(owner, Service) else owner.spec.job.task
 
 
 def files_of(specs: Iterable[ServiceSpec]) -> frozenset[str]:
@@ -173,7 +187,7 @@ def files_of(specs: Iterable[ServiceSpec]) -> frozenset[str]:
 
 def networks_of(specs: Iterable[ServiceSpec]) -> frozenset[str]:
     """Return the names or ids of the networks that specs refer to."""
-    return frozenset(one.network for spec in specs for one in spec.task.networks)
+    return frozenset(attachment.network for spec in specs for attachment in spec.task.networks)
 
 
 def file_references(task: TaskSpec) -> Iterator[FileReference]:

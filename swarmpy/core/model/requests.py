@@ -18,21 +18,24 @@ def reservations_of(spec: TaskSpec) -> Resources:
     The result may be shared and must not be modified.
     Source: https://kubernetes.io/docs/concepts/workloads/pods/init-containers/#resource-sharing
     """
-    if not _says_more(spec):
+    if not _has_container_reservations(spec):
         return spec.reservations
-    mains = [one.reservations for one in spec.containers]
-    inits = [one.reservations for one in spec.init_containers]
+    mains = [item.reservations for item in spec.containers]
+    inits = [item.reservations for item in spec.init_containers]
     total = Resources()
     total.CopyFrom(spec.reservations)
-    total.nano_cpus += _most((one.nano_cpus for one in mains), (one.nano_cpus for one in inits))
-    total.memory_bytes += _most(
-        (one.memory_bytes for one in mains), (one.memory_bytes for one in inits)
+    total.nano_cpus += _effective_request(
+        (item.nano_cpus for item in mains), (item.nano_cpus for item in inits)
     )
-    for kind in {kind for one in (*mains, *inits) for kind in one.generic}:
-        total.generic[kind] += _most(
-            (one.generic.get(kind, 0) for one in mains), (one.generic.get(kind, 0) for one in inits)
+    total.memory_bytes += _effective_request(
+        (item.memory_bytes for item in mains), (item.memory_bytes for item in inits)
+    )
+    for kind in {kind for item in (*mains, *inits) for kind in item.generic}:
+        total.generic[kind] += _effective_request(
+            (item.generic.get(kind, 0) for item in mains),
+            (item.generic.get(kind, 0) for item in inits),
         )
-    gpus = _most(map(gpus_of, spec.containers), map(gpus_of, spec.init_containers))
+    gpus = _effective_request(map(gpus_of, spec.containers), map(gpus_of, spec.init_containers))
     if gpus > total.generic.get(GPU, 0):
         total.generic[GPU] = gpus
     return total
@@ -48,13 +51,16 @@ def limits_of(spec: TaskSpec, container: ContainerSpec) -> Resources:
     return container.limits if container.HasField("limits") else spec.limits
 
 
-def _most(at_once: Iterable[int], one_by_one: Iterable[int]) -> int:
-    return max(sum(at_once), max(one_by_one, default=0))
+def _effective_request(concurrent: Iterable[int], sequential: Iterable[int]) -> int:
+    return max(sum(concurrent), max(sequential, default=0))
 
 
-def _says_more(spec: TaskSpec) -> bool:
+def _has_container_reservations(spec: TaskSpec) -> bool:
     """Return whether any container has its own reservations. Called for every scheduled task."""
-    for one in spec.containers:
-        if one.HasField("reservations") or one.device_requests:
+    for container in spec.containers:
+        if container.HasField("reservations") or container.device_requests:
             return True
-    return any(one.HasField("reservations") or one.device_requests for one in spec.init_containers)
+    return any(
+        container.HasField("reservations") or container.device_requests
+        for container in spec.init_containers
+    )

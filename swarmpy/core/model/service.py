@@ -24,10 +24,10 @@ BARE = "bare"
 REPLICATED_JOB = "replicated_job"
 GLOBAL_JOB = "global_job"
 
-JOBS = frozenset({REPLICATED_JOB, GLOBAL_JOB})
-LASTING = frozenset({REPLICATED, GLOBAL, STATEFUL, BARE})
-SCALED = frozenset({REPLICATED, STATEFUL, REPLICATED_JOB})
-AUTOSCALED = frozenset({REPLICATED, STATEFUL})
+JOB_MODES = frozenset({REPLICATED_JOB, GLOBAL_JOB})
+LONG_RUNNING_MODES = frozenset({REPLICATED, GLOBAL, STATEFUL, BARE})
+SCALABLE_MODES = frozenset({REPLICATED, STATEFUL, REPLICATED_JOB})
+AUTOSCALABLE_MODES = frozenset({REPLICATED, STATEFUL})
 
 
 def mode_of(service: Service) -> str:
@@ -37,7 +37,7 @@ def mode_of(service: Service) -> str:
 
 def is_job(service: Service) -> bool:
     """Return whether the service's tasks run to completion."""
-    return mode_of(service) in JOBS
+    return mode_of(service) in JOB_MODES
 
 
 def is_stateful(service: Service) -> bool:
@@ -51,10 +51,10 @@ def is_bare(service: Service) -> bool:
 
 
 def can_be_scaled(service: Service) -> bool:
-    return mode_of(service) in SCALED
+    return mode_of(service) in SCALABLE_MODES
 
 
-def size_of(service: Service) -> int | None:
+def desired_replicas(service: Service) -> int | None:
     """Return the desired replica count, or None for global services and jobs."""
     match mode_of(service):
         case "replicated":
@@ -79,23 +79,23 @@ def resize(spec: ServiceSpec, size: int) -> None:
             spec.replicated.replicas = size
 
 
-def in_present_size(service: Service, spec: ServiceSpec) -> ServiceSpec:
+def with_current_scale(service: Service, spec: ServiceSpec) -> ServiceSpec:
     """Return a copy of `spec` with the service's current scale, which is not part of a version."""
     sized = ServiceSpec()
     sized.CopyFrom(spec)
     mode = mode_of(service)
-    if mode in SCALED and spec.WhichOneof("mode") == mode:
+    if mode in SCALABLE_MODES and spec.WhichOneof("mode") == mode:
         getattr(sized, mode).CopyFrom(getattr(service.spec, mode))
     return sized
 
 
-def is_of_this_version(service: Service, task: Task) -> bool:
+def is_current_version(service: Service, task: Task) -> bool:
     """Return whether `task` belongs to the service's current spec version and job run."""
-    made_from = (task.spec_version, task.job_iteration)
-    return made_from == (service.spec_version, service.job_iteration)
+    task_version = (task.spec_version, task.job_iteration)
+    return task_version == (service.spec_version, service.job_iteration)
 
 
-def recorded(service: Service) -> JobStatus:
+def recorded_job_status(service: Service) -> JobStatus:
     """Return the recorded status of the current job run, or an empty status if there is none."""
     run = (service.job.spec_version, service.job.iteration)
     if run == (service.spec_version, service.job_iteration):
@@ -103,9 +103,9 @@ def recorded(service: Service) -> JobStatus:
     return JobStatus(spec_version=service.spec_version, iteration=service.job_iteration)
 
 
-def is_over(service: Service) -> bool:
+def is_job_finished(service: Service) -> bool:
     """Return whether the current job run has completed or failed."""
-    return recorded(service).state in {JOB_STATE_COMPLETE, JOB_STATE_FAILED}
+    return recorded_job_status(service).state in {JOB_STATE_COMPLETE, JOB_STATE_FAILED}
 
 
 DEPLOYMENT = "Deployment"
@@ -119,7 +119,7 @@ API_VERSION = {
     "ReplicationController": "v1",
     "Pod": "v1",
 }
-_OF_MODE = {
+_KIND_BY_MODE = {
     REPLICATED: DEPLOYMENT,
     GLOBAL: "DaemonSet",
     STATEFUL: "StatefulSet",
@@ -134,7 +134,7 @@ def kind_of(service: Service) -> str:
     service's mode.
     """
     kind = service.spec.kind
-    return kind if kind in API_VERSION else _OF_MODE[mode_of(service)]
+    return kind if kind in API_VERSION else _KIND_BY_MODE[mode_of(service)]
 
 
 ORDINAL = "SWARMPY_ORDINAL"
@@ -143,7 +143,7 @@ TASK_NAME = "SWARMPY_TASK_NAME"
 """Environment variable with the task's name."""
 
 
-def wanted_slots(service: Service) -> range:
+def desired_slots(service: Service) -> range:
     """Return the desired slots of a stateful service in ascending order."""
     mode = service.spec.stateful
     return range(mode.first_ordinal + 1, mode.first_ordinal + mode.replicas + 1)
@@ -157,12 +157,12 @@ def slot_of(ordinal: int) -> int:
     return ordinal + 1
 
 
-def is_held_back(service: Service, slot: int) -> bool:
+def is_below_partition(service: Service, slot: int) -> bool:
     """Return whether the slot is below the service's partition, and so is not updated."""
     return is_stateful(service) and ordinal_of(slot) < service.spec.stateful.partition
 
 
-def give_name(task: Task, service: Service) -> None:
+def set_stateful_identity(task: Task, service: Service) -> None:
     """Set a stateful task's name, hostname and identity environment variables from its slot."""
     ordinal = ordinal_of(task.slot)
     task.name = f"{service.spec.name}-{ordinal}"

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from swarmpy.core.model.task import is_live, is_ready, keeps_slot
+from swarmpy.core.model.task import is_live, is_ready, occupies_slot
 from swarmpy.pb.objects_pb2 import Task
 
 SlotKey: TypeAlias = tuple[int, str]
@@ -37,7 +37,7 @@ class Slot:
         return self.key[1]
 
     @property
-    def runs(self) -> bool:
+    def is_available(self) -> bool:
         """Whether a task that occupies the slot is ready."""
         return any(is_ready(task) for task in self.holders)
 
@@ -46,7 +46,7 @@ class Slot:
         return any(is_live(task) for task in self.holders)
 
 
-def key_of(task: Task) -> SlotKey:
+def slot_key(task: Task) -> SlotKey:
     return (task.slot, "" if task.slot else task.node_id)
 
 
@@ -54,14 +54,14 @@ def slots_of(tasks: Iterable[Task]) -> list[Slot]:
     """Return the slots of one service's tasks, sorted by key."""
     groups: dict[SlotKey, list[Task]] = {}
     for task in sorted(tasks, key=oldest_first):
-        groups.setdefault(key_of(task), []).append(task)
+        groups.setdefault(slot_key(task), []).append(task)
     return [
-        Slot(key, tuple(groups[key]), tuple(filter(keeps_slot, groups[key])))
+        Slot(key, tuple(groups[key]), tuple(filter(occupies_slot, groups[key])))
         for key in sorted(groups)
     ]
 
 
-def held_slots(tasks: Iterable[Task]) -> dict[SlotKey, Slot]:
+def occupied_slots(tasks: Iterable[Task]) -> dict[SlotKey, Slot]:
     """Return only the occupied slots."""
     return {slot.key: slot for slot in slots_of(tasks) if slot.holders}
 

@@ -32,24 +32,24 @@ from swarmpy.pb.types_pb2 import (
 FAILED_STATES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
 
 
-def may_become(now: TaskState.ValueType, following: TaskState.ValueType) -> bool:
+def is_valid_transition(current: TaskState.ValueType, next_state: TaskState.ValueType) -> bool:
     """Return whether the observed state may change from the first state to the second.
 
     States only advance, terminal states are final, and REMOVE is only valid as a desired state.
     """
-    if following == TASK_STATE_REMOVE:
+    if next_state == TASK_STATE_REMOVE:
         return False
-    return now == following or (now <= TASK_STATE_RUNNING and now < following)
+    return current == next_state or (current <= TASK_STATE_RUNNING and current < next_state)
 
 
-def is_ended(task: Task) -> bool:
+def is_terminated(task: Task) -> bool:
     """Return whether the task is in a terminal state."""
     return task.status.state > TASK_STATE_RUNNING
 
 
 def is_live(task: Task) -> bool:
     """Return whether the task is running or may still start."""
-    return not is_ended(task)
+    return not is_terminated(task)
 
 
 def is_running(task: Task) -> bool:
@@ -79,24 +79,24 @@ def has_node(task: Task) -> bool:
     return task.status.state >= TASK_STATE_ASSIGNED
 
 
-def wants_to_run(task: Task) -> bool:
+def should_run(task: Task) -> bool:
     """Return whether the task should run, or be replaced if it terminates."""
     return task.desired_state <= TASK_STATE_RUNNING
 
 
-def keeps_slot(task: Task) -> bool:
+def occupies_slot(task: Task) -> bool:
     """Return whether the task occupies its slot, which it can do even after it has terminated."""
     return task.desired_state <= TASK_STATE_COMPLETE
 
 
 def is_being_stopped(task: Task) -> bool:
     """Return whether the task was asked to stop and has not terminated yet."""
-    return is_live(task) and not keeps_slot(task)
+    return is_live(task) and not occupies_slot(task)
 
 
-def counts_for_service(task: Task) -> bool:
+def is_serving(task: Task) -> bool:
     """Return whether the task is ready and should keep running."""
-    return is_ready(task) and wants_to_run(task)
+    return is_ready(task) and should_run(task)
 
 
 def since_ms(task: Task) -> int:
@@ -110,10 +110,10 @@ def since_ms(task: Task) -> int:
 
 def readiness_since_ms(task: Task) -> int:
     """Return when a running task's readiness last changed, on the managers' clock."""
-    said_ms = task.status.readiness_since_ms
-    if not said_ms:
+    reported_ms = task.status.readiness_since_ms
+    if not reported_ms:
         return since_ms(task)
-    return max(since_ms(task), min(said_ms, task.updated_at_ms))
+    return max(since_ms(task), min(reported_ms, task.updated_at_ms))
 
 
 def ran_ms(task: Task) -> int:
@@ -125,10 +125,10 @@ def ran_ms(task: Task) -> int:
 
 def is_up(task: Task, node: Node | None) -> bool:
     """Return whether a task is serving on a node that is not down."""
-    return counts_for_service(task) and not is_down(node)
+    return is_serving(task) and not is_down(node)
 
 
-def within_reach(tasks: Iterable[Task], nodes: Mapping[str, Node]) -> list[Task]:
+def reachable_tasks(tasks: Iterable[Task], nodes: Mapping[str, Node]) -> list[Task]:
     """Return the tasks on nodes that are not down, sorted by id.
 
     If there are none, return the tasks on down nodes: they may still be running, and no others are.
@@ -137,38 +137,38 @@ def within_reach(tasks: Iterable[Task], nodes: Mapping[str, Node]) -> list[Task]
     return [task for task in known if not is_down(nodes[task.node_id])] or known
 
 
-def slot_is_otherwise(old: Task | None, new: Task | None) -> bool:
+def slot_occupancy_changed(old: Task | None, new: Task | None) -> bool:
     """Return whether the change occupies or releases a slot."""
-    return _keeps(old) != _keeps(new)
+    return _occupies_slot(old) != _occupies_slot(new)
 
 
 def awaits_restart(new: Task | None) -> bool:
     """Return whether the task has terminated and its restart has not been decided yet."""
-    return new is not None and is_ended(new) and wants_to_run(new)
+    return new is not None and is_terminated(new) and should_run(new)
 
 
-def ends(old: Task | None, new: Task | None) -> bool:
+def just_terminated(old: Task | None, new: Task | None) -> bool:
     """Return whether the change terminates or deletes the task."""
-    return new is None or (is_ended(new) and not (old is not None and is_ended(old)))
+    return new is None or (is_terminated(new) and not (old is not None and is_terminated(old)))
 
 
-def serves_otherwise(old: Task | None, new: Task | None) -> bool:
+def readiness_changed(old: Task | None, new: Task | None) -> bool:
     """Return whether the change affects the task's readiness."""
     return _is_ready(old) != _is_ready(new)
 
 
-def is_placed(old: Task | None, new: Task | None) -> bool:
+def just_assigned(old: Task | None, new: Task | None) -> bool:
     """Return whether the change gives the task a node that it did not have."""
     return new is not None and bool(new.node_id) and (old is None or old.node_id != new.node_id)
 
 
-def is_given_up(new: Task | None) -> bool:
+def has_released_slot(new: Task | None) -> bool:
     """Return whether the task was deleted or no longer occupies its slot."""
-    return new is None or not keeps_slot(new)
+    return new is None or not occupies_slot(new)
 
 
-def _keeps(task: Task | None) -> bool:
-    return task is not None and keeps_slot(task)
+def _occupies_slot(task: Task | None) -> bool:
+    return task is not None and occupies_slot(task)
 
 
 def _is_ready(task: Task | None) -> bool:

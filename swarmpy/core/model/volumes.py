@@ -19,8 +19,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from swarmpy.core.model.events import Tell, of_node
-from swarmpy.core.model.task import is_live, keeps_slot
+from swarmpy.core.model.events import RecordEvent, node_event
+from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_NODE,
@@ -32,12 +32,12 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
 
-Find: TypeAlias = Callable[[str], Volume | None]
+VolumeLookup: TypeAlias = Callable[[str], Volume | None]
 """Looks up a volume by name, ignoring volumes that are being removed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Use:
+class VolumeUse:
     """A task's use of one volume."""
 
     source: str
@@ -46,23 +46,23 @@ class Use:
     """The declaration. For scope slot it is the template of the per-slot volumes."""
     name: str
     """The name of the actual volume."""
-    made: Volume | None
+    volume: Volume | None
     """The actual volume, or None for a slot volume that has not been created yet."""
 
     @property
     def node_id(self) -> str:
         """The node that the volume's tasks must run on, or "" for any node."""
-        if self.made is None or not is_bound(self.made):
+        if self.volume is None or not is_bound(self.volume):
             return ""
-        return self.made.node_ids[0]
+        return self.volume.node_ids[0]
 
     @property
-    def is_another_s(self) -> bool:
+    def has_name_conflict(self) -> bool:
         """Whether another template produced this name: "a-b" + "c-0" equals "a" + "b-c-0"."""
-        return self.made is not None and self.made.made_like not in {"", self.source}
+        return self.volume is not None and self.volume.made_like not in {"", self.source}
 
     @property
-    def waits_for_a_node(self) -> bool:
+    def is_unbound_pinned(self) -> bool:
         """Whether this is an unbound pinned volume, whose first task decides the node for all."""
         return self.declared.spec.scope == VOLUME_SCOPE_PINNED and not self.declared.node_ids
 
@@ -72,12 +72,12 @@ def is_bound(volume: Volume) -> bool:
     return volume.spec.scope != VOLUME_SCOPE_NODE and bool(volume.node_ids)
 
 
-def is_made_for_a_slot(volume: Volume) -> bool:
+def is_slot_volume(volume: Volume) -> bool:
     """Return whether the volume was created for a slot, as opposed to being a declaration."""
     return bool(volume.service_id)
 
 
-def mounted(spec: TaskSpec) -> Iterator[str]:
+def mounted_volumes(spec: TaskSpec) -> Iterator[str]:
     """Yield the distinct names of the volumes that a task's containers mount."""
     seen: set[str] = set()
     # Slicing is faster: iterating over a repeated field ends with an exception, which costs more
@@ -89,22 +89,22 @@ def mounted(spec: TaskSpec) -> Iterator[str]:
                 yield mount.source
 
 
-def uses(task: Task, find: Find) -> list[Use]:
+def volume_uses(task: Task, find: VolumeLookup) -> list[VolumeUse]:
     """Return the declared volumes that a task uses. Only named tasks have slot volumes."""
     found = []
-    for source in mounted(task.spec):
+    for source in mounted_volumes(task.spec):
         declared = find(source)
         if declared is None:
             continue
         if declared.spec.scope != VOLUME_SCOPE_SLOT:
-            found.append(Use(source, declared, source, declared))
+            found.append(VolumeUse(source, declared, source, declared))
         elif task.name:
             name = f"{source}-{task.name}"
-            found.append(Use(source, declared, name, find(name)))
+            found.append(VolumeUse(source, declared, name, find(name)))
     return found
 
 
-def new_volume(use: Use, task: Task) -> Volume:
+def new_volume(use: VolumeUse, task: Task) -> Volume:
     """Return a task's slot volume, built from its template. Its id is empty."""
     volume = Volume(
         stack_id=use.declared.stack_id,
@@ -118,7 +118,7 @@ def new_volume(use: Use, task: Task) -> Volume:
 
 
 @dataclass(frozen=True, slots=True)
-class Home:
+class VolumeAffinity:
     """The constraints that a task's volumes put on its node."""
 
     node_id: str = ""
@@ -130,7 +130,7 @@ class Home:
     conflict: str = ""
     """Why no node can satisfy the volumes."""
 
-    def ask_in(self, task: Task) -> None:
+    def apply_to(self, task: Task) -> None:
         """Write these constraints into an unassigned task, where the scheduler reads them."""
         del task.volume_drivers[:]
         task.volume_drivers.extend(self.drivers)
@@ -138,47 +138,47 @@ class Home:
             task.node_id, task.bound_by = self.node_id, self.bound_by
 
 
-ANYWHERE = Home()
+NO_AFFINITY = VolumeAffinity()
 
 
-def home_of(task: Task, used: list[Use]) -> Home:
+def volume_affinity_of(task: Task, used: list[VolumeUse]) -> VolumeAffinity:
     """Return the node affinity and the drivers that a task's volumes require."""
     drivers = tuple(sorted({use.declared.spec.driver for use in used} - {"", "local"}))
     for use in used:
-        if use.is_another_s:
-            return Home(
+        if use.has_name_conflict:
+            return VolumeAffinity(
                 conflict=f"volume {use.name} belongs to another service; rename volume "
                 f"{use.source} or this service"
             )
-        if use.made is not None and use.made.candidate_node_ids and not use.made.node_ids:
-            return Home(
+        if use.volume is not None and use.volume.candidate_node_ids and not use.volume.node_ids:
+            return VolumeAffinity(
                 conflict=f"volume {use.name} has no node, but its data exists (swarmpy volume ls): "
                 f"swarmpy volume reattach {use.name} NODE"
             )
     bound = [use for use in used if use.node_id]
     if not bound:
-        return Home(drivers=drivers)
+        return VolumeAffinity(drivers=drivers)
     first = bound[0]
     for use in bound:
         if use.node_id != first.node_id:
-            return Home(
+            return VolumeAffinity(
                 conflict=f"volume {first.name} is on node {first.node_id}, and volume {use.name} "
                 f"on node {use.node_id}; if one node holds the data of both (swarmpy volume ls): "
                 "swarmpy volume reattach VOLUME NODE; otherwise mount only one of them"
             )
     if task.node_id not in {"", first.node_id}:
-        return Home(
+        return VolumeAffinity(
             conflict=f"volume {first.name} is on node {first.node_id}, and this task must run on "
             f"node {task.node_id}; use volume scope node, or do not use global mode"
         )
-    return Home(first.node_id, ", ".join(use.name for use in bound), drivers)
+    return VolumeAffinity(first.node_id, ", ".join(use.name for use in bound), drivers)
 
 
-def misused(spec: ServiceSpec, find: Find) -> list[str]:
+def invalid_slot_mounts(spec: ServiceSpec, find: VolumeLookup) -> list[str]:
     """Return the slot-scoped volumes that a service mounts although it is not stateful."""
     if spec.WhichOneof("mode") == "stateful":
         return []
-    declared = ((name, find(name)) for name in mounted(spec.task))
+    declared = ((name, find(name)) for name in mounted_volumes(spec.task))
     return [
         name
         for name, volume in declared
@@ -186,41 +186,45 @@ def misused(spec: ServiceSpec, find: Find) -> list[str]:
     ]
 
 
-SHARED = frozenset({"nfs", "nfs4", "cifs"})
+SHARED_MOUNT_TYPES = frozenset({"nfs", "nfs4", "cifs"})
 """Mount types of the local driver whose data is the same on every node."""
 
 
-def what_stays(node: Node, volumes: Iterable[Volume], tasks: Iterable[Task]) -> Iterator[Tell]:
+def local_data_warnings(
+    node: Node, volumes: Iterable[Volume], tasks: Iterable[Task]
+) -> Iterator[RecordEvent]:
     """Yield a warning about the data that a drain leaves behind. The arguments are the node's."""
-    rows = [row for row in volumes if not row.removing]
-    said = [
+    remaining = [volume for volume in volumes if not volume.removing]
+    warnings = [
         f"{services} would start with an empty volume {name} on another node"
-        for name, services in begin_anew(rows, tasks).items()
+        for name, services in volumes_empty_elsewhere(remaining, tasks).items()
     ]
-    if names := sorted(row.spec.name for row in rows if is_bound(row)):
-        said.insert(0, f"tasks that use {', '.join(names)} wait until this node is active again")
-    if said:
-        yield of_node(node, "DataStays", "; ".join(said), warning=True)
+    if names := sorted(volume.spec.name for volume in remaining if is_bound(volume)):
+        warnings.insert(
+            0, f"tasks that use {', '.join(names)} wait until this node is active again"
+        )
+    if warnings:
+        yield node_event(node, "DataStays", "; ".join(warnings), warning=True)
 
 
-def begin_anew(volumes: Iterable[Volume], tasks: Iterable[Task]) -> Mapping[str, str]:
+def volumes_empty_elsewhere(volumes: Iterable[Volume], tasks: Iterable[Task]) -> Mapping[str, str]:
     """Return the volumes that would be empty on another node, with the services that use each.
 
     Global services are ignored, because their tasks do not move.
     """
-    rows = {row.id: row for row in volumes}
+    by_id = {volume.id: volume for volume in volumes}
     users: dict[str, set[str]] = {}
     for task in tasks:
-        if not (task.slot and is_live(task) and keeps_slot(task)):
+        if not (task.slot and is_live(task) and occupies_slot(task)):
             continue
-        for source in mounted(task.spec):
-            row = rows.get(task.volumes.get(source, ""))
+        for source in mounted_volumes(task.spec):
+            volume = by_id.get(task.volumes.get(source, ""))
             is_undeclared = source not in task.volumes
-            if is_undeclared or (row is not None and _is_each_node_s_own(row.spec)):
+            if is_undeclared or (volume is not None and _is_node_local(volume.spec)):
                 users.setdefault(source, set()).add(task.service_name)
     return {name: " and ".join(sorted(services)) for name, services in sorted(users.items())}
 
 
-def _is_each_node_s_own(spec: VolumeSpec) -> bool:
-    is_shared = spec.driver not in {"", "local"} or spec.options.get("type") in SHARED
+def _is_node_local(spec: VolumeSpec) -> bool:
+    is_shared = spec.driver not in {"", "local"} or spec.options.get("type") in SHARED_MOUNT_TYPES
     return spec.scope == VOLUME_SCOPE_NODE and not is_shared

@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.allocator.subnets import needs_subnet
 from swarmpy.core.model.events import port_name, task_name
-from swarmpy.core.model.labels import label_of, labels_of
+from swarmpy.core.model.labels import format_label, labels_of
 from swarmpy.core.model.task import (
-    counts_for_service,
     is_running,
-    keeps_slot,
-    wants_to_run,
-    within_reach,
+    is_serving,
+    occupies_slot,
+    reachable_tasks,
+    should_run,
 )
 from swarmpy.core.network.endpoints import backends_of, members_of
 from swarmpy.pb.dispatcher_pb2 import (
@@ -39,16 +39,18 @@ def has_labels(spec: LoadBalancerSpec, task: Task) -> bool:
     )
 
 
-def is_asked(spec: LoadBalancerSpec, task: Task) -> bool:
+def receives_traffic(spec: LoadBalancerSpec, task: Task) -> bool:
     """Return whether a selected task is in a state to receive traffic."""
-    return is_running(task) and wants_to_run(task) if spec.unready else counts_for_service(task)
+    return is_running(task) and should_run(task) if spec.unready else is_serving(task)
 
 
 def weight_of(spec: LoadBalancerSpec, task: Task) -> int:
     """Return a selected task's relative share of connections."""
     labels = labels_of(task.spec)
-    fits = (weight.weight for weight in spec.weights if labels.get(weight.label) == weight.value)
-    return next(fits, 1)
+    matching = (
+        weight.weight for weight in spec.weights if labels.get(weight.label) == weight.value
+    )
+    return next(matching, 1)
 
 
 def target_of(port: BalancedPort, task: Task) -> int:
@@ -60,7 +62,7 @@ def target_of(port: BalancedPort, task: Task) -> int:
 
 
 def balancer_endpoints(
-    row: LoadBalancer,
+    balancer: LoadBalancer,
     tasks: Iterable[Task],
     nodes: Mapping[str, Node],
     find_network: Callable[[str], Network | None],
@@ -71,24 +73,26 @@ def balancer_endpoints(
     `tasks` are its backends, `find_network` resolves a network reference in a spec, and `stack` is
     the name of its stack.
     """
-    live = within_reach(tasks, nodes)
+    live = reachable_tasks(tasks, nodes)
     return ServiceEndpoints(
-        id=row.id,
-        name=row.spec.name,
+        id=balancer.id,
+        name=balancer.spec.name,
         stack=stack,
-        external_name=row.spec.external_name,
+        external_name=balancer.spec.external_name,
         frontends=[
-            Frontend(port=reached, backends=_backends(port, live, nodes))
-            for port in row.ports
-            for reached in _reached(port)
+            Frontend(port=config, backends=_backends(port, live, nodes))
+            for port in balancer.ports
+            for config in _port_configs(port)
         ],
-        networks=_networks(row, find_network),
+        networks=_networks(balancer, find_network),
         members=members_of(live),
         balancer=BalancerOptions(
-            by_client=row.spec.affinity_s > 0,
-            only_local=row.spec.client_address == CLIENT_ADDRESS_LOCAL_ONLY,
-            unready=row.spec.unready,
-            weights={task.id: weight_of(row.spec, task) for task in live if row.spec.weights},
+            by_client=balancer.spec.affinity_s > 0,
+            only_local=balancer.spec.client_address == CLIENT_ADDRESS_LOCAL_ONLY,
+            unready=balancer.spec.unready,
+            weights={
+                task.id: weight_of(balancer.spec, task) for task in live if balancer.spec.weights
+            },
             ports=[
                 VirtualPort(
                     name=port.name,
@@ -96,13 +100,13 @@ def balancer_endpoints(
                     port=port.port,
                     targets={task.id: target for task in live if (target := target_of(port, task))},
                 )
-                for port in row.spec.ports
+                for port in balancer.spec.ports
             ],
         ),
     )
 
 
-def _reached(port: BalancedPort) -> Iterator[PortConfig]:
+def _port_configs(port: BalancedPort) -> Iterator[PortConfig]:
     """Yield a load balancer port as service ports, identified by the load balancer's number.
 
     Any node may have a route to the port. External addresses serve it at that same number.
@@ -129,10 +133,10 @@ def _backends(
 
 
 def _networks(
-    row: LoadBalancer, find_network: Callable[[str], Network | None]
+    balancer: LoadBalancer, find_network: Callable[[str], Network | None]
 ) -> Iterator[ServiceNetwork]:
-    virtual = {vip.network_id: vip.address for vip in row.virtual_addresses}
-    for attachment in row.spec.networks:
+    virtual = {vip.network_id: vip.address for vip in balancer.virtual_addresses}
+    for attachment in balancer.spec.networks:
         network = find_network(attachment.network)
         if network is not None and needs_subnet(network):
             yield ServiceNetwork(
@@ -142,44 +146,52 @@ def _networks(
             )
 
 
-def trouble(row: LoadBalancer, selected: Iterable[Task], networks: Iterable[str]) -> str:
+def balancer_problem(
+    balancer: LoadBalancer, selected: Iterable[Task], networks: Iterable[str]
+) -> str:
     """Return what is wrong, or "" if every port has an endpoint or none is expected.
 
     `selected` are the tasks that match the selector; `networks` are the ids of the load balancer's
     networks.
     """
-    if row.allocation_error or row.spec.external_name:
-        return row.allocation_error
-    if not row.spec.selector:
+    if balancer.allocation_error or balancer.spec.external_name:
+        return balancer.allocation_error
+    if not balancer.spec.selector:
         return "it has no selector, so it selects no tasks"
-    kept = [task for task in selected if keeps_slot(task)]
-    labels = ", ".join(sorted(label_of(*pair) for pair in row.spec.selector.items()))
-    if not kept:
+    current = [task for task in selected if occupies_slot(task)]
+    labels = ", ".join(sorted(format_label(*pair) for pair in balancer.spec.selector.items()))
+    if not current:
         return f"no task has the labels {labels}"
-    asked = [task for task in kept if is_asked(row.spec, task) and weight_of(row.spec, task)]
-    if not asked:
-        why = f"{task_name(kept[0])} {_state(row.spec, kept[0])}"
-        return f"no task with {labels} receives connections ({len(kept)} selected): {why}"
-    on = set(networks)
-    if on and not any(held.network_id in on for task in asked for held in task.addresses):
+    serving = [
+        task
+        for task in current
+        if receives_traffic(balancer.spec, task) and weight_of(balancer.spec, task)
+    ]
+    if not serving:
+        reason = f"{task_name(current[0])} {_describe_state(balancer.spec, current[0])}"
+        return f"no task with {labels} receives connections ({len(current)} selected): {reason}"
+    network_ids = set(networks)
+    if network_ids and not any(
+        address.network_id in network_ids for task in serving for address in task.addresses
+    ):
         return f"the tasks with {labels} are not attached to any of its networks"
-    return next(filter(None, (_lost(port, asked) for port in row.ports)), "")
+    return next(filter(None, (_port_problem(port, serving) for port in balancer.ports)), "")
 
 
-def _state(spec: LoadBalancerSpec, task: Task) -> str:
+def _describe_state(spec: LoadBalancerSpec, task: Task) -> str:
     if not weight_of(spec, task):
         return "has weight 0"
     return "is running but not ready" if is_running(task) else "is not running yet"
 
 
-def _lost(port: BalancedPort, asked: Sequence[Task]) -> str:
+def _port_problem(port: BalancedPort, serving: Sequence[Task]) -> str:
     """Return why a port has no endpoints, or "" if it has some."""
-    targets = {task.id: target_of(port, task) for task in asked}
+    targets = {task.id: target_of(port, task) for task in serving}
     if not any(targets.values()):
         return f"no selected task has a port named {port.target_name}"
     if port.published and not any(
         (bound.protocol, bound.target) == (port.protocol, targets[task.id])
-        for task in asked
+        for task in serving
         for bound in task.status.ports
     ):
         target = port_name(port.protocol, max(targets.values()))

@@ -13,10 +13,10 @@ from itertools import islice
 from typing import Final
 
 from swarmpy.core.dns.answer import answer
-from swarmpy.core.dns.query import canonical
+from swarmpy.core.dns.query import canonical_name
 from swarmpy.core.dns.records import AddressRecord
-from swarmpy.core.dns.zone import Book, plain
-from swarmpy.core.model.protocol import TCP, protocol_word
+from swarmpy.core.dns.zone import Zone, bare_address
+from swarmpy.core.model.protocol import TCP, format_protocol
 from swarmpy.core.network.gossip_endpoints import tasks_of
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.core.network.routing import Endpoint, Listener
@@ -27,19 +27,19 @@ from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 NAMES: Final = "names"
 VIRTUAL: Final = "virtual"
 PUBLISHED: Final = "published"
-NAMES_PORT: Final = 53
-ANY_PORT: Final = 9
+DNS_PORT: Final = 53
+DISCARD_PORT: Final = 9
 """The discard port, which is normally closed: a refusal proves that the task is reachable.
 
 Source: RFC 863.
 """
 NETWORKS_MAX: Final = 8
-CALLS_MAX: Final = 32
+CHECKS_MAX: Final = 32
 """Maximum number of VIP checks, and likewise of published port checks."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class End:
+class CheckSource:
     """A task's address on a network, from which a check can be sent."""
 
     task_id: str
@@ -47,31 +47,31 @@ class End:
 
 
 @dataclass(frozen=True, slots=True)
-class Trial:
+class ConnectivityCheck:
     """One check: its target and its source."""
 
     purpose: str
     host: str
     port: int
-    end: End | None = None
+    source: CheckSource | None = None
     """None if the check is sent from the node itself."""
     about: str = ""
     """The network's name for a DNS check, or the service's name for a VIP check."""
     name: str = ""
     """The name to look up."""
-    means: frozenset[str] = frozenset()
+    expected: frozenset[str] = frozenset()
     """The addresses of that name. The response must contain one of them."""
 
 
 @dataclass(frozen=True)
-class Traffic:
+class NodeNetworkState:
     """The network state of a node, from which its checks are planned."""
 
-    book: Book = field(default_factory=Book)
+    zone: Zone = field(default_factory=Zone)
     tasks: Sequence[Task] = ()
     """The node's own tasks."""
     networks: Mapping[str, Network] = field(default_factory=dict)
-    unnamed: Collection[str] = ()
+    without_dns: Collection[str] = ()
     """Networks on which the node cannot serve DNS. That is reported separately."""
     published: Mapping[Listener, Sequence[Endpoint]] = field(default_factory=dict)
     host: str = ""
@@ -87,7 +87,7 @@ class Traffic:
         """
         limited = [
             service
-            for service in self.book.services
+            for service in self.zone.services
             if service.id in self.limited_ids or service.balancer.unready
         ]
         return set[str]().union(*map(tasks_of, limited))
@@ -100,64 +100,70 @@ class Traffic:
         }
 
 
-def trials_of(traffic: Traffic) -> tuple[list[Trial], list[str]]:
+def plan_checks(state: NodeNetworkState) -> tuple[list[ConnectivityCheck], list[str]]:
     """Return the checks to run, and descriptions of what was skipped."""
-    ends = _ends(traffic)
-    few = dict(islice(ends.items(), NETWORKS_MAX))
-    virtual, published = list(_virtual(traffic, few)), list(_published(traffic))
-    left = {
-        "networks": len(ends) - len(few),
-        "VIPs": len(virtual) - CALLS_MAX,
-        "published ports": len(published) - CALLS_MAX,
+    sources = _sources(state)
+    sampled = dict(islice(sources.items(), NETWORKS_MAX))
+    virtual, published = list(_vip_checks(state, sampled)), list(_published_port_checks(state))
+    skipped = {
+        "networks": len(sources) - len(sampled),
+        "VIPs": len(virtual) - CHECKS_MAX,
+        "published ports": len(published) - CHECKS_MAX,
     }
-    trials = [*_names(traffic, few), *virtual[:CALLS_MAX], *published[:CALLS_MAX]]
-    return trials, [f"{count} more {what}" for what, count in left.items() if count > 0]
+    checks = [*_dns_checks(state, sampled), *virtual[:CHECKS_MAX], *published[:CHECKS_MAX]]
+    return checks, [f"{count} more {label}" for label, count in skipped.items() if count > 0]
 
 
-def _ends(traffic: Traffic) -> dict[str, End]:
+def _sources(state: NodeNetworkState) -> dict[str, CheckSource]:
     """Return a source for each network id, preferring tasks with unrestricted egress."""
     found = sorted(
-        (held.network_id, plain(held.address) in traffic.limited_addresses,
-         End(task.id, plain(held.address)))
-        for task in traffic.tasks
+        (address.network_id, bare_address(address.address) in state.limited_addresses,
+         CheckSource(task.id, bare_address(address.address)))
+        for task in state.tasks
         if task.status.state == TASK_STATE_RUNNING
-        for held in task.addresses
-        if held.network_id in traffic.networks
+        for address in task.addresses
+        if address.network_id in state.networks
     )  # fmt: skip
-    ends = {network_id: end for network_id, _, end in reversed(found)}
-    return dict(sorted(ends.items()))
+    sources = {network_id: source for network_id, _, source in reversed(found)}
+    return dict(sorted(sources.items()))
 
 
-def _names(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
+def _dns_checks(
+    state: NodeNetworkState, sources: Mapping[str, CheckSource]
+) -> Iterator[ConnectivityCheck]:
     """Yield a DNS check for each network."""
-    for network_id, end in ends.items():
-        network = traffic.networks[network_id]
-        if network.subnet and network_id not in traffic.unnamed:
-            name, means = _known_name(traffic.book, network_id, end.address)
+    for network_id, source in sources.items():
+        network = state.networks[network_id]
+        if network.subnet and network_id not in state.without_dns:
+            name, expected = _known_name(state.zone, network_id, source.address)
             gateway = gateway_of(network.subnet)
-            yield Trial(NAMES, gateway, NAMES_PORT, end, network.spec.name, name, means)
+            yield ConnectivityCheck(
+                NAMES, gateway, DNS_PORT, source, network.spec.name, name, expected
+            )
 
 
-def _known_name(book: Book, network_id: str, address: str) -> tuple[str, frozenset[str]]:
+def _known_name(zone: Zone, network_id: str, address: str) -> tuple[str, frozenset[str]]:
     """Return a service name and its addresses on the network, or else the cluster domain."""
-    asker = book.asker(network_id, address)
-    for service in book.on(network_id) if asker else ():
-        assert asker is not None
-        name = canonical(book, service, None, "")
-        said = answer(book, asker, name, "A")
-        records = said.records if said else ()
-        if means := {record.address for record in records if isinstance(record, AddressRecord)}:
-            return name, frozenset(means)
-    return book.domain, frozenset()
+    scope = zone.client_scope(network_id, address)
+    for service in zone.services_on(network_id) if scope else ():
+        assert scope is not None
+        name = canonical_name(zone, service, None, "")
+        response = answer(zone, scope, name, "A")
+        records = response.records if response else ()
+        if expected := {record.address for record in records if isinstance(record, AddressRecord)}:
+            return name, frozenset(expected)
+    return zone.domain, frozenset()
 
 
-def _virtual(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
+def _vip_checks(
+    state: NodeNetworkState, sources: Mapping[str, CheckSource]
+) -> Iterator[ConnectivityCheck]:
     """Yield a check for each service that has a VIP and ready tasks."""
-    for network_id, end in ends.items():
-        if end.address in traffic.limited_addresses:
+    for network_id, source in sources.items():
+        if source.address in state.limited_addresses:
             continue
-        for service in traffic.book.on(network_id):
-            held = {network.network_id: network.virtual_address for network in service.networks}[
+        for service in state.zone.services_on(network_id):
+            vip = {network.network_id: network.virtual_address for network in service.networks}[
                 network_id
             ]
             tasks = {
@@ -166,23 +172,25 @@ def _virtual(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
                 if any(address.network_id == network_id for address in member.addresses)
             }
             port = _port_of(service)
-            if held and port and tasks and tasks.isdisjoint(traffic.limited_tasks):
-                yield Trial(VIRTUAL, plain(held), port, end, service.name)
+            if vip and port and tasks and tasks.isdisjoint(state.limited_tasks):
+                yield ConnectivityCheck(VIRTUAL, bare_address(vip), port, source, service.name)
 
 
 def _port_of(service: ServiceEndpoints) -> int:
     """Return a TCP port to check at a service's VIP, preferably a declared one; 0 if none."""
     if service.balancer.ports:
         own = (port for port in service.balancer.ports if port.targets)
-        return next((port.port for port in own if protocol_word(port.protocol) == TCP), 0)
+        return next((port.port for port in own if format_protocol(port.protocol) == TCP), 0)
     ports = (frontend.port for frontend in service.frontends)
-    return next((port.target for port in ports if protocol_word(port.protocol) == TCP), ANY_PORT)
+    return next(
+        (port.target for port in ports if format_protocol(port.protocol) == TCP), DISCARD_PORT
+    )
 
 
-def _published(traffic: Traffic) -> Iterator[Trial]:
+def _published_port_checks(state: NodeNetworkState) -> Iterator[ConnectivityCheck]:
     """Yield a check for each published TCP port that has ready tasks."""
-    for listener, endpoints in sorted(traffic.published.items()):
+    for listener, endpoints in sorted(state.published.items()):
         tasks = {endpoint.task_id for endpoint in endpoints}
-        is_everywhere = listener.protocol == TCP and not listener.address
-        if is_everywhere and tasks and tasks.isdisjoint(traffic.limited_tasks):
-            yield Trial(PUBLISHED, traffic.host, listener.port)
+        is_tcp_wildcard = listener.protocol == TCP and not listener.address
+        if is_tcp_wildcard and tasks and tasks.isdisjoint(state.limited_tasks):
+            yield ConnectivityCheck(PUBLISHED, state.host, listener.port)

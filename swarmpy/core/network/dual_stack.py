@@ -43,10 +43,10 @@ def ipv6_subnet_of(network: Network) -> str:
     return f"{IPv6Address(first.ljust(16, bytes(1)))}/64"
 
 
-def twin_in(address: str, subnet: str, ipv6_subnet: str) -> str:
+def ipv6_counterpart(address: str, subnet: str, ipv6_subnet: str) -> str:
     """Return the IPv6 address that corresponds to `address` in `subnet`."""
-    distance = int(IPv4Address(address)) - int(IPv4Network(subnet).network_address)
-    return str(IPv6Network(ipv6_subnet).network_address + distance)
+    offset = int(IPv4Address(address)) - int(IPv4Network(subnet).network_address)
+    return str(IPv6Network(ipv6_subnet).network_address + offset)
 
 
 @dataclass(frozen=True)
@@ -58,53 +58,55 @@ class DualStack:
 
     @classmethod
     def of(cls, networks: Iterable[Network]) -> DualStack:
-        found = ((row.subnet, row.ipv6_subnet) for row in networks if row.subnet)
+        found = ((network.subnet, network.ipv6_subnet) for network in networks if network.subnet)
         return cls(tuple(sorted(pair for pair in found if pair[1])))
 
     @cached_property
-    def _spans(self) -> tuple[tuple[IPv4Network, IPv6Network], ...]:
-        return tuple((IPv4Network(subnet), IPv6Network(other)) for subnet, other in self.subnets)
+    def _pairs(self) -> tuple[tuple[IPv4Network, IPv6Network], ...]:
+        return tuple(
+            (IPv4Network(subnet), IPv6Network(ipv6_subnet)) for subnet, ipv6_subnet in self.subnets
+        )
 
     def ipv6(self, address: str) -> str:
         """Return the IPv6 address that corresponds to an IPv4 address, or "" if none."""
-        known = IPv4Address(address)
-        for subnet, other in self._spans:
-            if known in subnet:
-                return str(other[int(known) - int(subnet.network_address)])
+        parsed = IPv4Address(address)
+        for subnet, ipv6_subnet in self._pairs:
+            if parsed in subnet:
+                return str(ipv6_subnet[int(parsed) - int(subnet.network_address)])
         return ""
 
     def ipv4(self, address: str) -> str:
         """Return the IPv4 address that corresponds to an IPv6 address, or "" if none."""
-        known = IPv6Address(address)
-        for subnet, other in self._spans:
-            distance = int(known) - int(other.network_address)
-            if 0 <= distance < subnet.num_addresses:
-                return str(subnet[distance])
+        parsed = IPv6Address(address)
+        for subnet, ipv6_subnet in self._pairs:
+            offset = int(parsed) - int(ipv6_subnet.network_address)
+            if 0 <= offset < subnet.num_addresses:
+                return str(subnet[offset])
         return ""
 
     def subnets_of(self, subnet: str) -> list[str]:
         """Return the IPv6 CIDRs that correspond to the addresses in an IPv4 subnet."""
-        asked = IPv4Network(subnet)
-        if not asked.prefixlen:
+        requested = IPv4Network(subnet)
+        if not requested.prefixlen:
             return ["::/0"]
         found: list[str] = []
-        for own, other in self._spans:
-            if own.subnet_of(asked):
-                found.append(str(other))
-            elif asked.subnet_of(own):
-                first = self.ipv6(str(asked.network_address))
-                found.append(f"{first}/{IPV6_BITS - asked.max_prefixlen + asked.prefixlen}")
+        for ipv4_subnet, ipv6_subnet in self._pairs:
+            if ipv4_subnet.subnet_of(requested):
+                found.append(str(ipv6_subnet))
+            elif requested.subnet_of(ipv4_subnet):
+                first = self.ipv6(str(requested.network_address))
+                found.append(f"{first}/{IPV6_BITS - requested.max_prefixlen + requested.prefixlen}")
         return found
 
-    def guarded(self, guard: Guard) -> Guard:
+    def extend_guard(self, guard: Guard) -> Guard:
         """Return a compiled network policy with the corresponding IPv6 addresses added."""
         if not self.subnets:
             return guard
-        both = Guard()
-        both.CopyFrom(guard)
-        both.addresses.extend(filter(None, map(self.ipv6, guard.addresses)))
-        for opening in (*both.ingress, *both.egress):
+        extended = Guard()
+        extended.CopyFrom(guard)
+        extended.addresses.extend(filter(None, map(self.ipv6, guard.addresses)))
+        for opening in (*extended.ingress, *extended.egress):
             opening.subnets.extend(
                 [ipv6 for subnet in opening.subnets for ipv6 in self.subnets_of(subnet)]
             )
-        return both
+        return extended

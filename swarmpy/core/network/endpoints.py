@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from swarmpy.core.allocator.subnets import needs_subnet
-from swarmpy.core.model.task import counts_for_service, within_reach
+from swarmpy.core.model.task import is_serving, reachable_tasks
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,
     Frontend,
@@ -17,8 +17,8 @@ from swarmpy.pb.objects_pb2 import Network, Node, Service, Task
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PUBLISH_MODE_ROUTED, PortConfig, Protocol
 
 
-def replaced(
-    told: ServiceEndpoints,
+def copy_with(
+    original: ServiceEndpoints,
     *,
     members: Iterable[ServiceMember],
     frontends: Iterable[Frontend] | None = None,
@@ -26,7 +26,7 @@ def replaced(
 ) -> ServiceEndpoints:
     """Return a copy of the endpoints with the given fields replaced."""
     copy = ServiceEndpoints()
-    copy.CopyFrom(told)
+    copy.CopyFrom(original)
     copy.ClearField("members")
     copy.members.extend(members)
     if frontends is not None:
@@ -51,7 +51,7 @@ def service_endpoints(
     stack. A task is included while it is ready and desired to run, so it leaves the routes in the
     same commit that requests its shutdown.
     """
-    live = within_reach(filter(counts_for_service, tasks), nodes)
+    live = reachable_tasks(filter(is_serving, tasks), nodes)
     frontends = [
         Frontend(
             port=port,
@@ -62,7 +62,7 @@ def service_endpoints(
             ],
         )
         for port in service.ports
-        if _is_reached_everywhere(port)
+        if _is_cluster_wide(port)
     ]
     return ServiceEndpoints(
         id=service.id,
@@ -83,12 +83,12 @@ def members_of(live: Iterable[Task]) -> Iterator[ServiceMember]:
             )
 
 
-def is_told_everywhere(service: Service) -> bool:
+def is_sent_to_all_nodes(service: Service) -> bool:
     """Return whether every node serves a port of the service or may have a route to it."""
-    return any(_is_reached_everywhere(port) for port in service.ports)
+    return any(_is_cluster_wide(port) for port in service.ports)
 
 
-def _is_reached_everywhere(port: PortConfig) -> bool:
+def _is_cluster_wide(port: PortConfig) -> bool:
     is_published = port.mode == PUBLISH_MODE_MESH and bool(port.published)
     return is_published or port.mode == PUBLISH_MODE_ROUTED
 
@@ -108,8 +108,8 @@ def _networks(
                 virtual_address=virtual.get(network.id, ""),
                 aliases=attachment.aliases,
             )
-    left = {held.network_id for task in live for held in task.addresses} - seen
-    yield from (ServiceNetwork(network_id=network_id) for network_id in sorted(left))
+    remaining = {address.network_id for task in live for address in task.addresses} - seen
+    yield from (ServiceNetwork(network_id=network_id) for network_id in sorted(remaining))
 
 
 def backends_of(

@@ -10,8 +10,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.core.model.task import counts_for_service
-from swarmpy.core.network.endpoints import replaced
+from swarmpy.core.model.task import is_serving
+from swarmpy.core.network.endpoints import copy_with
 from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints, ServiceMember
 from swarmpy.pb.gossip_pb2 import GOSSIP_HEALTH_HEALTHY, GossipEndpoint
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
@@ -22,16 +22,16 @@ MESH = "mesh"
 
 
 @dataclass(frozen=True, slots=True)
-class Heard:
+class GossipedEndpoints:
     """The endpoints that a node has learned by gossip, and the tasks that it has ever seen."""
 
     endpoints: Mapping[str, Collection[GossipEndpoint]] = field(default_factory=dict)
     """Task id -> its endpoints on its node and on networks. Only ready tasks on live nodes."""
     hosts: Mapping[str, str] = field(default_factory=dict)
     """Node id -> the address to which its task ports are bound."""
-    away: Collection[str] = frozenset()
+    down_nodes: Collection[str] = frozenset()
     """Nodes that are dead or have left."""
-    ever: Collection[str] = frozenset()
+    ever_seen: Collection[str] = frozenset()
     """Tasks for which an endpoint was gossiped at any time."""
     listed: Collection[str] = frozenset()
     """Tasks that the managers listed at any time. Once they omit one, gossip cannot add it."""
@@ -39,7 +39,7 @@ class Heard:
 
 def endpoint_of(task: Task) -> GossipEndpoint | None:
     """Return the gossip endpoint for a local task's node ports, or None if it serves none."""
-    if not counts_for_service(task) or not task.status.ports:
+    if not is_serving(task) or not task.status.ports:
         return None
     return GossipEndpoint(
         network_id=MESH,
@@ -50,52 +50,54 @@ def endpoint_of(task: Task) -> GossipEndpoint | None:
     )
 
 
-def itself(node_id: str, address: str) -> GossipEndpoint:
+def node_announcement(node_id: str, address: str) -> GossipEndpoint:
     """Return the endpoint with which a node announces that it can preserve client addresses."""
     return GossipEndpoint(network_id=MESH, task_id=node_id, vxlan_address=address)
 
 
-def corrected(balancers: Iterable[ServiceEndpoints], heard: Heard) -> list[ServiceEndpoints]:
+def apply_gossip(
+    balancers: Iterable[ServiceEndpoints], gossiped: GossipedEndpoints
+) -> list[ServiceEndpoints]:
     """Remove dead endpoints, and add those that the managers have not reported yet.
 
     Gossip never removes all endpoints of a service. In that case the managers' list is kept.
     """
-    if not heard.endpoints and not heard.away and not heard.ever:
+    if not gossiped.endpoints and not gossiped.down_nodes and not gossiped.ever_seen:
         return list(balancers)
     new: dict[str, list[GossipEndpoint]] = defaultdict(list)
-    for task_id in sorted(heard.endpoints.keys() - heard.listed):
-        for endpoint in heard.endpoints[task_id]:
+    for task_id in sorted(gossiped.endpoints.keys() - gossiped.listed):
+        for endpoint in gossiped.endpoints[task_id]:
             new[endpoint.service_id].append(endpoint)
     return [
         balancer
-        if balancer.id not in new and _is_right(balancer, heard)
-        else _corrected(balancer, new[balancer.id], heard)
+        if balancer.id not in new and _all_alive(balancer, gossiped)
+        else _apply_to_service(balancer, new[balancer.id], gossiped)
         for balancer in balancers
     ]
 
 
-def _corrected(
-    balancer: ServiceEndpoints, heard_of: Iterable[GossipEndpoint], heard: Heard
+def _apply_to_service(
+    balancer: ServiceEndpoints, candidates: Iterable[GossipEndpoint], gossiped: GossipedEndpoints
 ) -> ServiceEndpoints:
-    told = tasks_of(balancer)
-    new = [endpoint for endpoint in heard_of if endpoint.task_id not in told]
+    listed = tasks_of(balancer)
+    new = [endpoint for endpoint in candidates if endpoint.task_id not in listed]
     frontends = []
     for frontend in balancer.frontends:
-        backends = [backend for backend in frontend.backends if _is_there(backend, heard)]
-        backends.extend(_backends(frontend.port, new, heard))
+        backends = [backend for backend in frontend.backends if _is_alive(backend, gossiped)]
+        backends.extend(_backends(frontend.port, new, gossiped))
         frontends.append(Frontend(port=frontend.port, backends=backends or frontend.backends))
-    members = [member for member in balancer.members if _stays(member, balancer, heard)]
+    members = [member for member in balancer.members if _keeps_member(member, balancer, gossiped)]
     members.extend(_members(new))
-    return replaced(balancer, frontends=frontends, members=members or balancer.members)
+    return copy_with(balancer, frontends=frontends, members=members or balancer.members)
 
 
-def _is_right(balancer: ServiceEndpoints, heard: Heard) -> bool:
+def _all_alive(balancer: ServiceEndpoints, gossiped: GossipedEndpoints) -> bool:
     """Return whether every endpoint that the managers reported is still alive."""
     return all(
-        _is_there(backend, heard)
+        _is_alive(backend, gossiped)
         for frontend in balancer.frontends
         for backend in frontend.backends
-    ) and all(_stays(member, balancer, heard) for member in balancer.members)
+    ) and all(_keeps_member(member, balancer, gossiped) for member in balancer.members)
 
 
 def tasks_of(balancer: ServiceEndpoints) -> set[str]:
@@ -106,17 +108,19 @@ def tasks_of(balancer: ServiceEndpoints) -> set[str]:
     return behind_ports | {member.task_id for member in balancer.members}
 
 
-def _stays(member: ServiceMember, balancer: ServiceEndpoints, heard: Heard) -> bool:
+def _keeps_member(
+    member: ServiceMember, balancer: ServiceEndpoints, gossiped: GossipedEndpoints
+) -> bool:
     """Return whether a member is kept. Gossip covers ready tasks only."""
     if balancer.balancer.unready:
-        return member.node_id not in heard.away
-    return _is_there(member, heard)
+        return member.node_id not in gossiped.down_nodes
+    return _is_alive(member, gossiped)
 
 
-def _is_there(told: Backend | ServiceMember, heard: Heard) -> bool:
-    if told.node_id in heard.away:
+def _is_alive(endpoint: Backend | ServiceMember, gossiped: GossipedEndpoints) -> bool:
+    if endpoint.node_id in gossiped.down_nodes:
         return False
-    return told.task_id in heard.endpoints or told.task_id not in heard.ever
+    return endpoint.task_id in gossiped.endpoints or endpoint.task_id not in gossiped.ever_seen
 
 
 def _members(endpoints: Iterable[GossipEndpoint]) -> Iterable[ServiceMember]:
@@ -136,10 +140,10 @@ def _members(endpoints: Iterable[GossipEndpoint]) -> Iterable[ServiceMember]:
 
 
 def _backends(
-    port: PortConfig, endpoints: Iterable[GossipEndpoint], heard: Heard
+    port: PortConfig, endpoints: Iterable[GossipEndpoint], gossiped: GossipedEndpoints
 ) -> Iterator[Backend]:
     for endpoint in endpoints:
-        host = heard.hosts.get(endpoint.owner_id)
+        host = gossiped.hosts.get(endpoint.owner_id)
         for binding in endpoint.ports:
             if host and (binding.protocol, binding.target) == (port.protocol, port.target):
                 yield Backend(

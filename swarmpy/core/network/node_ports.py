@@ -12,8 +12,8 @@ def node_port(task: Task, target: int) -> int:
     for port in task.status.ports:
         if (port.target, port.protocol) == (target, PROTOCOL_TCP) and port.host_port:
             return port.host_port
-    there = ", ".join(str(port.target) for port in task.status.ports) or "none"
+    declared = ", ".join(str(port.target) for port in task.status.ports) or "none"
     raise NotFound(
-        f"the pod does not declare port {target} (declared ports: {there})",
+        f"the pod does not declare port {target} (declared ports: {declared})",
         remedy="add it to the container's ports",
     )

@@ -38,11 +38,11 @@ def attachment(name: str, network: NetworkSpec, node_id: str) -> ServiceSpec:
     return spec
 
 
-def is_the_same(spec: ServiceSpec, wanted: ServiceSpec) -> bool:
+def is_same_attachment(spec: ServiceSpec, desired: ServiceSpec) -> bool:
     """Return whether an existing service is the desired attachment."""
     task = spec.task
-    is_there = (task.networks, task.placement) == (wanted.task.networks, wanted.task.placement)
-    return is_there and task.containers[0].image == PAUSE_IMAGE
+    matches = (task.networks, task.placement) == (desired.task.networks, desired.task.placement)
+    return matches and task.containers[0].image == PAUSE_IMAGE
 
 
 OVERLAY = "overlay"
@@ -128,13 +128,17 @@ def overlay_of(
     )
 
 
-def peer_of(address: str, one: GossipEndpoint, subnet: IPv4Network, node_id: str) -> str | None:
+def peer_of(
+    address: str, endpoint: GossipEndpoint, subnet: IPv4Network, node_id: str
+) -> str | None:
     """Return the data address of the remote node that has an address in the subnet, if any."""
-    is_peer = one.owner_id != node_id and one.vxlan_address and _is_within(address, subnet)
-    return one.vxlan_address if is_peer else None
+    is_peer = (
+        endpoint.owner_id != node_id and endpoint.vxlan_address and _is_within(address, subnet)
+    )
+    return endpoint.vxlan_address if is_peer else None
 
 
-def held_in(network: Network, hosts: Iterable[str]) -> str:
+def first_host_in(network: Network, hosts: Iterable[str]) -> str:
     """Return the first host address that lies in the network's subnet, or "" if none."""
     if not network.subnet:
         return ""

@@ -29,7 +29,7 @@ Key: TypeAlias = tuple[str, frozenset[tuple[str, str]]]
 """Stack id and task labels."""
 
 
-class Member(NamedTuple):
+class PolicyTask(NamedTuple):
     """The fields of a task that network policies use."""
 
     addresses: tuple[str, ...]
@@ -39,7 +39,7 @@ class Member(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Group:
+class LabelGroup:
     """Tasks of one stack that have the same labels."""
 
     stack_id: str
@@ -48,39 +48,39 @@ class Group:
     labels: Mapping[str, str]
     networks: set[str] = field(default_factory=set)
     """Ids of the networks that its tasks are or were attached to."""
-    members: dict[str, Member] = field(default_factory=dict)
+    members: dict[str, PolicyTask] = field(default_factory=dict)
     """By task id."""
 
     def addresses(self) -> Iterator[str]:
         return (address for member in self.members.values() for address in member.addresses)
 
 
-class Groups:
+class PolicyIndex:
     """An index of all tasks that network policies can apply to. Iterates over groups."""
 
     def __init__(self) -> None:
-        self._groups: dict[Key, Group] = {}
+        self._groups: dict[Key, LabelGroup] = {}
         self._of_task: dict[str, Key] = {}
 
-    def __iter__(self) -> Iterator[Group]:
+    def __iter__(self) -> Iterator[LabelGroup]:
         return iter(self._groups.values())
 
-    def join(self, task: Task, stack: Stack | None) -> Group:
+    def add(self, task: Task, stack: Stack | None) -> LabelGroup:
         """Add a task and return its group."""
         stack_id, labels = "" if stack is None else stack.id, labels_of(task.spec)
         key = stack_id, frozenset(labels.items())
         if key not in self._groups:
-            self._groups[key] = Group(stack_id, stack_labels(stack), dict(labels))
+            self._groups[key] = LabelGroup(stack_id, stack_labels(stack), dict(labels))
         group = self._groups[key]
-        group.networks.update(held.network_id for held in task.addresses)
-        group.members[task.id] = Member(
-            tuple(held.address.partition("/")[0] for held in task.addresses),
+        group.networks.update(address.network_id for address in task.addresses)
+        group.members[task.id] = PolicyTask(
+            tuple(address.address.partition("/")[0] for address in task.addresses),
             tuple((port.name, port.protocol, port.target) for port in task.ports if port.name),
         )
         self._of_task[task.id] = key
         return group
 
-    def leave(self, task_id: str) -> Group | None:
+    def remove(self, task_id: str) -> LabelGroup | None:
         """Remove a task and return the group it was in, if any."""
         key = self._of_task.pop(task_id, None)
         if key is None:
@@ -92,7 +92,7 @@ class Groups:
         return group
 
 
-def is_guardable(task: Task) -> bool:
+def is_policy_subject(task: Task) -> bool:
     """Return whether a policy can apply to a task: it has addresses and is live."""
     return bool(task.addresses) and is_live(task)
 
@@ -102,36 +102,36 @@ def stack_labels(stack: Stack | None) -> Mapping[str, str]:
     return {} if stack is None else {STACK_NAME: stack.name, **stack.labels}
 
 
-EVERYWHERE = "0.0.0.0/0"
+ANY_ADDRESS = "0.0.0.0/0"
 PORT_MAX = 65535
 
 
-def is_about(policy: NetworkPolicy, group: Group) -> bool:
+def applies_to(policy: NetworkPolicy, group: LabelGroup) -> bool:
     """Return whether a policy applies to the tasks in a group."""
     return group.stack_id == policy.stack_id and selects(policy.spec.tasks, group.labels)
 
 
-def looks_at(policy: NetworkPolicy, group: Group) -> bool:
+def depends_on(policy: NetworkPolicy, group: LabelGroup) -> bool:
     """Return whether the compiled policy can change when tasks join or leave a group."""
     spec = policy.spec
     return (
-        is_about(policy, group)
+        applies_to(policy, group)
         or any(_is_peer(rule, policy.stack_id, group) for rule in (*spec.ingress, *spec.egress))
-        or any(map(_asks_everybody, spec.egress))
+        or any(map(_needs_all_named_ports, spec.egress))
     )
 
 
-def guard_of(policy: NetworkPolicy, groups: Groups) -> Guard:
+def compile_policy(policy: NetworkPolicy, groups: PolicyIndex) -> Guard:
     """Compile a policy against the current tasks."""
     spec = policy.spec
-    own = [group for group in groups if is_about(policy, group)]
+    own = [group for group in groups if applies_to(policy, group)]
 
     def openings(rules: Iterable[PolicyRule], *, named_by_peers: bool) -> Iterator[Opening]:
         for rule in rules:
             peers = [group for group in groups if _is_peer(rule, policy.stack_id, group)]
             named_by = own
             if named_by_peers:
-                named_by = list(groups) if _asks_everybody(rule) else peers
+                named_by = list(groups) if _needs_all_named_ports(rule) else peers
             subnets = _subnets(rule.peers, peers)
             ports = list(_ports(rule.ports, named_by))
             if subnets and (ports or not rule.ports):
@@ -147,16 +147,18 @@ def guard_of(policy: NetworkPolicy, groups: Groups) -> Guard:
     )
 
 
-def limited(policies: Iterable[NetworkPolicy], services: Iterable[Service]) -> Iterator[str]:
+def restricted_services(
+    policies: Iterable[NetworkPolicy], services: Iterable[Service]
+) -> Iterator[str]:
     """Yield the ids of services whose ingress is restricted by a policy."""
-    shut = [policy for policy in policies if policy.spec.limits_ingress]
-    for service in services if shut else ():
-        group = Group(service.stack_id, {}, labels_of(service.spec.task))
-        if any(is_about(policy, group) for policy in shut):
+    restricting = [policy for policy in policies if policy.spec.limits_ingress]
+    for service in services if restricting else ():
+        group = LabelGroup(service.stack_id, {}, labels_of(service.spec.task))
+        if any(applies_to(policy, group) for policy in restricting):
             yield service.id
 
 
-def _is_peer(rule: PolicyRule, stack_id: str, group: Group) -> bool:
+def _is_peer(rule: PolicyRule, stack_id: str, group: LabelGroup) -> bool:
     """Return whether a rule selects a group as a peer. By default only in the policy's stack."""
     return any(
         (
@@ -170,15 +172,15 @@ def _is_peer(rule: PolicyRule, stack_id: str, group: Group) -> bool:
     )
 
 
-def _asks_everybody(rule: PolicyRule) -> bool:
+def _needs_all_named_ports(rule: PolicyRule) -> bool:
     """Return whether a rule has named ports but no peers, and so depends on every task's ports."""
     return not rule.peers and any(port.name for port in rule.ports)
 
 
-def _subnets(peers: Iterable[PolicyPeer], groups: Iterable[Group]) -> list[str]:
+def _subnets(peers: Iterable[PolicyPeer], groups: Iterable[LabelGroup]) -> list[str]:
     """Return disjoint CIDRs, in order."""
     if not peers:
-        return [EVERYWHERE]
+        return [ANY_ADDRESS]
     found = list(_blocks(address for group in groups for address in group.addresses()))
     for peer in peers:
         if peer.subnet:
@@ -193,35 +195,39 @@ def _blocks(addresses: Iterable[str]) -> Iterator[ipaddress.IPv4Network]:
     """
     numbers = sorted({int(ipaddress.IPv4Address(address)) for address in addresses})
     for _, run in itertools.groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
-        whole = [number for _, number in run]
-        first, last = (ipaddress.IPv4Address(number) for number in (whole[0], whole[-1]))
+        consecutive = [number for _, number in run]
+        first, last = (
+            ipaddress.IPv4Address(number) for number in (consecutive[0], consecutive[-1])
+        )
         yield from ipaddress.summarize_address_range(first, last)
 
 
 def _without(subnet: str, exceptions: Iterable[str]) -> list[ipaddress.IPv4Network]:
-    left = [ipaddress.IPv4Network(subnet, strict=False)]
+    remaining = [ipaddress.IPv4Network(subnet, strict=False)]
     for text in exceptions:
         hole = ipaddress.IPv4Network(text, strict=False)
         pieces = (
             block.address_exclude(hole) if hole.subnet_of(block) else [block]
-            for block in left
+            for block in remaining
             if not block.subnet_of(hole)
         )
-        left = [piece for some in pieces for piece in some]
-    return left
+        remaining = [piece for parts in pieces for piece in parts]
+    return remaining
 
 
-def _ports(ports: Iterable[PolicyPort], named_by: Iterable[Group]) -> Iterator[OpenPort]:
+def _ports(ports: Iterable[PolicyPort], named_by: Iterable[LabelGroup]) -> Iterator[OpenPort]:
     for port in ports:
         if port.name:
-            for number in sorted(_called(port.name, port.protocol, named_by)):
+            for number in sorted(_named_port_numbers(port.name, port.protocol, named_by)):
                 yield OpenPort(protocol=port.protocol, first=number, last=number)
         else:
             last = port.last_port or port.port or PORT_MAX
             yield OpenPort(protocol=port.protocol, first=port.port, last=last)
 
 
-def _called(name: str, protocol: Protocol.ValueType, groups: Iterable[Group]) -> set[int]:
+def _named_port_numbers(
+    name: str, protocol: Protocol.ValueType, groups: Iterable[LabelGroup]
+) -> set[int]:
     return {
         number
         for group in groups

@@ -44,7 +44,7 @@ REFUSED = "nobody listens there"
 """Probe errors. They are sent between nodes and compared as text, so they must not change."""
 
 
-def targets_of(node: Node, nodes: Iterable[Node]) -> Iterator[ProbeTarget]:
+def probe_targets(node: Node, nodes: Iterable[Node]) -> Iterator[ProbeTarget]:
     """Yield the ports to probe on all other managers. A worker needs only the API port."""
     for other in nodes:
         if other.id == node.id or not other.HasField("manager"):
@@ -54,8 +54,8 @@ def targets_of(node: Node, nodes: Iterable[Node]) -> Iterator[ProbeTarget]:
             yield ProbeTarget(node_id=other.id, address=other.manager.raft_address, purpose=CLUSTER)
 
 
-def tried(purpose: str, address: str, took_s: float | None) -> PortProbe:
+def tunnel_probe_result(purpose: str, address: str, elapsed_s: float | None) -> PortProbe:
     """Return the result of a tunnel probe. `elapsed_s` is None if the node did not respond."""
-    if took_s is None:
+    if elapsed_s is None:
         return PortProbe(address=address, purpose=purpose, error=NO_ANSWER)
-    return PortProbe(address=address, purpose=purpose, stream_s=took_s)
+    return PortProbe(address=address, purpose=purpose, stream_s=elapsed_s)

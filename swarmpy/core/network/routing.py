@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
-from swarmpy.core.model.diff import Derived, changed_keys, patched
-from swarmpy.core.model.protocol import protocol_word
+from swarmpy.core.model.diff import DerivedMapping, changed_keys, patched
+from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.network.overlay import is_overlay
-from swarmpy.core.network.session_affinity import by_client
+from swarmpy.core.network.session_affinity import affinity_table
 from swarmpy.pb.dispatcher_pb2 import Backend, BalancerOptions, Frontend, Guard, ServiceEndpoints
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.types_pb2 import Protocol
@@ -32,7 +32,7 @@ class Endpoint:
     host: str
     port: int
     task_id: str
-    is_here: bool = False
+    is_local: bool = False
     """The task runs on this node."""
     address: str = ""
     """The task's own address, if this node can reach it directly. It listens on `target` there."""
@@ -40,7 +40,7 @@ class Endpoint:
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Virtual:
+class Vip:
     """A VIP: the address at which the containers on a network reach a service."""
 
     address: str
@@ -65,7 +65,7 @@ class RoutingTable:
     """
 
     endpoints: Mapping[Listener, tuple[Endpoint, ...]] = field(default_factory=dict)
-    virtual: Mapping[Virtual, tuple[str, ...]] = field(default_factory=dict)
+    virtual: Mapping[Vip, tuple[str, ...]] = field(default_factory=dict)
     """VIP -> sorted task addresses. Every port of the VIP maps to the same port of a task."""
     own: frozenset[str] = frozenset()
     """Those task addresses that belong to this node's tasks."""
@@ -84,51 +84,57 @@ class RoutingTable:
 
 
 @dataclass(frozen=True, slots=True)
-class Here:
+class LocalNode:
     """The node for which a routing table is built."""
 
     node_id: str = ""
     networks: Mapping[str, Network] = field(default_factory=dict)
     """The networks that its tasks are attached to, by id."""
-    makes_overlays: bool = True
+    supports_overlays: bool = True
     """If False, each of its networks is a local bridge."""
 
 
-NOWHERE = Here()
+NO_NODE = LocalNode()
 
 
-class RoutingTables:
+class RoutingTableBuilder:
     """Builds a node's successive routing tables. Unchanged entries are shared between them."""
 
     def __init__(self) -> None:
-        self._each = Derived[str, ServiceEndpoints, RoutingTable](_part)
+        self._per_service = DerivedMapping[str, ServiceEndpoints, RoutingTable](_service_table)
         self._parts: Mapping[str, RoutingTable] = {}
         self._table = RoutingTable()
-        self._has_rivals = False
+        self._has_conflicts = False
         """Two services claim the same port or address."""
 
-    def next(self, balancers: Mapping[str, ServiceEndpoints], here: Here) -> RoutingTable:
+    def next(
+        self, balancers: Mapping[str, ServiceEndpoints], local_node: LocalNode
+    ) -> RoutingTable:
         """Return the same result as `routing_table`, for service endpoints keyed by id."""
-        old, new, table = self._parts, self._each.of(balancers, here), self._table
+        old, new, table = self._parts, self._per_service.update(balancers, local_node), self._table
         changed = changed_keys(old, new)
-        if self._has_rivals or any(_shape(old.get(key)) != _shape(new.get(key)) for key in changed):
-            table = _joined(new)
-            self._has_rivals = _size(table) < sum(map(_size, new.values()))
+        if self._has_conflicts or any(
+            _shape(old.get(key)) != _shape(new.get(key)) for key in changed
+        ):
+            table = _merge(new)
+            self._has_conflicts = _size(table) < sum(map(_size, new.values()))
         else:
-            news = _joined({key: new[key] for key in changed})
+            updates = _merge({key: new[key] for key in changed})
             table = replace(
                 table,
-                endpoints=patched(table.endpoints, news.endpoints.items()),
-                virtual=patched(table.virtual, news.virtual.items()),
-                ports=patched(table.ports, news.ports.items()),
+                endpoints=patched(table.endpoints, updates.endpoints.items()),
+                virtual=patched(table.virtual, updates.virtual.items()),
+                ports=patched(table.ports, updates.ports.items()),
             )
         self._parts, self._table = new, table
         return table
 
 
-def routing_table(balancers: Iterable[ServiceEndpoints], here: Here = NOWHERE) -> RoutingTable:
+def routing_table(
+    balancers: Iterable[ServiceEndpoints], local_node: LocalNode = NO_NODE
+) -> RoutingTable:
     """Return a node's routing table. If two services claim a port, the smaller id wins."""
-    return RoutingTables().next({service.id: service for service in balancers}, here)
+    return RoutingTableBuilder().next({service.id: service for service in balancers}, local_node)
 
 
 def _shape(part: RoutingTable | None) -> object:
@@ -143,44 +149,47 @@ def _size(table: RoutingTable) -> int:
     return len(table.endpoints) + len(table.virtual)
 
 
-def _joined(by_id: Mapping[str, RoutingTable]) -> RoutingTable:
+def _merge(by_id: Mapping[str, RoutingTable]) -> RoutingTable:
     parts = [by_id[key] for key in sorted(by_id, reverse=True)]
     endpoints: dict[Listener, tuple[Endpoint, ...]] = {}
-    virtual: dict[Virtual, tuple[str, ...]] = {}
+    virtual: dict[Vip, tuple[str, ...]] = {}
     ports: dict[VirtualPort, tuple[tuple[str, int], ...]] = {}
-    keeper: dict[Listener, RoutingTable] = {}
+    owner: dict[Listener, RoutingTable] = {}
     for part in parts:
         endpoints.update(part.endpoints)
         virtual.update(part.virtual)
         ports.update(part.ports)
-        keeper.update(dict.fromkeys(part.endpoints, part))
+        owner.update(dict.fromkeys(part.endpoints, part))
     return RoutingTable(
         endpoints,
         virtual,
         frozenset(port for part in parts for port in part.own),
         ports,
-        frozenset(port for part in parts for port in part.by_client if keeper[port] is part),
-        frozenset(port for part in parts for port in part.proxy_protocol if keeper[port] is part),
-        frozenset(port for part in parts for port in part.snat if keeper[port] is part),
+        frozenset(port for part in parts for port in part.by_client if owner[port] is part),
+        frozenset(port for part in parts for port in part.proxy_protocol if owner[port] is part),
+        frozenset(port for part in parts for port in part.snat if owner[port] is part),
     )
 
 
-def _part(_id: str, balancer: ServiceEndpoints, here: Here) -> RoutingTable:
+def _service_table(_id: str, balancer: ServiceEndpoints, local_node: LocalNode) -> RoutingTable:
     """Return the routing table for a single service."""
     frontends = {
         _listener(frontend.port.protocol, frontend.port.published, frontend.port.address): frontend
         for frontend in reversed(balancer.frontends)
         if frontend.port.published
     }
-    virtual: dict[Virtual, tuple[str, ...]] = {}
+    virtual: dict[Vip, tuple[str, ...]] = {}
     ports: dict[VirtualPort, tuple[tuple[str, int], ...]] = {}
-    for address, members in _virtual(balancer, here):
+    for address, members in _vips(balancer, local_node):
         virtual[address] = () if balancer.balancer.ports else tuple(at for at, _ in members)
-        ports.update(_ports(balancer, address, members))
+        ports.update(_vip_ports(balancer, address, members))
     return RoutingTable(
-        {key: _behind(frontend, balancer.balancer, here) for key, frontend in frontends.items()},
+        {
+            key: _endpoints_of(frontend, balancer.balancer, local_node)
+            for key, frontend in frontends.items()
+        },
         virtual,
-        frozenset(_own(balancer, here)),
+        frozenset(_local_addresses(balancer, local_node)),
         ports,
         frozenset(frontends if balancer.balancer.by_client else ()),
         frozenset(key for key, frontend in frontends.items() if frontend.port.proxy_protocol),
@@ -188,73 +197,75 @@ def _part(_id: str, balancer: ServiceEndpoints, here: Here) -> RoutingTable:
     )
 
 
-def _behind(frontend: Frontend, options: BalancerOptions, here: Here) -> tuple[Endpoint, ...]:
+def _endpoints_of(
+    frontend: Frontend, options: BalancerOptions, local_node: LocalNode
+) -> tuple[Endpoint, ...]:
     return tuple(
         sorted(
-            _endpoint(backend, here)
+            _endpoint(backend, local_node)
             for backend in frontend.backends
-            if backend.node_id == here.node_id or not options.only_local
+            if backend.node_id == local_node.node_id or not options.only_local
             for _ in range(options.weights.get(backend.task_id, 1))
         )
     )
 
 
 def _listener(protocol: Protocol.ValueType, port: int, address: str = "") -> Listener:
-    return Listener(protocol_word(protocol), port, address)
+    return Listener(format_protocol(protocol), port, address)
 
 
-def _endpoint(backend: Backend, here: Here) -> Endpoint:
-    if not here.node_id or backend.node_id != here.node_id:
+def _endpoint(backend: Backend, local_node: LocalNode) -> Endpoint:
+    if not local_node.node_id or backend.node_id != local_node.node_id:
         return Endpoint(backend.host, backend.port, backend.task_id)
     return Endpoint(
         backend.host,
         backend.port,
         backend.task_id,
-        is_here=True,
+        is_local=True,
         address=backend.address,
         target=backend.target,
     )
 
 
-def _own(balancer: ServiceEndpoints, here: Here) -> Iterator[str]:
+def _local_addresses(balancer: ServiceEndpoints, local_node: LocalNode) -> Iterator[str]:
     virtual = {network.network_id for network in balancer.networks if network.virtual_address}
     for member in balancer.members:
-        if member.node_id == here.node_id:
-            for held in member.addresses:
-                if held.network_id in virtual and held.network_id in here.networks:
-                    yield held.address.partition("/")[0]
+        if member.node_id == local_node.node_id:
+            for address in member.addresses:
+                if address.network_id in virtual and address.network_id in local_node.networks:
+                    yield address.address.partition("/")[0]
 
 
-def _ports(
-    balancer: ServiceEndpoints, virtual: Virtual, members: Iterable[tuple[str, str]]
+def _vip_ports(
+    balancer: ServiceEndpoints, virtual: Vip, members: Iterable[tuple[str, str]]
 ) -> Iterator[tuple[VirtualPort, tuple[tuple[str, int], ...]]]:
     """Yield the ports of a load balancer's VIP that have endpoints."""
     for port in balancer.balancer.ports:
-        leads = [(at, port.targets[id_]) for at, id_ in members if id_ in port.targets]
-        if leads:
+        targets = [(at, port.targets[id_]) for at, id_ in members if id_ in port.targets]
+        if targets:
             listener = _listener(port.protocol, port.port)
-            spread = by_client(leads) if balancer.balancer.by_client else tuple(leads)
-            yield VirtualPort(virtual.address, listener), spread
+            slots = affinity_table(targets) if balancer.balancer.by_client else tuple(targets)
+            yield VirtualPort(virtual.address, listener), slots
 
 
-def _virtual(
-    balancer: ServiceEndpoints, here: Here
-) -> Iterator[tuple[Virtual, list[tuple[str, str]]]]:
+def _vips(
+    balancer: ServiceEndpoints, local_node: LocalNode
+) -> Iterator[tuple[Vip, list[tuple[str, str]]]]:
     """Yield a service's VIPs on this node's networks, each with its sorted (address, task id).
 
     A bridge network is local to each node, so its VIPs include only local tasks.
     """
     for attached in balancer.networks:
-        network = here.networks.get(attached.network_id)
+        network = local_node.networks.get(attached.network_id)
         if network is None or not attached.virtual_address:
             continue
-        everywhere = here.makes_overlays and is_overlay(network.spec)
+        spans_nodes = local_node.supports_overlays and is_overlay(network.spec)
         found = sorted(
-            (held.address.partition("/")[0], member.task_id)
+            (address.address.partition("/")[0], member.task_id)
             for member in balancer.members
-            if everywhere or member.node_id == here.node_id
-            for held in member.addresses
-            if held.network_id == network.id
+            if spans_nodes or member.node_id == local_node.node_id
+            for address in member.addresses
+            if address.network_id == network.id
             for _ in range(balancer.balancer.weights.get(member.task_id, 1))
         )
-        yield Virtual(attached.virtual_address, network.subnet), found
+        yield Vip(attached.virtual_address, network.subnet), found

@@ -17,23 +17,23 @@ SLOTS: Final = 251
 """More slots balance better but use more kernel memory. With ten tasks, shares are within 20%."""
 
 
-class ByClient(tuple[T, ...]):
+class AffinityTable(tuple[T, ...]):
     """The target of each hash slot of client addresses."""
 
     __slots__ = ()
 
 
-def by_client(targets: Collection[T], name: Callable[[T], object] = str) -> ByClient[T]:
+def affinity_table(targets: Collection[T], name: Callable[[T], object] = str) -> AffinityTable[T]:
     """Return the affinity table for `targets`, regardless of their order; empty if none.
 
     `name` identifies a target.
     """
     if not targets:
-        return ByClient()
-    return ByClient(drawn(str(slot), targets, name) for slot in range(SLOTS))
+        return AffinityTable()
+    return AffinityTable(rendezvous_pick(str(slot), targets, name) for slot in range(SLOTS))
 
 
-def drawn(client: str, targets: Collection[T], name: Callable[[T], object] = str) -> T:
+def rendezvous_pick(client: str, targets: Collection[T], name: Callable[[T], object] = str) -> T:
     """Return the target with the highest hash for a client."""
     return max(
         targets,

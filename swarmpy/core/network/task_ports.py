@@ -16,8 +16,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from swarmpy.core.model.protocol import protocol_word
-from swarmpy.core.model.task import counts_for_service, is_ended
+from swarmpy.core.model.protocol import format_protocol
+from swarmpy.core.model.task import is_serving, is_terminated
 from swarmpy.core.network.overlay import is_encrypted
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GOSSIP_HEALTH_HEALTHY, GOSSIP_HEALTH_STARTING, GossipEndpoint
@@ -83,17 +83,17 @@ def any_encrypted(networks: Iterable[Network | None]) -> bool:
 def local_ports(tasks: Iterable[Task], networks: Mapping[str, Network]) -> Iterator[LocalPort]:
     """Yield the ports of this node's tasks."""
     for task in tasks:
-        for binding in () if is_ended(task) else task.status.ports:
-            held = {address.address.partition("/")[0] for address in task.addresses} | {
+        for binding in () if is_terminated(task) else task.status.ports:
+            addresses = {address.address.partition("/")[0] for address in task.addresses} | {
                 binding.address
             }
             yield LocalPort(
-                protocol_word(binding.protocol),
+                format_protocol(binding.protocol),
                 binding.host_port,
                 _is_private(task, binding),
                 any_encrypted(networks.get(address.network_id) for address in task.addresses),
                 binding.target,
-                tuple(sorted(held - {""})),
+                tuple(sorted(addresses - {""})),
             )
 
 
@@ -110,7 +110,7 @@ def _is_private(task: Task, binding: PortBinding) -> bool:
 def backend_ports(_id: str, service: ServiceEndpoints, node_id: str) -> Mapping[NodePort, bool]:
     """Return the ports of a service's tasks on other nodes, as in `TaskPorts.remote`."""
     return {
-        NodePort(backend.host, protocol_word(frontend.port.protocol), backend.port): (
+        NodePort(backend.host, format_protocol(frontend.port.protocol), backend.port): (
             not service.plaintext
         )
         for frontend in service.frontends
@@ -142,7 +142,7 @@ def announcement(node_id: str, data_address: str, key: bytes, *, is_ready: bool)
 def unready_endpoints(tasks: Iterable[Task]) -> Iterator[GossipEndpoint]:
     """Yield the ports that no service lists as backends. Port forwarding still needs them."""
     for task in tasks:
-        if task.status.ports and not is_ended(task) and not counts_for_service(task):
+        if task.status.ports and not is_terminated(task) and not is_serving(task):
             yield GossipEndpoint(
                 network_id=UNREADY_PORTS,
                 task_id=task.id,
@@ -156,7 +156,9 @@ def unready_ports(
 ) -> dict[NodePort, bool]:
     """Return the ports in these endpoints, all encrypted. `hosts` are addresses by node id."""
     return {
-        NodePort(hosts[endpoint.owner_id], protocol_word(binding.protocol), binding.host_port): True
+        NodePort(
+            hosts[endpoint.owner_id], format_protocol(binding.protocol), binding.host_port
+        ): True
         for endpoint in endpoints
         if endpoint.owner_id in hosts
         for binding in endpoint.ports
@@ -179,10 +181,10 @@ def next_peers(
     for node_id, host in hosts.items():
         if node_id in dead and host in in_use:
             continue
-        before, heard = known.get(node_id), endpoints.get((TUNNEL_ENDS, node_id))
-        if heard is not None:
-            is_ready = heard.health == GOSSIP_HEALTH_HEALTHY or bool(before and before.is_ready)
-            peers[node_id] = Peer(host, heard.vxlan_address, heard.tunnel_key, is_ready)
+        before, gossiped = known.get(node_id), endpoints.get((TUNNEL_ENDS, node_id))
+        if gossiped is not None:
+            is_ready = gossiped.health == GOSSIP_HEALTH_HEALTHY or bool(before and before.is_ready)
+            peers[node_id] = Peer(host, gossiped.vxlan_address, gossiped.tunnel_key, is_ready)
         elif before is not None:
             peers[node_id] = before
     return peers

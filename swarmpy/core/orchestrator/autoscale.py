@@ -22,19 +22,19 @@ from math import ceil
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Decision, SetReplicas
 from swarmpy.core.model.requests import reservations_of
-from swarmpy.core.model.service import AUTOSCALED, mode_of, size_of
-from swarmpy.core.model.task import counts_for_service, keeps_slot
+from swarmpy.core.model.service import AUTOSCALABLE_MODES, desired_replicas, mode_of
+from swarmpy.core.model.task import is_serving, occupies_slot
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import AutoscaleConfig
 
 DEFAULT_TOLERANCE = 0.1
 DEFAULT_DOWN_WINDOW_S = 300.0
-AT_ONCE = 4
+MIN_SCALE_UP_STEP = 4
 """Replicas that one step may always add, however few there are."""
 
 
 @dataclass(frozen=True, slots=True)
-class Use:
+class ResourceUsage:
     """A task's recent resource usage."""
 
     nano_cpus: float
@@ -44,48 +44,57 @@ class Use:
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class ScaleRecommendation:
     """The replica count that the usage at one point in time calls for."""
 
     at_ms: int
     replicas: int
-    why: str = ""
+    reason: str = ""
 
 
 def is_autoscaled(service: Service) -> bool:
     """Return whether the autoscaler manages the service's replica count."""
-    is_scaled = service.spec.HasField("autoscale") and mode_of(service) in AUTOSCALED
+    is_scaled = service.spec.HasField("autoscale") and mode_of(service) in AUTOSCALABLE_MODES
     return is_scaled and not service.removing
 
 
-def wish(service: Service, tasks: Iterable[Task], uses: Mapping[str, Use], now_ms: int) -> Wish:
+def recommend(
+    service: Service, tasks: Iterable[Task], usage: Mapping[str, ResourceUsage], now_ms: int
+) -> ScaleRecommendation:
     """Return the current recommendation. Usage is keyed by task id, and may be incomplete."""
-    config, present = service.spec.autoscale, size_of(service) or 0
-    holders = [task for task in tasks if keeps_slot(task)]
-    wishes = [
-        _wish_of(_Aim(name, ratio, field), config, holders, uses, present)
+    config, current = service.spec.autoscale, desired_replicas(service) or 0
+    holders = [task for task in tasks if occupies_slot(task)]
+    recommendations = [
+        _recommend_for_target(_Target(name, ratio, field), config, holders, usage, current)
         for name, ratio, field in (
             ("cpu", config.cpu_ratio, "nano_cpus"),
             ("memory", config.memory_ratio, "memory_bytes"),
         )
         if ratio
     ]
-    replicas, why = max(wishes, default=(present, ""))
-    return Wish(now_ms, replicas, why)
+    replicas, reason = max(recommendations, default=(current, ""))
+    return ScaleRecommendation(now_ms, replicas, reason)
 
 
-def decide(service: Service, wishes: Iterable[Wish], now_ms: int) -> Decision:
+def decide(
+    service: Service, recommendations: Iterable[ScaleRecommendation], now_ms: int
+) -> Decision:
     """Return the scaling action that is due, given the recommendations so far (newest last)."""
-    config, present = service.spec.autoscale, size_of(service) or 0
-    every = list(wishes)
-    wanted = _within_windows(config, every, present, now_ms)
-    wanted = min(wanted, max(2 * present, present + AT_ONCE))
-    wanted = max(config.min_replicas, min(wanted, config.max_replicas))
-    if wanted == present:
+    config, current = service.spec.autoscale, desired_replicas(service) or 0
+    history = list(recommendations)
+    desired = _stabilize(config, history, current, now_ms)
+    desired = min(desired, max(2 * current, current + MIN_SCALE_UP_STEP))
+    desired = max(config.min_replicas, min(desired, config.max_replicas))
+    if desired == current:
         return Decision()
-    why = next((one.why for one in reversed(every) if one.why), "outside the min and max replicas")
-    told = events.of_service(service, "Scaled", f"from {present} to {wanted} replicas: {why}")
-    return Decision((SetReplicas(service.id, wanted), told))
+    reason = next(
+        (entry.reason for entry in reversed(history) if entry.reason),
+        "outside the min and max replicas",
+    )
+    event = events.service_event(
+        service, "Scaled", f"from {current} to {desired} replicas: {reason}"
+    )
+    return Decision((SetReplicas(service.id, desired), event))
 
 
 def window_ms(config: AutoscaleConfig) -> int:
@@ -94,56 +103,62 @@ def window_ms(config: AutoscaleConfig) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class _Aim:
+class _Target:
     name: str
     ratio: float
     field: str
     """The field name, which is the same in `Resources` and `TaskUsage`."""
 
 
-def _wish_of(
-    aim: _Aim,
+def _recommend_for_target(
+    target: _Target,
     config: AutoscaleConfig,
     holders: list[Task],
-    uses: Mapping[str, Use],
-    present: int,
+    usage: Mapping[str, ResourceUsage],
+    current: int,
 ) -> tuple[int, str]:
-    known = [task for task in holders if counts_for_service(task) and task.id in uses]
-    reserved = sum(_reserved(task, aim.field) for task in known)
+    known = [task for task in holders if is_serving(task) and task.id in usage]
+    reserved = sum(_reserved(task, target.field) for task in known)
     if not reserved:
-        return present, ""
-    used = sum(getattr(uses[task.id], aim.field) for task in known)
-    ratio = used / reserved / aim.ratio
+        return current, ""
+    used = sum(getattr(usage[task.id], target.field) for task in known)
+    ratio = used / reserved / target.ratio
     if len(known) < len(holders):
-        of_all = sum(_reserved(task, aim.field) for task in holders)
-        used += (of_all - reserved) * aim.ratio if ratio < 1 else 0
-        reserved = of_all
-        cautious = used / reserved / aim.ratio
-        ratio = cautious if (cautious > 1) == (ratio > 1) else 1.0
+        total_reserved = sum(_reserved(task, target.field) for task in holders)
+        used += (total_reserved - reserved) * target.ratio if ratio < 1 else 0
+        reserved = total_reserved
+        damped = used / reserved / target.ratio
+        ratio = damped if (damped > 1) == (ratio > 1) else 1.0
     tolerance = config.tolerance if config.HasField("tolerance") else DEFAULT_TOLERANCE
     if abs(ratio - 1) <= tolerance:
-        return present, ""
-    shown = f"{aim.name} utilization is {used / reserved:.0%}, target is {aim.ratio:.0%}"
-    return ceil(ratio * len(holders) - 1e-9), shown
+        return current, ""
+    reason = f"{target.name} utilization is {used / reserved:.0%}, target is {target.ratio:.0%}"
+    return ceil(ratio * len(holders) - 1e-9), reason
 
 
 def _reserved(task: Task, field: str) -> int:
-    of: int = getattr(reservations_of(task.spec), field) or getattr(task.spec.limits, field)
-    return of
+    amount: int = getattr(reservations_of(task.spec), field) or getattr(task.spec.limits, field)
+    return amount
 
 
-def _within_windows(config: AutoscaleConfig, wishes: list[Wish], present: int, now_ms: int) -> int:
+def _stabilize(
+    config: AutoscaleConfig, recommendations: list[ScaleRecommendation], current: int, now_ms: int
+) -> int:
     """Return the newest recommendation, limited by the stabilization windows."""
-    if not wishes:
-        return present
-    newest = wishes[-1].replicas
+    if not recommendations:
+        return current
+    newest = recommendations[-1].replicas
     down_ms = now_ms - int(_down_window_s(config) * 1000)
     up_ms = now_ms - int(config.scale_up_window_s * 1000)
-    lowest = min((one.replicas for one in wishes if one.at_ms >= up_ms), default=newest)
-    highest = max((one.replicas for one in wishes if one.at_ms >= down_ms), default=newest)
-    if present < lowest:
+    lowest = min(
+        (entry.replicas for entry in recommendations if entry.at_ms >= up_ms), default=newest
+    )
+    highest = max(
+        (entry.replicas for entry in recommendations if entry.at_ms >= down_ms), default=newest
+    )
+    if current < lowest:
         return lowest
-    return min(present, highest)
+    return min(current, highest)
 
 
 def _down_window_s(config: AutoscaleConfig) -> float:

@@ -35,11 +35,11 @@ from swarmpy.core.model.actions import (
     CreateRun,
     Decision,
     DeleteRow,
-    NoteSchedule,
+    RecordSchedule,
     RemoveService,
-    take,
+    batch_steps,
 )
-from swarmpy.core.model.service import is_over
+from swarmpy.core.model.service import is_job_finished
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CONCURRENCY_POLICY_REPLACE, ServiceSpec
@@ -55,7 +55,7 @@ MACROS = {
 }
 FIELDS = 5
 
-_SOME_TIME = datetime(2000, 1, 1, tzinfo=UTC)
+_REFERENCE_TIME = datetime(2000, 1, 1, tzinfo=UTC)
 _HOUR_MS = 3600 * 1000
 _SPANS_MS = (_HOUR_MS, 32 * 24 * _HOUR_MS, 366 * 24 * _HOUR_MS)
 """Look-back spans, tried in order, so that a long gap is not walked minute by minute."""
@@ -88,9 +88,11 @@ class Schedule:
     def _times(self, after_ms: int) -> Iterator[int]:
         """Yield each time after `after_ms`, in order, once."""
         newest_ms = after_ms
-        for moment in CronSim(self.expression, datetime.fromtimestamp(after_ms // 1000, self.zone)):
+        for fire_time in CronSim(
+            self.expression, datetime.fromtimestamp(after_ms // 1000, self.zone)
+        ):
             # Around a DST change, a time may repeat or lie before the start.
-            time_ms = int(moment.timestamp()) * 1000
+            time_ms = int(fire_time.timestamp()) * 1000
             if time_ms > newest_ms:
                 newest_ms = time_ms
                 yield time_ms
@@ -109,25 +111,25 @@ def parse(schedule: str, time_zone: str) -> Schedule:
             + ", ".join(MACROS),
             remedy="give the minute, hour, day of month, month and day of week",
         )
-    fault = _fault(expression)
-    if fault.startswith("day") and not _fault(_in_any_month(expression)):
+    invalid_field = _invalid_field(expression)
+    if invalid_field.startswith("day") and not _invalid_field(_in_any_month(expression)):
         raise InvalidInput(
             f"is {schedule!r}, which never fires, expected a date that exists",
             remedy="correct the day or the month",
         )
-    if fault:
+    if invalid_field:
         raise InvalidInput(
-            f"is {schedule!r}, whose {fault} is invalid, expected numbers, names, *, lists "
+            f"is {schedule!r}, whose {invalid_field} is invalid, expected numbers, names, *, lists "
             "with ',', ranges with '-' and steps with '/'",
-            remedy=f"correct the {fault}",
+            remedy=f"correct the {invalid_field}",
         )
     return Schedule(expression, _zone(time_zone))
 
 
-def _fault(expression: str) -> str:
+def _invalid_field(expression: str) -> str:
     """Return the name of the invalid field, "day" if the schedule never fires, or "" if valid."""
     try:
-        first = next(CronSim(expression, _SOME_TIME), None)
+        first = next(CronSim(expression, _REFERENCE_TIME), None)
     except CronSimError as error:
         return str(error).removeprefix("Bad ")
     return "" if first else "day"
@@ -155,17 +157,19 @@ FAILED_HISTORY = 1
 
 def reconcile(cron_job: CronJob, runs: Iterable[Service], now_ms: int) -> Decision:
     """Return the actions that are due and when to requeue. `runs` are all of the job's services."""
-    every = list(runs)
-    rows = [run for run in every if not run.removing]
+    all_runs = list(runs)
+    remaining = [run for run in all_runs if not run.removing]
     if cron_job.removing:
-        leaving = take((RemoveService(run.id),) for run in rows)
-        return leaving if every else Decision((DeleteRow("cron_jobs", cron_job.id),))
+        removal = batch_steps((RemoveService(run.id),) for run in remaining)
+        return removal if all_runs else Decision((DeleteRow("cron_jobs", cron_job.id),))
     if cron_job.spec.suspend:
-        return take(_forget(cron_job, rows))
+        return batch_steps(_prune_history(cron_job, remaining))
     schedule = parse(cron_job.spec.schedule, cron_job.spec.time_zone)
     due_ms = schedule.newest(cron_job.considered_until_ms, now_ms)
-    steps = _due(cron_job, rows, due_ms, now_ms) if due_ms is not None else ()
-    return take((*steps, *_forget(cron_job, rows)), look_again_ms=schedule.after(now_ms))
+    steps = _run_steps(cron_job, remaining, due_ms, now_ms) if due_ms is not None else ()
+    return batch_steps(
+        (*steps, *_prune_history(cron_job, remaining)), requeue_at_ms=schedule.after(now_ms)
+    )
 
 
 def new_run(cron_job: CronJob, *, name: str, scheduled_at_ms: int = 0) -> Service:
@@ -190,21 +194,23 @@ def next_ms(cron_job: CronJob, now_ms: int) -> int | None:
     return parse(cron_job.spec.schedule, cron_job.spec.time_zone).after(now_ms)
 
 
-def active(runs: Iterable[Service]) -> list[Service]:
+def active_runs(runs: Iterable[Service]) -> list[Service]:
     """Return the runs that have not finished and are not being removed."""
-    return [run for run in runs if not run.removing and not is_over(run)]
+    return [run for run in runs if not run.removing and not is_job_finished(run)]
 
 
-def _due(
+def _run_steps(
     cron_job: CronJob, runs: Sequence[Service], due_ms: int, now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
     """Yield the steps for the most recent scheduled time."""
-    spec, running = cron_job.spec, active(runs)
+    spec, running = cron_job.spec, active_runs(runs)
     late_ms = now_ms - due_ms
     if spec.HasField("starting_deadline_s") and late_ms > spec.starting_deadline_s * 1000:
-        why = f"skipped the run of {events.moment(due_ms)}: it missed its starting deadline"
-        left_out = events.of_cron_job(cron_job, "RunLeftOut", why, warning=True)
-        yield (NoteSchedule(cron_job.id, until_ms=due_ms), left_out)
+        message = (
+            f"skipped the run of {events.format_utc_time(due_ms)}: it missed its starting deadline"
+        )
+        skipped = events.cron_job_event(cron_job, "RunLeftOut", message, warning=True)
+        yield (RecordSchedule(cron_job.id, until_ms=due_ms), skipped)
         return
     if running and spec.concurrency_policy == CONCURRENCY_POLICY_FORBID:
         return
@@ -213,12 +219,12 @@ def _due(
     yield (
         *(RemoveService(old.id) for old in replaced),
         CreateRun(run),
-        NoteSchedule(cron_job.id, until_ms=due_ms, started_ms=due_ms),
-        events.of_cron_job(cron_job, "RunStarted", f"started {run.spec.name}"),
+        RecordSchedule(cron_job.id, until_ms=due_ms, started_ms=due_ms),
+        events.cron_job_event(cron_job, "RunStarted", f"started {run.spec.name}"),
     )
 
 
-def _forget(cron_job: CronJob, runs: Sequence[Service]) -> Iterator[tuple[Action, ...]]:
+def _prune_history(cron_job: CronJob, runs: Sequence[Service]) -> Iterator[tuple[Action, ...]]:
     """Yield the steps that remove finished runs beyond the history limits."""
     spec = cron_job.spec
     successful = spec.successful_history if spec.HasField("successful_history") else None
@@ -227,8 +233,8 @@ def _forget(cron_job: CronJob, runs: Sequence[Service]) -> Iterator[tuple[Action
         (JOB_STATE_COMPLETE, SUCCESSFUL_HISTORY if successful is None else successful),
         (JOB_STATE_FAILED, FAILED_HISTORY if failed is None else failed),
     ):
-        over = sorted(
-            (run for run in runs if is_over(run) and run.job.state == state),
+        finished = sorted(
+            (run for run in runs if is_job_finished(run) and run.job.state == state),
             key=lambda run: run.created_at_ms,
         )
-        yield from ((RemoveService(run.id),) for run in over[: max(0, len(over) - kept)])
+        yield from ((RemoveService(run.id),) for run in finished[: max(0, len(finished) - kept)])

@@ -5,12 +5,12 @@ from __future__ import annotations
 import graphlib
 from collections.abc import Callable, Iterable, Sequence
 
-from swarmpy.core.model.job_status import is_done
+from swarmpy.core.model.job_status import is_slot_complete
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import is_job, recorded, size_of
+from swarmpy.core.model.service import desired_replicas, is_job, recorded_job_status
 from swarmpy.core.model.slots import slots_of
-from swarmpy.core.model.task import counts_for_service, has_completed, wants_to_run
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.model.task import has_completed, is_serving, should_run
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, Node, Service, Task
 from swarmpy.pb.specs_pb2 import (
     DEPENDENCY_CONDITION_COMPLETED,
@@ -23,31 +23,31 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 
-def refuse_circle(wanted: Sequence[ServiceSpec], present: Iterable[Service]) -> None:
+def reject_dependency_cycle(desired: Sequence[ServiceSpec], existing: Iterable[Service]) -> None:
     """Raise InvalidInput if the desired specs would create a dependency cycle.
 
     A desired spec replaces the existing service of the same name.
     """
-    if not any(spec.depends_on for spec in wanted):
+    if not any(spec.depends_on for spec in desired):
         return
-    others = (row.spec for row in present if row.spec.depends_on)
-    faults = Faults()
-    check_order({spec.name: spec for spec in (*others, *wanted)}.values(), faults)
-    faults.raise_any()
+    others = (service.spec for service in existing if service.spec.depends_on)
+    errors = ErrorList()
+    check_dependency_cycles({spec.name: spec for spec in (*others, *desired)}.values(), errors)
+    errors.raise_any()
 
 
-def check_order(specs: Iterable[ServiceSpec], faults: Faults) -> None:
+def check_dependency_cycles(specs: Iterable[ServiceSpec], errors: ErrorList) -> None:
     """Add a validation error if the services' dependencies form a cycle."""
     order = graphlib.TopologicalSorter(
-        {spec.name: [wait.service for wait in spec.depends_on] for spec in specs}
+        {spec.name: [dependency.service for dependency in spec.depends_on] for spec in specs}
     )
     try:
         order.prepare()
     except graphlib.CycleError as cycle:
-        circle: list[str] = cycle.args[1]
-        faults.add(
-            f"services[{circle[-1]}].depends_on",
-            "has a dependency cycle: " + " -> ".join(reversed(circle)),
+        path: list[str] = cycle.args[1]
+        errors.add(
+            f"services[{path[-1]}].depends_on",
+            "has a dependency cycle: " + " -> ".join(reversed(path)),
             "a valid start order",
             "remove one of these dependencies",
         )
@@ -56,7 +56,7 @@ def check_order(specs: Iterable[ServiceSpec], faults: Faults) -> None:
 _AWAITED = frozenset({TASK_STATE_STARTING, TASK_STATE_RUNNING, TASK_STATE_COMPLETE})
 
 
-def unmet(
+def unmet_dependencies(
     service: Service,
     find: Callable[[str], Service | None],
     tasks_of: Callable[[Service], Iterable[Task]],
@@ -69,29 +69,29 @@ def unmet(
     replicas is always met; one on a service that does not exist never is.
     """
 
-    def holds(condition: DependencyCondition.ValueType, other: Service) -> bool:
+    def is_met(condition: DependencyCondition.ValueType, other: Service) -> bool:
         tasks = list(tasks_of(other))
         up = [task for task in tasks if not is_down(node_of(task.node_id))]
-        return _holds(condition, other, tasks, up)
+        return _is_met(condition, other, tasks, up)
 
     return tuple(
-        wait
-        for wait in service.spec.depends_on
-        if (other := find(wait.service)) is None or not holds(wait.condition, other)
+        dependency
+        for dependency in service.spec.depends_on
+        if (other := find(dependency.service)) is None or not is_met(dependency.condition, other)
     )
 
 
-def in_words(wait: Dependency, other: Service | None) -> str:
+def describe_dependency(dependency: Dependency, other: Service | None) -> str:
     """Describe the awaited condition: "db is ready". `other` is the service, if it exists."""
     if other is None:
-        return f"service {wait.service} exists"
-    if wait.condition == DEPENDENCY_CONDITION_COMPLETED or is_job(other):
-        return f"{wait.service} has completed"
-    ready = wait.condition == DEPENDENCY_CONDITION_HEALTHY
-    return f"{wait.service} {'is ready' if ready else 'is running'}"
+        return f"service {dependency.service} exists"
+    if dependency.condition == DEPENDENCY_CONDITION_COMPLETED or is_job(other):
+        return f"{dependency.service} has completed"
+    ready = dependency.condition == DEPENDENCY_CONDITION_HEALTHY
+    return f"{dependency.service} {'is ready' if ready else 'is running'}"
 
 
-def is_news(old: Task | None, new: Task | None) -> bool:
+def may_satisfy_dependency(old: Task | None, new: Task | None) -> bool:
     """Return whether this task change may satisfy a dependency."""
     if new is None or new.status.state not in _AWAITED:
         return False
@@ -100,7 +100,7 @@ def is_news(old: Task | None, new: Task | None) -> bool:
     return old.status.unready != new.status.unready
 
 
-def _holds(
+def _is_met(
     condition: DependencyCondition.ValueType,
     service: Service,
     tasks: list[Task],
@@ -110,21 +110,21 @@ def _holds(
     if service.removing:
         return False
     if is_job(service):
-        return recorded(service).state == JOB_STATE_COMPLETE
-    if size_of(service) == 0:
+        return recorded_job_status(service).state == JOB_STATE_COMPLETE
+    if desired_replicas(service) == 0:
         return True
     if condition == DEPENDENCY_CONDITION_STARTED:
-        return any(map(_is_up, up)) or any(map(has_completed, tasks))
+        return any(map(_has_started, up)) or any(map(has_completed, tasks))
     if condition == DEPENDENCY_CONDITION_HEALTHY:
-        return any(map(counts_for_service, up))
+        return any(map(is_serving, up))
     return _has_completed(service, tasks)
 
 
 def _has_completed(service: Service, tasks: list[Task]) -> bool:
     slots = [slot for slot in slots_of(tasks) if slot.holders]
-    wanted = size_of(service) or len(slots)
-    return bool(slots) and sum(is_done(slot) for slot in slots) >= wanted
+    required = desired_replicas(service) or len(slots)
+    return bool(slots) and sum(is_slot_complete(slot) for slot in slots) >= required
 
 
-def _is_up(task: Task) -> bool:
-    return task.status.state in {TASK_STATE_STARTING, TASK_STATE_RUNNING} and wants_to_run(task)
+def _has_started(task: Task) -> bool:
+    return task.status.state in {TASK_STATE_STARTING, TASK_STATE_RUNNING} and should_run(task)

@@ -15,48 +15,48 @@ from dataclasses import dataclass
 
 from swarmpy.core.model.service import is_job
 from swarmpy.core.model.slots import Slot
-from swarmpy.core.model.task import counts_for_service
-from swarmpy.core.update.strategies import batch_size, budgets, has_budgets, resolved
+from swarmpy.core.model.task import is_serving
+from swarmpy.core.update.strategies import batch_size, budgets, has_budgets, resolve_budget
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
 
 
-def serves(slot: Slot) -> bool:
+def is_slot_serving(slot: Slot) -> bool:
     """Return whether the slot has a serving task."""
-    return any(counts_for_service(task) for task in slot.holders)
+    return any(is_serving(task) for task in slot.holders)
 
 
 @dataclass(slots=True)
-class Left:
+class RemainingBudget:
     """The unused part of a service's budgets. An eviction may proceed if it can take from it."""
 
-    surges: bool
+    uses_surge: bool
     """Whether an evicted task keeps running until its replacement is ready."""
-    doubles: int
+    surge: int
     """How many more slots may get a second task."""
-    stops: int
+    unavailable: int
     """How many more slots may become unavailable. A surge-only budget allows one as a fallback."""
 
     @classmethod
-    def of(cls, service: Service, slots: Collection[Slot]) -> Left:
-        surge, most = _budgets(service, len(slots))
-        doubled = sum(len(slot.holders) > 1 for slot in slots)
-        missing = sum(not serves(slot) for slot in slots)
-        stops = max(0, (most or min(1, surge)) - missing)
-        return cls(surge > 0 and not most, max(0, surge - doubled), stops)
+    def of(cls, service: Service, slots: Collection[Slot]) -> RemainingBudget:
+        surge, max_unavailable = _budgets(service, len(slots))
+        surging = sum(len(slot.holders) > 1 for slot in slots)
+        missing = sum(not is_slot_serving(slot) for slot in slots)
+        stops = max(0, (max_unavailable or min(1, surge)) - missing)
+        return cls(surge > 0 and not max_unavailable, max(0, surge - surging), stops)
 
-    def take_double(self) -> bool:
-        self.doubles -= 1
-        return self.doubles >= 0
+    def take_surge(self) -> bool:
+        self.surge -= 1
+        return self.surge >= 0
 
-    def take_stop(self) -> bool:
-        self.stops -= 1
-        return self.stops >= 0
+    def take_unavailable(self) -> bool:
+        self.unavailable -= 1
+        return self.unavailable >= 0
 
 
-def allowance(service: Service, slots: Collection[Slot]) -> int:
+def disruptions_allowed(service: Service, slots: Collection[Slot]) -> int:
     """Return how many more of a service's slots may become unavailable now."""
-    return Left.of(service, slots).stops
+    return RemainingBudget.of(service, slots).unavailable
 
 
 def _budgets(service: Service, size: int) -> tuple[int, int]:
@@ -65,9 +65,9 @@ def _budgets(service: Service, size: int) -> tuple[int, int]:
         return 0, size
     budget = service.spec.disruption
     if budget.HasField("max_unavailable"):
-        return 0, resolved(budget.max_unavailable, size, rounds_up=False)
+        return 0, resolve_budget(budget.max_unavailable, size, rounds_up=False)
     if budget.HasField("min_available"):
-        return 0, size - resolved(budget.min_available, size, rounds_up=True)
+        return 0, size - resolve_budget(budget.min_available, size, rounds_up=True)
     update = service.spec.update
     if has_budgets(update):
         return budgets(update, size)

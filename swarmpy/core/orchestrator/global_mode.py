@@ -9,14 +9,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 
-from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, take
+from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import is_being_stopped, is_live, is_running
-from swarmpy.core.orchestrator.eviction import must_leave, next_leave_ms, takes_tasks
-from swarmpy.core.orchestrator.reaper import remove
-from swarmpy.core.orchestrator.stop_first import limit_ms
-from swarmpy.core.orchestrator.task_factory import may_make_tasks, new_task
+from swarmpy.core.orchestrator.eviction import (
+    eviction_reason,
+    is_eligible_node,
+    next_taint_eviction_ms,
+)
+from swarmpy.core.orchestrator.reaper import removal_steps
+from swarmpy.core.orchestrator.stop_first import stop_deadline_ms
+from swarmpy.core.orchestrator.task_factory import can_create_tasks, new_task
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
@@ -34,22 +38,22 @@ def reconcile(
     `tasks` are all of the service's tasks, and `nodes` all nodes. A paused node keeps its task but
     gets no new one. No slot is filled unless `may_start` is true.
     """
-    rows = list(tasks)
+    all_tasks = list(tasks)
     if service.removing:
-        return take(remove(rows))
-    slots = {slot.node_id: slot for slot in slots_of(rows)}
-    held = [slot for slot in slots.values() if slot.holders]
-    may_fill = may_start and may_make_tasks(service)
-    return take(
+        return batch_steps(removal_steps(all_tasks))
+    slots = {slot.node_id: slot for slot in slots_of(all_tasks)}
+    occupied = [slot for slot in slots.values() if slot.holders]
+    may_fill = may_start and can_create_tasks(service)
+    return batch_steps(
         chain(
-            _leave(service, held, nodes, now_ms),
-            fill(service, slots, nodes, now_ms) if may_fill else (),
+            _stop_steps(service, occupied, nodes, now_ms),
+            fill_node_slots(service, slots, nodes, now_ms) if may_fill else (),
         ),
-        look_again_ms=next_leave_ms(held, nodes, now_ms),
+        requeue_at_ms=next_taint_eviction_ms(occupied, nodes, now_ms),
     )
 
 
-def fill(
+def fill_node_slots(
     service: Service, slots: Mapping[str, Slot], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
     """Yield a step for each eligible node that has no task. `slots` is keyed by node id.
@@ -59,35 +63,35 @@ def fill(
     """
     for node in nodes.values():
         slot = slots.get(node.id)
-        if (slot and slot.holders) or not takes_tasks(service.spec.task, node):
+        if (slot and slot.holders) or not is_eligible_node(service.spec.task, node):
             continue
         stopping = [task for task in slot.tasks if is_being_stopped(task)] if slot else []
-        start_after_ms = limit_ms(stopping, now_ms) if stopping else 0
+        start_after_ms = stop_deadline_ms(stopping, now_ms) if stopping else 0
         task = new_task(
             service, node_id=node.id, start_after_ms=start_after_ms, stop_first=bool(stopping)
         )
         yield (CreateTask(task),)
 
 
-def leaving(service: Service, slot: Slot, node: Node, now_ms: int) -> Iterable[Task]:
+def tasks_to_stop(service: Service, slot: Slot, node: Node, now_ms: int) -> Iterable[Task]:
     """Return the tasks in a node's slot that must be stopped.
 
     A task that was not yet running when its node went down is recreated when the node returns.
     """
-    if must_leave(service.spec.task, node, now_ms, may_be_down=True):
+    if eviction_reason(service.spec.task, node, now_ms, may_be_down=True):
         return slot.holders
     if is_down(node):
         return [task for task in slot.holders if is_live(task) and not is_running(task)]
     return ()
 
 
-def _leave(
-    service: Service, held: Iterable[Slot], nodes: Mapping[str, Node], now_ms: int
+def _stop_steps(
+    service: Service, occupied: Iterable[Slot], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
-    for slot in held:
+    for slot in occupied:
         node = nodes.get(slot.node_id)
         if node is None:
-            yield from remove(slot.tasks)
+            yield from removal_steps(slot.tasks)
             continue
-        for task in leaving(service, slot, node, now_ms):
+        for task in tasks_to_stop(service, slot, node, now_ms):
             yield (SetDesiredState(task.id, TASK_STATE_SHUTDOWN),)

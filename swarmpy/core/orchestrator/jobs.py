@@ -19,18 +19,29 @@ from swarmpy.core.model.actions import (
     Decision,
     RemoveService,
     SetDesiredState,
-    SetJob,
-    take,
+    SetJobStatus,
+    batch_steps,
 )
-from swarmpy.core.model.job_status import ends_at_ms, forgotten_at_ms, is_done, standing, told
-from swarmpy.core.model.service import REPLICATED_JOB, is_of_this_version, mode_of, recorded
+from swarmpy.core.model.job_status import (
+    active_deadline_ms,
+    compute_job_status,
+    is_slot_complete,
+    job_status_event,
+    ttl_expiry_ms,
+)
+from swarmpy.core.model.service import (
+    REPLICATED_JOB,
+    is_current_version,
+    mode_of,
+    recorded_job_status,
+)
 from swarmpy.core.model.slots import Slot, slots_of
-from swarmpy.core.model.task import is_live, wants_to_run
-from swarmpy.core.orchestrator.eviction import moves, next_leave_ms
-from swarmpy.core.orchestrator.global_mode import fill, leaving
-from swarmpy.core.orchestrator.reaper import remove
-from swarmpy.core.orchestrator.stop_first import starts
-from swarmpy.core.orchestrator.task_factory import may_make_tasks, new_task
+from swarmpy.core.model.task import is_live, should_run
+from swarmpy.core.orchestrator.eviction import eviction_steps, next_taint_eviction_ms
+from swarmpy.core.orchestrator.global_mode import fill_node_slots, tasks_to_stop
+from swarmpy.core.orchestrator.reaper import removal_steps
+from swarmpy.core.orchestrator.stop_first import start_steps
+from swarmpy.core.orchestrator.task_factory import can_create_tasks, new_task
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
@@ -54,40 +65,41 @@ def reconcile(
 
     The job does not start unless `may_start` is true.
     """
-    rows = list(tasks)
+    all_tasks = list(tasks)
     if service.removing:
-        return take(remove(rows))
-    of_this_run = [task for task in rows if is_of_this_version(service, task)]
-    slots = slots_of(of_this_run)
-    may_begin = may_start and may_make_tasks(service)
-    status = standing(service, slots, now_ms, may_begin=may_begin)
-    forgotten_ms = forgotten_at_ms(service)
-    if forgotten_ms is not None and now_ms >= forgotten_ms:
+        return batch_steps(removal_steps(all_tasks))
+    current_tasks = [task for task in all_tasks if is_current_version(service, task)]
+    slots = slots_of(current_tasks)
+    may_begin = may_start and can_create_tasks(service)
+    status = compute_job_status(service, slots, now_ms, may_start=may_begin)
+    expiry_ms = ttl_expiry_ms(service)
+    if expiry_ms is not None and now_ms >= expiry_ms:
         return Decision((RemoveService(service.id),))
-    return take(
+    return batch_steps(
         chain(
-            remove(task for task in rows if not is_of_this_version(service, task)),
-            _record(service, status),
-            _forward(service, status, slots, nodes, now_ms),
-            starts(of_this_run, nodes, now_ms),
+            removal_steps(task for task in all_tasks if not is_current_version(service, task)),
+            _record_status(service, status),
+            _advance(service, status, slots, nodes, now_ms),
+            start_steps(current_tasks, nodes, now_ms),
         ),
-        look_again_ms=_first(
-            forgotten_ms or ends_at_ms(service, status), next_leave_ms(slots, nodes, now_ms)
+        requeue_at_ms=_earliest(
+            expiry_ms or active_deadline_ms(service, status),
+            next_taint_eviction_ms(slots, nodes, now_ms),
         ),
     )
 
 
-def _first(*times_ms: int | None) -> int | None:
+def _earliest(*times_ms: int | None) -> int | None:
     return min((time_ms for time_ms in times_ms if time_ms is not None), default=None)
 
 
-def _record(service: Service, status: JobStatus) -> Iterator[tuple[Action, ...]]:
-    if status != recorded(service):
-        event = told(service, status)
-        yield (SetJob(service.id, status), *((event,) if event else ()))
+def _record_status(service: Service, status: JobStatus) -> Iterator[tuple[Action, ...]]:
+    if status != recorded_job_status(service):
+        event = job_status_event(service, status)
+        yield (SetJobStatus(service.id, status), *((event,) if event else ()))
 
 
-def _forward(
+def _advance(
     service: Service,
     status: JobStatus,
     slots: list[Slot],
@@ -97,10 +109,10 @@ def _forward(
     if status.state == JOB_STATE_FAILED:
         yield from _stop(slots)
         return
-    yield from _leave(service, slots, nodes, now_ms)
+    yield from _evict(service, slots, nodes, now_ms)
     ends_once = bool(service.cron_job_id) or mode_of(service) == REPLICATED_JOB
     is_final = status.state == JOB_STATE_COMPLETE and ends_once
-    if status.started_at_ms and not is_final and may_make_tasks(service):
+    if status.started_at_ms and not is_final and can_create_tasks(service):
         yield from _fill(service, slots, nodes, now_ms)
 
 
@@ -115,21 +127,21 @@ def _fill(
     service: Service, slots: list[Slot], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
     if mode_of(service) != REPLICATED_JOB:
-        undone = {slot.node_id: slot for slot in slots if not is_done(slot)}
-        done = {slot.node_id for slot in slots if is_done(slot)}
-        left = {node_id: node for node_id, node in nodes.items() if node_id not in done}
-        yield from fill(service, undone, left, now_ms)
+        incomplete = {slot.node_id: slot for slot in slots if not is_slot_complete(slot)}
+        done = {slot.node_id for slot in slots if is_slot_complete(slot)}
+        remaining = {node_id: node for node_id, node in nodes.items() if node_id not in done}
+        yield from fill_node_slots(service, incomplete, remaining, now_ms)
         return
     job = service.spec.replicated_job
     busy = sum(_is_busy(slot) for slot in slots)
-    room = max(0, (job.parallelism or job.completions) - busy)
-    taken = {slot.number for slot in slots if slot.holders or is_done(slot)}
+    capacity = max(0, (job.parallelism or job.completions) - busy)
+    taken = {slot.number for slot in slots if slot.holders or is_slot_complete(slot)}
     free = (number for number in range(1, job.completions + 1) if number not in taken)
-    for number in islice(free, room):
+    for number in islice(free, capacity):
         yield (CreateTask(new_task(service, slot=number)),)
 
 
-def _leave(
+def _evict(
     service: Service, slots: list[Slot], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
     """Yield the steps that evict tasks from unsuitable nodes and remove those of dropped slots."""
@@ -137,20 +149,20 @@ def _leave(
         completions = service.spec.replicated_job.completions
         for slot in slots:
             if slot.number > completions and slot.is_live:
-                yield from remove(slot.tasks)
+                yield from removal_steps(slot.tasks)
         kept = (slot for slot in slots if slot.number <= completions)
-        yield from moves(service, kept, nodes, now_ms)
+        yield from eviction_steps(service, kept, nodes, now_ms)
         return
     for slot in slots:
         node = nodes.get(slot.node_id)
         if node is None:
-            yield from remove(slot.tasks)
+            yield from removal_steps(slot.tasks)
             continue
-        for task in leaving(service, slot, node, now_ms):
+        for task in tasks_to_stop(service, slot, node, now_ms):
             if is_live(task):
                 yield (SetDesiredState(task.id, TASK_STATE_SHUTDOWN),)
 
 
 def _is_busy(slot: Slot) -> bool:
     """Return whether the slot is running or will run, including a pending retry."""
-    return not is_done(slot) and any(wants_to_run(task) for task in slot.holders)
+    return not is_slot_complete(slot) and any(should_run(task) for task in slot.holders)

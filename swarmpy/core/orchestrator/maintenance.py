@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.core.model.actions import Decision, SetMaintenance
-from swarmpy.core.model.events import Tell, of_node
-from swarmpy.core.model.volumes import what_stays
+from swarmpy.core.model.events import RecordEvent, node_event
+from swarmpy.core.model.volumes import local_data_warnings
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 
 
@@ -21,12 +21,15 @@ def reconcile(
     is_open = window.starts_at_ms <= now_ms < window.ends_at_ms
     next_ms = next((at for at in (window.starts_at_ms, window.ends_at_ms) if now_ms < at), None)
     if is_open == node.in_maintenance:
-        return Decision(look_again_ms=next_ms)
-    told = (_event(node, is_open), *(what_stays(node, volumes, tasks) if is_open else ()))
-    return Decision((SetMaintenance(node.id, is_open), *told), next_ms)
+        return Decision(requeue_at_ms=next_ms)
+    events = (
+        _event(node, is_open),
+        *(local_data_warnings(node, volumes, tasks) if is_open else ()),
+    )
+    return Decision((SetMaintenance(node.id, is_open), *events), next_ms)
 
 
-def _event(node: Node, is_open: bool) -> Tell:
+def _event(node: Node, is_open: bool) -> RecordEvent:
     if is_open:
-        return of_node(node, "MaintenanceBegan", "maintenance window started; draining the node")
-    return of_node(node, "MaintenanceEnded", "maintenance window ended; accepting tasks again")
+        return node_event(node, "MaintenanceBegan", "maintenance window started; draining the node")
+    return node_event(node, "MaintenanceEnded", "maintenance window ended; accepting tasks again")

@@ -13,20 +13,25 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from swarmpy.core.model.actions import Action, Decision, Evict, Nominate, take
+from swarmpy.core.model.actions import Action, Decision, Evict, Nominate, batch_steps
 from swarmpy.core.model.service import REPLICATED, REPLICATED_JOB, mode_of
-from swarmpy.core.model.task import has_node, is_live, keeps_slot
-from swarmpy.core.model.volumes import mounted
-from swarmpy.core.scheduler.filters.base import Filter, Need
-from swarmpy.core.scheduler.filters.pipeline import NODE_FILTERS, USAGE_FILTERS, asked, pass_all
-from swarmpy.core.scheduler.node_info import NodeTally, tally
+from swarmpy.core.model.task import has_node, is_live, occupies_slot
+from swarmpy.core.model.volumes import mounted_volumes
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
+from swarmpy.core.scheduler.filters.pipeline import (
+    NODE_FILTERS,
+    USAGE_FILTERS,
+    applicable_filters,
+    pass_all,
+)
+from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import is_pending
-from swarmpy.core.scheduler.topology import Domains
+from swarmpy.core.scheduler.topology import TopologyIndex
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 
-MOVABLE = frozenset({REPLICATED, REPLICATED_JOB})
+PREEMPTIBLE_MODES = frozenset({REPLICATED, REPLICATED_JOB})
 """Modes whose tasks can move to another node. Tasks with volumes are never preempted."""
-GROUPS_AT_ONCE = 20
+MAX_FAILED_GROUPS = 20
 """Limit on the groups without a solution in one decision, since each scans every node."""
 
 
@@ -34,17 +39,17 @@ GROUPS_AT_ONCE = 20
 class _Cost:
     """The cost of preempting on one node. Lower is better."""
 
-    highest: int
+    highest_priority: int
     tasks: int
     node_id: str
     victims: tuple[Task, ...]
 
     @property
     def order(self) -> tuple[int, int, str]:
-        return (self.highest, self.tasks, self.node_id)
+        return (self.highest_priority, self.tasks, self.node_id)
 
 
-def may_displace(services: Iterable[Service]) -> bool:
+def may_preempt(services: Iterable[Service]) -> bool:
     """Return whether the services have more than one priority."""
     return len({service.spec.task.priority for service in services}) > 1
 
@@ -53,21 +58,21 @@ def reconcile(
     nodes: Iterable[Node], services: Mapping[str, Service], tasks: Iterable[Task], now_ms: int
 ) -> Decision:
     """Return the nominations of pending tasks and the evictions that they need."""
-    rows = list(tasks)
-    waiting = [task for task in rows if _seeks_room(task)]
+    all_tasks = list(tasks)
+    waiting = [task for task in all_tasks if _wants_preemption(task)]
     if not waiting:
         return Decision()
-    board = _Board(nodes, services, rows, now_ms)
+    preemptor = _Preemptor(nodes, services, all_tasks, now_ms)
     waiting.sort(key=lambda task: (-task.spec.priority, task.service_id, task.slot))
-    return take(board.make_room(waiting))
+    return batch_steps(preemptor.preempt(waiting))
 
 
-def _seeks_room(task: Task) -> bool:
-    looked_for = bool(task.pending_reason) and not task.node_id
-    return is_pending(task) and looked_for and not task.spec.never_preempts
+def _wants_preemption(task: Task) -> bool:
+    is_unschedulable = bool(task.pending_reason) and not task.node_id
+    return is_pending(task) and is_unschedulable and not task.spec.never_preempts
 
 
-class _Board:
+class _Preemptor:
     """A model of the nodes as they will be once all departing tasks are gone."""
 
     def __init__(
@@ -77,76 +82,99 @@ class _Board:
         tasks: Sequence[Task],
         now_ms: int,
     ) -> None:
-        staying = [task for task in tasks if not _leaves(task)]
-        self._tallies = tally(nodes, staying, now_ms)
-        self._domains = Domains(self._tallies.values(), services)
-        self._movable: dict[str, list[Task]] = {node_id: [] for node_id in self._tallies}
+        staying = [task for task in tasks if not _is_departing(task)]
+        self._node_infos = build_node_infos(nodes, staying, now_ms)
+        self._domains = TopologyIndex(self._node_infos.values(), services)
+        self._preemptible: dict[str, list[Task]] = {node_id: [] for node_id in self._node_infos}
         for task in staying:
             service = services.get(task.service_id)
-            has_data = any(mounted(task.spec))
-            is_movable = service is not None and mode_of(service) in MOVABLE and not has_data
-            if is_movable and task.node_id in self._movable and has_node(task) and is_live(task):
-                self._movable[task.node_id].append(task)
+            has_data = any(mounted_volumes(task.spec))
+            is_movable = (
+                service is not None and mode_of(service) in PREEMPTIBLE_MODES and not has_data
+            )
+            if (
+                is_movable
+                and task.node_id in self._preemptible
+                and has_node(task)
+                and is_live(task)
+            ):
+                self._preemptible[task.node_id].append(task)
 
-    def make_room(self, waiting: Iterable[Task]) -> Iterator[tuple[Action, ...]]:
-        hopeless: set[tuple[str, int]] = set()
+    def preempt(self, waiting: Iterable[Task]) -> Iterator[tuple[Action, ...]]:
+        failed_groups: set[tuple[str, int]] = set()
         for task in waiting:
             group = (task.service_id, task.spec_version)
-            if group in hopeless:
+            if group in failed_groups:
                 continue
             found = self._best(task)
             if found is None:
-                hopeless.add(group)
-                if len(hopeless) >= GROUPS_AT_ONCE:
+                failed_groups.add(group)
+                if len(failed_groups) >= MAX_FAILED_GROUPS:
                     return
                 continue
-            self._take(task, found)
+            self._apply(task, found)
             if task.nominated_node_id != found.node_id:
                 yield (Nominate(task.id, found.node_id),)
             for victim in found.victims:
                 yield (Evict(victim.id, f"was preempted by {task.service_name}", at_once=True),)
 
     def _best(self, task: Task) -> _Cost | None:
-        need = Need.of(task).among(self._domains, self._tallies.values())
-        suits, fits = asked(NODE_FILTERS, need), asked(USAGE_FILTERS, need)
+        requirements = TaskRequirements.of(task).with_topology(
+            self._domains, self._node_infos.values()
+        )
+        node_filters, usage_filters = (
+            applicable_filters(NODE_FILTERS, requirements),
+            applicable_filters(USAGE_FILTERS, requirements),
+        )
         costs = [
             cost
-            for on in self._tallies.values()
-            if pass_all(suits, need, on) and (cost := self._cost(task, need, fits, on)) is not None
+            for info in self._node_infos.values()
+            if pass_all(node_filters, requirements, info)
+            and (cost := self._cost(task, requirements, usage_filters, info)) is not None
         ]
         return min(costs, key=lambda cost: cost.order, default=None)
 
-    def _cost(self, task: Task, need: Need, fits: Sequence[Filter], on: NodeTally) -> _Cost | None:
+    def _cost(
+        self,
+        task: Task,
+        requirements: TaskRequirements,
+        usage_filters: Sequence[Filter],
+        info: NodeInfo,
+    ) -> _Cost | None:
         """Return the minimal victims on a node, or None if evicting all candidates is not
         enough.
         """
-        lower = [one for one in self._movable[on.id] if one.spec.priority < task.spec.priority]
-        lower.sort(key=lambda one: (one.spec.priority, -one.created_at_ms, one.id))
-        gone = []
-        while not pass_all(fits, need, on) and lower:
-            gone.append(lower.pop(0))
-            on.remove(gone[-1])
-        enough = pass_all(fits, need, on)
+        lower = [
+            other
+            for other in self._preemptible[info.id]
+            if other.spec.priority < task.spec.priority
+        ]
+        lower.sort(key=lambda other: (other.spec.priority, -other.created_at_ms, other.id))
+        removed = []
+        while not pass_all(usage_filters, requirements, info) and lower:
+            removed.append(lower.pop(0))
+            info.remove(removed[-1])
+        enough = pass_all(usage_filters, requirements, info)
         victims = []
-        for one in reversed(gone):
-            on.add(one)
-            if enough and not pass_all(fits, need, on):
-                on.remove(one)
-                victims.append(one)
-        for one in victims:
-            on.add(one)
+        for other in reversed(removed):
+            info.add(other)
+            if enough and not pass_all(usage_filters, requirements, info):
+                info.remove(other)
+                victims.append(other)
+        for other in victims:
+            info.add(other)
         if not enough:
             return None
-        highest = max((one.spec.priority for one in victims), default=-(1 << 31))
-        return _Cost(highest, len(victims), on.id, tuple(victims))
+        highest = max((other.spec.priority for other in victims), default=-(1 << 31))
+        return _Cost(highest, len(victims), info.id, tuple(victims))
 
-    def _take(self, task: Task, found: _Cost) -> None:
-        on = self._tallies[found.node_id]
+    def _apply(self, task: Task, found: _Cost) -> None:
+        info = self._node_infos[found.node_id]
         for victim in found.victims:
-            on.remove(victim)
-            self._movable[found.node_id].remove(victim)
-        on.add(task)
+            info.remove(victim)
+            self._preemptible[found.node_id].remove(victim)
+        info.add(task)
 
 
-def _leaves(task: Task) -> bool:
-    return has_node(task) and (not keeps_slot(task) or task.HasField("eviction"))
+def _is_departing(task: Task) -> bool:
+    return has_node(task) and (not occupies_slot(task) or task.HasField("eviction"))

@@ -17,25 +17,25 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import (
-    IN_ORDER,
+    NO_ACTION,
     Action,
     Decision,
     DeleteRow,
     DeleteTask,
     RemoveVolume,
     SetDesiredState,
-    take,
+    batch_steps,
 )
 from swarmpy.core.model.file_versions import config_references, family_of, secret_references
-from swarmpy.core.model.job_status import failures_counted
+from swarmpy.core.model.job_status import failures_to_retain
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.model.service import is_stateful, wanted_slots
+from swarmpy.core.model.service import desired_slots, is_stateful
 from swarmpy.core.model.slots import Slot, slots_of
-from swarmpy.core.model.task import has_node, is_ended, keeps_slot
-from swarmpy.core.model.volumes import is_made_for_a_slot
+from swarmpy.core.model.task import has_node, is_terminated, occupies_slot
+from swarmpy.core.model.volumes import is_slot_volume
 from swarmpy.core.orchestrator.restart import history_needed
-from swarmpy.core.orchestrator.stop_first import is_alone
-from swarmpy.core.stack.objects import Rule
+from swarmpy.core.orchestrator.stop_first import is_at_most_one
+from swarmpy.core.stack.objects import StackObject
 from swarmpy.pb.objects_pb2 import (
     Config,
     CronJob,
@@ -53,7 +53,7 @@ from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, TaskSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_REMOVE
 
 
-def decide(
+def reap_volume(
     volume: Volume, nodes: Collection[str], service: Service | None, tasks: Iterable[Task]
 ) -> Decision:
     """Return the removal or deletion that is due for a volume.
@@ -63,30 +63,32 @@ def decide(
     """
     if volume.removing:
         if any(node_id in nodes for node_id in volume.node_ids):
-            return IN_ORDER
+            return NO_ACTION
         return Decision((DeleteRow("volumes", volume.id),))
-    if not is_made_for_a_slot(volume):
-        return IN_ORDER
+    if not is_slot_volume(volume):
+        return NO_ACTION
     if service is None:
-        goes = volume.spec.when_deleted == VOLUME_RETENTION_DELETE
+        should_remove = volume.spec.when_deleted == VOLUME_RETENTION_DELETE
     else:
-        goes = volume.spec.when_scaled == VOLUME_RETENTION_DELETE and _is_scaled_away(
+        should_remove = volume.spec.when_scaled == VOLUME_RETENTION_DELETE and _is_scaled_away(
             volume, service, tasks
         )
-    return Decision((RemoveVolume(volume.id),)) if goes else IN_ORDER
+    return Decision((RemoveVolume(volume.id),)) if should_remove else NO_ACTION
 
 
 def _is_scaled_away(volume: Volume, service: Service, tasks: Iterable[Task]) -> bool:
-    if service.removing or not is_stateful(service) or volume.slot in wanted_slots(service):
+    if service.removing or not is_stateful(service) or volume.slot in desired_slots(service):
         return False
     return not any(task.slot == volume.slot for task in tasks)
 
 
-Belonging: TypeAlias = Network | Config | Secret | StackRevision | Rule
+StackOwnedObject: TypeAlias = Network | Config | Secret | StackRevision | StackObject
 
 
 def reap_stack(
-    stack: Stack, belongings: Mapping[str, Iterable[Belonging]], users: Iterable[Service | CronJob]
+    stack: Stack,
+    owned: Mapping[str, Iterable[StackOwnedObject]],
+    users: Iterable[Service | CronJob],
 ) -> Decision:
     """Return the deletions that are due for a removed stack.
 
@@ -98,18 +100,18 @@ def reap_stack(
     """
     others = list(users)
     if not stack.removing or any(user.stack_id == stack.id for user in others):
-        return IN_ORDER
+        return NO_ACTION
     used = {reference for user in others for reference in _references(task_spec(user))}
-    rows = [(table, row) for table, of_table in belongings.items() for row in of_table]
+    candidates = [(table, obj) for table, objects in owned.items() for obj in objects]
     free = [
-        (table, row)
-        for table, row in rows
-        if used.isdisjoint((table, name) for name in _names(row))
+        (table, obj)
+        for table, obj in candidates
+        if used.isdisjoint((table, name) for name in _names(obj))
     ]
-    deleted = [DeleteRow(table, row.id) for table, row in free]
-    if len(free) == len(rows):
+    deleted = [DeleteRow(table, obj.id) for table, obj in free]
+    if len(free) == len(candidates):
         deleted.append(DeleteRow("stacks", stack.id))
-    return take((action,) for action in deleted)
+    return batch_steps((action,) for action in deleted)
 
 
 def _references(task: TaskSpec) -> Iterable[tuple[str, str]]:
@@ -122,17 +124,17 @@ def _references(task: TaskSpec) -> Iterable[tuple[str, str]]:
         yield "secrets", secret.id or secret.name
 
 
-def _names(row: Belonging) -> set[str]:
+def _names(obj: StackOwnedObject) -> set[str]:
     """Return every name or id by which a task may refer to the object."""
-    names = {row.id, row.spec.name}
-    return {*names, family_of(row)} if isinstance(row, Config | Secret) else names
+    names = {obj.id, obj.spec.name}
+    return {*names, family_of(obj)} if isinstance(obj, Config | Secret) else names
 
 
 DEFAULT_HISTORY = 5
 """Terminated tasks kept per slot for inspection, unless the cluster spec sets another limit."""
 
 
-def remove(tasks: Iterable[Task]) -> Iterator[tuple[Action, ...]]:
+def removal_steps(tasks: Iterable[Task]) -> Iterator[tuple[Action, ...]]:
     """Yield the steps that stop these tasks and mark them for deletion."""
     for task in tasks:
         if task.desired_state != TASK_STATE_REMOVE:
@@ -152,47 +154,51 @@ def reap(
     `nodes` must include the nodes of its tasks. `history` is the cluster's task history limit, or 0
     for the default. `revisions` are the service's.
     """
-    rows = list(tasks)
-    if service is not None and service.removing and not rows:
-        remembered = (DeleteRow("revisions", revision.id) for revision in revisions)
-        return Decision((*remembered, DeleteRow("services", service_id)))
-    slots = slots_of(rows)
-    kept = max(history or DEFAULT_HISTORY, failures_counted(service))
-    over = [task for task in rows if _is_over(task, nodes)]
-    lost = rows if service is None else []
-    return take(
+    all_tasks = list(tasks)
+    if service is not None and service.removing and not all_tasks:
+        revision_deletes = (DeleteRow("revisions", revision.id) for revision in revisions)
+        return Decision((*revision_deletes, DeleteRow("services", service_id)))
+    slots = slots_of(all_tasks)
+    kept = max(history or DEFAULT_HISTORY, failures_to_retain(service))
+    deletable = [task for task in all_tasks if _can_delete(task, nodes)]
+    ownerless = all_tasks if service is None else []
+    return batch_steps(
         (
-            *((DeleteTask(task.id),) for task in over),
-            *((DeleteTask(task.id),) for slot in slots for task in _too_old(slot, kept)),
-            *remove(task for task in lost if task not in over),
+            *((DeleteTask(task.id),) for task in deletable),
+            *((DeleteTask(task.id),) for slot in slots for task in _excess_history(slot, kept)),
+            *removal_steps(task for task in ownerless if task not in deletable),
         )
     )
 
 
-def _is_over(task: Task, nodes: Mapping[str, Node]) -> bool:
+def _can_delete(task: Task, nodes: Mapping[str, Node]) -> bool:
     """Return whether the task can be deleted.
 
     A task that was stopped before it had a node is not kept as history. A removed task on a down or
     removed node is deleted without waiting: if the node returns, its agent receives the full set of
     assignments and stops everything else. An at-most-one task on a down node is still waited for.
     """
-    if keeps_slot(task) or is_ended(task):
+    if occupies_slot(task) or is_terminated(task):
         return task.desired_state == TASK_STATE_REMOVE
     if not has_node(task):
         return True
     node = nodes.get(task.node_id)
-    is_away = node is None or (node.status.state == NODE_STATE_DOWN and not is_alone(task))
-    return task.desired_state == TASK_STATE_REMOVE and is_away
+    is_node_lost = node is None or (
+        node.status.state == NODE_STATE_DOWN and not is_at_most_one(task)
+    )
+    return task.desired_state == TASK_STATE_REMOVE and is_node_lost
 
 
-def _too_old(slot: Slot, history: int) -> list[Task]:
+def _excess_history(slot: Slot, history: int) -> list[Task]:
     """Return the terminated tasks beyond the history limit, except those the restart
     policy needs.
     """
     ended = [
         task
         for task in slot.tasks
-        if is_ended(task) and not keeps_slot(task) and task.desired_state != TASK_STATE_REMOVE
+        if is_terminated(task)
+        and not occupies_slot(task)
+        and task.desired_state != TASK_STATE_REMOVE
     ]
     policy = slot.tasks[-1].spec.restart
     keep = max(history, history_needed(policy))

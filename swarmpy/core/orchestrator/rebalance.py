@@ -17,19 +17,19 @@ from dataclasses import dataclass
 from itertools import islice
 
 from swarmpy.core.model.actions import AssignTask
-from swarmpy.core.model.node import takes_new_tasks
+from swarmpy.core.model.node import is_schedulable
 from swarmpy.core.model.service import REPLICATED, mode_of
-from swarmpy.core.model.task import counts_for_service, is_live, keeps_slot
-from swarmpy.core.model.volumes import mounted
+from swarmpy.core.model.task import is_live, is_serving, occupies_slot
+from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.scheduler.constraint import value_of
-from swarmpy.core.scheduler.context import Around
-from swarmpy.core.scheduler.node_info import NodeTally, tally
-from swarmpy.core.scheduler.place import must_be_near, place
-from swarmpy.core.update.update import SETTLED
+from swarmpy.core.scheduler.context import SchedulingContext
+from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
+from swarmpy.core.scheduler.place import has_required_affinity, place
+from swarmpy.core.update.update import SETTLED_ROLLOUT_STATES
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import PLACEMENT_STRATEGY_BINPACK, TASK_STATE_PENDING
 
-REASON = "is being rebalanced"
+REBALANCE_REASON = "is being rebalanced"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,47 +40,49 @@ class Move:
     to_node_id: str
 
 
-def plan(
-    nodes: Iterable[Node], tasks: Iterable[Task], around: Around, now_ms: int
+def plan_rebalance(
+    nodes: Iterable[Node], tasks: Iterable[Task], context: SchedulingContext, now_ms: int
 ) -> Iterator[Move]:
     """Yield moves, most unbalanced service first. Each assumes that the earlier ones are done."""
-    rows = list(tasks)
-    if any(_is_under_way(task) for task in rows):
+    all_tasks = list(tasks)
+    if any(_is_being_evicted(task) for task in all_tasks):
         return
-    tallies = tally(nodes, rows, now_ms)
+    node_infos = build_node_infos(nodes, all_tasks, now_ms)
     by_service: dict[str, list[Task]] = {}
-    for task in rows:
-        if counts_for_service(task) and task.node_id in tallies:
+    for task in all_tasks:
+        if is_serving(task) and task.node_id in node_infos:
             by_service.setdefault(task.service_id, []).append(task)
-    for service_id, own in sorted(by_service.items(), key=lambda pair: (-_most(pair[1]), pair[0])):
-        service = around.services.get(service_id)
-        if service is not None and _is_spread(service, around):
-            yield from _even_out(own, tallies, around)
+    for service_id, own in sorted(
+        by_service.items(), key=lambda pair: (-_max_per_node(pair[1]), pair[0])
+    ):
+        service = context.services.get(service_id)
+        if service is not None and _is_spread(service, context):
+            yield from _balance_service(own, node_infos, context)
 
 
-def _is_under_way(task: Task) -> bool:
-    return task.HasField("eviction") and is_live(task) and keeps_slot(task)
+def _is_being_evicted(task: Task) -> bool:
+    return task.HasField("eviction") and is_live(task) and occupies_slot(task)
 
 
-def _most(tasks: Sequence[Task]) -> int:
+def _max_per_node(tasks: Sequence[Task]) -> int:
     return max(Counter(task.node_id for task in tasks).values())
 
 
-def _is_spread(service: Service, around: Around) -> bool:
+def _is_spread(service: Service, context: SchedulingContext) -> bool:
     placement = service.spec.task.placement
-    packs = (placement.strategy or around.strategy) == PLACEMENT_STRATEGY_BINPACK
-    is_settled = not service.removing and service.rollout.state in SETTLED
+    packs = (placement.strategy or context.strategy) == PLACEMENT_STRATEGY_BINPACK
+    is_settled = not service.removing and service.rollout.state in SETTLED_ROLLOUT_STATES
     return mode_of(service) == REPLICATED and not packs and is_settled
 
 
-def _even_out(
-    own: Sequence[Task], tallies: Mapping[str, NodeTally], around: Around
+def _balance_service(
+    own: Sequence[Task], node_infos: Mapping[str, NodeInfo], context: SchedulingContext
 ) -> Iterator[Move]:
     """Yield moves for one service until no move improves its balance."""
     staying = {task.id: task for task in own if not _is_tied(task)}
     while staying:
-        crowded = max(staying.values(), key=lambda task: _crowd(task, tallies))
-        move = _move(crowded, tallies, around)
+        crowded = max(staying.values(), key=lambda task: _crowding(task, node_infos))
+        move = _move(crowded, node_infos, context)
         if move is None:
             return
         del staying[crowded.id]
@@ -89,70 +91,80 @@ def _even_out(
 
 def _is_tied(task: Task) -> bool:
     """Return whether a required affinity or a volume ties the task to its node."""
-    return must_be_near(task) or any(mounted(task.spec))
+    return has_required_affinity(task) or any(mounted_volumes(task.spec))
 
 
-def _crowd(task: Task, tallies: Mapping[str, NodeTally]) -> tuple[int, ...]:
+def _crowding(task: Task, node_infos: Mapping[str, NodeInfo]) -> tuple[int, ...]:
     """Return a sort key that is highest for the task in the most crowded location."""
-    on = tallies[task.node_id]
-    values = (_count(task, key, value_of(key, on.node), tallies) for key in _keys(task))
-    return (*values, on.by_service.get(task.service_id, 0), on.tasks, task.slot)
+    source = node_infos[task.node_id]
+    values = (_count(task, key, value_of(key, source.node), node_infos) for key in _keys(task))
+    return (*values, source.by_service.get(task.service_id, 0), source.tasks, task.slot)
 
 
-def _move(task: Task, tallies: Mapping[str, NodeTally], around: Around) -> Move | None:
+def _move(
+    task: Task, node_infos: Mapping[str, NodeInfo], context: SchedulingContext
+) -> Move | None:
     """Return a better node for the task, if any, and update the node infos as if it had moved."""
-    on = tallies[task.node_id]
-    on.remove(task)
-    placed = next(place([_as_waiting(task)], tallies, around), None)
+    source = node_infos[task.node_id]
+    source.remove(task)
+    placed = next(place([_as_pending(task)], node_infos, context), None)
     if isinstance(placed, AssignTask):
-        to = tallies[placed.node_id]
-        if takes_new_tasks(on.node) and to is not on and _evens(task, on, to, tallies):
-            return Move(task, to.id)
-        to.remove(_as_waiting(task))
-    on.add(task)
+        target = node_infos[placed.node_id]
+        if (
+            is_schedulable(source.node)
+            and target is not source
+            and _improves_balance(task, source, target, node_infos)
+        ):
+            return Move(task, target.id)
+        target.remove(_as_pending(task))
+    source.add(task)
     return None
 
 
-def _as_waiting(task: Task) -> Task:
-    waiting = Task()
-    waiting.CopyFrom(task)
-    waiting.node_id = ""
-    waiting.status.state = TASK_STATE_PENDING
-    return waiting
+def _as_pending(task: Task) -> Task:
+    pending = Task()
+    pending.CopyFrom(task)
+    pending.node_id = ""
+    pending.status.state = TASK_STATE_PENDING
+    return pending
 
 
-def _evens(task: Task, on: NodeTally, to: NodeTally, tallies: Mapping[str, NodeTally]) -> bool:
+def _improves_balance(
+    task: Task, source: NodeInfo, target: NodeInfo, node_infos: Mapping[str, NodeInfo]
+) -> bool:
     """Return whether the move improves the balance. The task is already counted at the target.
 
     It does if the target, with the task, has no more tasks than the source has without it.
     """
     for key in _keys(task):
-        from_value, to_value = value_of(key, on.node), value_of(key, to.node)
+        from_value, to_value = value_of(key, source.node), value_of(key, target.node)
         if from_value != to_value:
-            left = _count(task, key, from_value, tallies)
-            there = _count(task, key, to_value, tallies)
-            if left != there - 1:
-                return left >= there
-    left, there = (one.by_service.get(task.service_id, 0) for one in (on, to))
-    if left != there - 1:
-        return left >= there
-    return on.tasks >= to.tasks
+            source_count = _count(task, key, from_value, node_infos)
+            target_count = _count(task, key, to_value, node_infos)
+            if source_count != target_count - 1:
+                return source_count >= target_count
+    source_count, target_count = (
+        info.by_service.get(task.service_id, 0) for info in (source, target)
+    )
+    if source_count != target_count - 1:
+        return source_count >= target_count
+    return source.tasks >= target.tasks
 
 
 def _keys(task: Task) -> list[str]:
     """Return the service's spread keys, most significant first."""
     placement = task.spec.placement
-    return [*placement.spread, *(one.topology_key for one in placement.topology_spread)]
+    return [*placement.spread, *(rule.topology_key for rule in placement.topology_spread)]
 
 
-def _count(task: Task, key: str, value: str, tallies: Mapping[str, NodeTally]) -> int:
+def _count(task: Task, key: str, value: str, node_infos: Mapping[str, NodeInfo]) -> int:
     return sum(
-        on.by_service.get(task.service_id, 0)
-        for on in tallies.values()
-        if value_of(key, on.node) == value
+        source.by_service.get(task.service_id, 0)
+        for source in node_infos.values()
+        if value_of(key, source.node) == value
     )
 
 
-def first(moves: Iterable[Move], most: int) -> list[Move]:
+def first_moves(moves: Iterable[Move], limit: int) -> list[Move]:
     """Return the first moves up to the limit, without computing the rest of the plan."""
-    return list(islice(moves, most))
+    return list(islice(moves, limit))

@@ -12,11 +12,15 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain, count, islice
 
-from swarmpy.core.model.actions import Action, CreateTask, Decision, take
-from swarmpy.core.model.slots import Slot, SlotKey, held_slots
-from swarmpy.core.orchestrator.eviction import moves, next_leave_ms, next_limit_ms
-from swarmpy.core.orchestrator.reaper import remove
-from swarmpy.core.orchestrator.task_factory import may_make_tasks, new_tasks
+from swarmpy.core.model.actions import Action, CreateTask, Decision, batch_steps
+from swarmpy.core.model.slots import Slot, SlotKey, occupied_slots
+from swarmpy.core.orchestrator.eviction import (
+    eviction_steps,
+    next_surge_deadline_ms,
+    next_taint_eviction_ms,
+)
+from swarmpy.core.orchestrator.reaper import removal_steps
+from swarmpy.core.orchestrator.task_factory import can_create_tasks, new_tasks
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 
 
@@ -33,24 +37,28 @@ def reconcile(
     `tasks` are all of its tasks, and `nodes` must include their nodes. No slot is filled unless
     `may_start` is true.
     """
-    rows = list(tasks)
+    all_tasks = list(tasks)
     if service.removing:
-        return take(remove(rows))
-    held = held_slots(rows)
-    wanted = service.spec.replicated.replicas
-    surplus = _surplus(held.values(), len(held) - wanted)
+        return batch_steps(removal_steps(all_tasks))
+    occupied = occupied_slots(all_tasks)
+    desired = service.spec.replicated.replicas
+    surplus = _surplus(occupied.values(), len(occupied) - desired)
     dropped = {slot.key for slot in surplus}
-    kept = [slot for slot in held.values() if slot.key not in dropped]
-    may_fill = may_start and may_make_tasks(service)
-    return take(
+    kept = [slot for slot in occupied.values() if slot.key not in dropped]
+    may_fill = may_start and can_create_tasks(service)
+    return batch_steps(
         chain(
-            (step for slot in surplus for step in remove(slot.tasks)),
-            moves(service, kept, nodes, now_ms),
-            _fill(service, held, wanted - len(held)) if may_fill else (),
+            (step for slot in surplus for step in removal_steps(slot.tasks)),
+            eviction_steps(service, kept, nodes, now_ms),
+            _fill(service, occupied, desired - len(occupied)) if may_fill else (),
         ),
-        look_again_ms=min(
+        requeue_at_ms=min(
             filter(
-                None, (next_leave_ms(kept, nodes, now_ms), next_limit_ms(service, kept, now_ms))
+                None,
+                (
+                    next_taint_eviction_ms(kept, nodes, now_ms),
+                    next_surge_deadline_ms(service, kept, now_ms),
+                ),
             ),
             default=None,
         ),
@@ -58,15 +66,15 @@ def reconcile(
 
 
 def _fill(
-    service: Service, held: Collection[SlotKey], missing: int
+    service: Service, occupied: Collection[SlotKey], missing: int
 ) -> Iterator[tuple[Action, ...]]:
     """Yield a step for each missing slot, the lowest free numbers first."""
-    free = (number for number in count(1) if (number, "") not in held)
+    free = (number for number in count(1) if (number, "") not in occupied)
     for task in new_tasks(service, islice(free, max(0, missing))):
         yield (CreateTask(task),)
 
 
-def _surplus(held: Iterable[Slot], number: int) -> list[Slot]:
+def _surplus(occupied: Iterable[Slot], number: int) -> list[Slot]:
     """Return the `number` slots to remove when scaling down.
 
     Unavailable slots go first, then those on the most crowded nodes, then the highest numbers,
@@ -75,10 +83,10 @@ def _surplus(held: Iterable[Slot], number: int) -> list[Slot]:
     if number <= 0:
         return []
     on_node: Counter[str] = Counter()
-    worth: list[tuple[bool, int, int, Slot]] = []
-    for slot in held:
+    ranked: list[tuple[bool, int, int, Slot]] = []
+    for slot in occupied:
         node_id = next((task.node_id for task in slot.holders if task.node_id), "")
         on_node[node_id] += 1
-        worth.append((slot.runs, -on_node[node_id], -slot.number, slot))
-    worth.sort(key=lambda entry: entry[:3])
-    return [slot for *_, slot in worth[:number]]
+        ranked.append((slot.is_available, -on_node[node_id], -slot.number, slot))
+    ranked.sort(key=lambda entry: entry[:3])
+    return [slot for *_, slot in ranked[:number]]

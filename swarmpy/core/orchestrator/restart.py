@@ -27,19 +27,19 @@ from dataclasses import dataclass
 from math import ceil, log2
 
 from swarmpy.core.model import events
-from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, take
-from swarmpy.core.model.job_status import no_more_tries
+from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
+from swarmpy.core.model.job_status import retry_blocked_reason
 from swarmpy.core.model.service import is_bare, is_job
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import (
     has_completed,
     has_failed,
-    is_ended,
+    is_terminated,
     ran_ms,
+    should_run,
     since_ms,
-    wants_to_run,
 )
-from swarmpy.core.orchestrator.stop_first import waiting
+from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import successor
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
@@ -51,10 +51,10 @@ from swarmpy.pb.types_pb2 import (
     RestartPolicy,
 )
 
-SECOND_DELAY_S = 0.25
+DEFAULT_BASE_DELAY_S = 0.25
 """The default base delay. Longer costs availability; shorter puts more load on the node."""
 DEFAULT_MAX_DELAY_S = 300.0
-STAYED_UP_MS = 60_000
+BACKOFF_RESET_MS = 60_000
 """A task that runs this long resets the count of consecutive failures."""
 
 
@@ -62,25 +62,31 @@ def restart(service: Service, tasks: Iterable[Task], now_ms: int) -> Decision:
     """Return the restart decisions for the terminated tasks of `service`."""
     if service.removing:
         return Decision()
-    rows = list(tasks)
-    of_all = no_more_tries(service, rows) or ("it is a bare pod" if is_bare(service) else "")
-    ended = [
-        _Ended(task, before, _refusal(task, before) or of_all, slot.tasks)
-        for slot in slots_of(rows)
-        for place, task in enumerate(slot.tasks)
-        if is_ended(task) and wants_to_run(task)
-        for before in [_before(task, slot.tasks[:place])]
+    all_tasks = list(tasks)
+    service_reason = retry_blocked_reason(service, all_tasks) or (
+        "it is a bare pod" if is_bare(service) else ""
+    )
+    terminated = [
+        _TerminatedTask(
+            task, before, _no_restart_reason(task, before) or service_reason, slot.tasks
+        )
+        for slot in slots_of(all_tasks)
+        for index, task in enumerate(slot.tasks)
+        if is_terminated(task) and should_run(task)
+        for before in [_earlier_attempts(task, slot.tasks[:index])]
     ]
-    return take(
-        (_settle(service, one, now_ms) for one in ended if one.due_ms <= now_ms),
-        look_again_ms=min((one.due_ms for one in ended if one.due_ms > now_ms), default=None),
+    return batch_steps(
+        (_decide_restart(service, entry, now_ms) for entry in terminated if entry.due_ms <= now_ms),
+        requeue_at_ms=min(
+            (entry.due_ms for entry in terminated if entry.due_ms > now_ms), default=None
+        ),
     )
 
 
-def may_end(service: Service, task: Task) -> bool:
+def may_complete(service: Service, task: Task) -> bool:
     """Return whether exit code 0 completes this task, as opposed to causing a restart."""
-    meant_to = is_job(service) or is_bare(service)
-    return meant_to or task.spec.restart.condition != RESTART_CONDITION_ANY
+    runs_once = is_job(service) or is_bare(service)
+    return runs_once or task.spec.restart.condition != RESTART_CONDITION_ANY
 
 
 def history_needed(policy: RestartPolicy) -> int:
@@ -88,12 +94,12 @@ def history_needed(policy: RestartPolicy) -> int:
     if policy.condition == RESTART_CONDITION_NONE:
         return 0
     doublings = max(0, ceil(log2(_max_delay_s(policy) / _delay_s(policy))))
-    return max(policy.max_attempts, doublings + _at_once(policy)) + 1
+    return max(policy.max_attempts, doublings + _immediate_restarts(policy)) + 1
 
 
 def delay_ms(policy: RestartPolicy, failures: int) -> int:
     """Return the restart delay after `failures` consecutive failures (at least 1)."""
-    waits = failures - _at_once(policy)
+    waits = failures - _immediate_restarts(policy)
     if not waits:
         return 0
     doubled = _delay_s(policy) * 2.0 ** min(waits - 1, 62)
@@ -101,46 +107,52 @@ def delay_ms(policy: RestartPolicy, failures: int) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class _Ended:
+class _TerminatedTask:
     """A terminated task whose restart has not been decided yet."""
 
     task: Task
-    before: list[Task]
-    refusal: str
+    earlier: list[Task]
+    no_restart_reason: str
     """Why it must not be restarted, or ""."""
-    in_slot: tuple[Task, ...]
+    slot_tasks: tuple[Task, ...]
     """Every task of its slot."""
 
     @property
     def failures(self) -> int:
         """The number of consecutive failures, including this one."""
-        return _in_a_row([*self.before, self.task])
+        return _consecutive_failures([*self.earlier, self.task])
 
     @property
     def due_ms(self) -> int:
         """When to decide, or 0 for immediately."""
-        if self.task.status.state != TASK_STATE_REJECTED or self.refusal:
+        if self.task.status.state != TASK_STATE_REJECTED or self.no_restart_reason:
             return 0
         return since_ms(self.task) + delay_ms(self.task.spec.restart, self.failures)
 
 
-def _settle(service: Service, ended: _Ended, now_ms: int) -> tuple[Action, ...]:
-    task, failures = ended.task, ended.failures
-    if has_completed(task) and may_end(service, task):
+def _decide_restart(
+    service: Service, terminated: _TerminatedTask, now_ms: int
+) -> tuple[Action, ...]:
+    task, failures = terminated.task, terminated.failures
+    if has_completed(task) and may_complete(service, task):
         return (SetDesiredState(task.id, TASK_STATE_COMPLETE),)
-    if ended.refusal:
-        given_up = _gave_up(task, ended.refusal)
-        return (SetDesiredState(task.id, TASK_STATE_COMPLETE), given_up)
+    if terminated.no_restart_reason:
+        event = _no_restart_event(task, terminated.no_restart_reason)
+        return (SetDesiredState(task.id, TASK_STATE_COMPLETE), event)
     waited = task.status.state == TASK_STATE_REJECTED
     wait_ms = 0 if waited else delay_ms(task.spec.restart, failures)
     return (
         SetDesiredState(task.id, TASK_STATE_SHUTDOWN),
-        CreateTask(waiting(successor(task, start_after_ms=now_ms + wait_ms), ended.in_slot)),
-        _restarting(task, wait_ms, failures),
+        CreateTask(
+            hold_for_predecessors(
+                successor(task, start_after_ms=now_ms + wait_ms), terminated.slot_tasks
+            )
+        ),
+        _restart_event(task, wait_ms, failures),
     )
 
 
-def _before(task: Task, older: Iterable[Task]) -> list[Task]:
+def _earlier_attempts(task: Task, older: Iterable[Task]) -> list[Task]:
     """Return the earlier terminated tasks that count for this task's policy, oldest first.
 
     Tasks that a manager stopped are not failures and are excluded.
@@ -153,7 +165,7 @@ def _before(task: Task, older: Iterable[Task]) -> list[Task]:
     ]
 
 
-def _refusal(task: Task, before: list[Task]) -> str:
+def _no_restart_reason(task: Task, before: list[Task]) -> str:
     """Return why the policy does not allow another restart, or ""."""
     policy = task.spec.restart
     if policy.condition == RESTART_CONDITION_NONE:
@@ -167,34 +179,34 @@ def _refusal(task: Task, before: list[Task]) -> str:
     return f"the restart limit was reached (attempts: {attempts})"
 
 
-def _in_a_row(ended: Iterable[Task]) -> int:
+def _consecutive_failures(terminated: Iterable[Task]) -> int:
     failures = 0
-    for task in ended:
-        failures = 1 if ran_ms(task) >= STAYED_UP_MS else failures + 1
+    for task in terminated:
+        failures = 1 if ran_ms(task) >= BACKOFF_RESET_MS else failures + 1
     return failures
 
 
-def _at_once(policy: RestartPolicy) -> int:
+def _immediate_restarts(policy: RestartPolicy) -> int:
     """Return how many consecutive restarts have no delay."""
     return 0 if policy.delay_s else 1
 
 
 def _delay_s(policy: RestartPolicy) -> float:
-    return policy.delay_s or SECOND_DELAY_S
+    return policy.delay_s or DEFAULT_BASE_DELAY_S
 
 
 def _max_delay_s(policy: RestartPolicy) -> float:
     return max(policy.max_delay_s or DEFAULT_MAX_DELAY_S, _delay_s(policy))
 
 
-def _restarting(task: Task, wait_ms: int, failures: int) -> Action:
-    row = "" if failures == 1 else f" ({failures} times in a row)"
-    when = f"in {events.seconds(wait_ms)}" if wait_ms else "now"
-    message = f"{events.why_ended(task)}{row}; restarting {when}"
+def _restart_event(task: Task, wait_ms: int, failures: int) -> Action:
+    streak = "" if failures == 1 else f" ({failures} times in a row)"
+    when = f"in {events.format_ms_as_seconds(wait_ms)}" if wait_ms else "now"
+    message = f"{events.termination_reason(task)}{streak}; restarting {when}"
     failed = has_failed(task)
-    return events.of_task(task, "TaskFailed" if failed else "TaskEnded", message, warning=failed)
+    return events.task_event(task, "TaskFailed" if failed else "TaskEnded", message, warning=failed)
 
 
-def _gave_up(task: Task, refusal: str) -> Action:
-    message = f"{events.why_ended(task)}; not restarting: {refusal}"
-    return events.of_task(task, "RestartGivenUp", message, warning=True)
+def _no_restart_event(task: Task, reason: str) -> Action:
+    message = f"{events.termination_reason(task)}; not restarting: {reason}"
+    return events.task_event(task, "RestartGivenUp", message, warning=True)

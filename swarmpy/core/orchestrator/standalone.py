@@ -12,14 +12,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.model import events
-from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, take
-from swarmpy.core.model.service import is_of_this_version
+from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
+from swarmpy.core.model.service import is_current_version
 from swarmpy.core.model.slots import slots_of
-from swarmpy.core.model.task import has_node, is_live, keeps_slot
-from swarmpy.core.orchestrator.eviction import must_leave, next_leave_ms
-from swarmpy.core.orchestrator.reaper import remove
-from swarmpy.core.orchestrator.stop_first import waiting
-from swarmpy.core.orchestrator.task_factory import may_make_tasks, new_task
+from swarmpy.core.model.task import has_node, is_live, occupies_slot
+from swarmpy.core.orchestrator.eviction import eviction_reason, next_taint_eviction_ms
+from swarmpy.core.orchestrator.reaper import removal_steps
+from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
+from swarmpy.core.orchestrator.task_factory import can_create_tasks, new_task
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_SHUTDOWN
 
@@ -35,30 +35,33 @@ def reconcile(
     may_start: bool = True,
 ) -> Decision:
     """Return the actions for a bare service. `nodes` must include the nodes of its tasks."""
-    rows = list(tasks)
+    all_tasks = list(tasks)
     if service.removing:
-        return take(remove(rows))
-    if not any(is_of_this_version(service, task) or keeps_slot(task) for task in rows):
-        make = may_start and may_make_tasks(service)
-        task = waiting(new_task(service, slot=SLOT), rows)
-        return take([(CreateTask(task),)] if make else ())
-    held = [slot for slot in slots_of(rows) if slot.holders]
-    return take(_leave(rows, nodes, now_ms), look_again_ms=next_leave_ms(held, nodes, now_ms))
+        return batch_steps(removal_steps(all_tasks))
+    if not any(is_current_version(service, task) or occupies_slot(task) for task in all_tasks):
+        may_create = may_start and can_create_tasks(service)
+        task = hold_for_predecessors(new_task(service, slot=SLOT), all_tasks)
+        return batch_steps([(CreateTask(task),)] if may_create else ())
+    occupied = [slot for slot in slots_of(all_tasks) if slot.holders]
+    return batch_steps(
+        _evict(all_tasks, nodes, now_ms),
+        requeue_at_ms=next_taint_eviction_ms(occupied, nodes, now_ms),
+    )
 
 
-def _leave(
+def _evict(
     tasks: Iterable[Task], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
     for task in tasks:
-        if not (is_live(task) and keeps_slot(task) and has_node(task)):
+        if not (is_live(task) and occupies_slot(task) and has_node(task)):
             continue
         node = nodes.get(task.node_id)
         if node is not None and node.status.state == NODE_STATE_DOWN:
             continue
-        why = must_leave(task.spec, node, now_ms)
-        if why:
-            said = f"stopped without a replacement: its node {why}"
+        reason = eviction_reason(task.spec, node, now_ms)
+        if reason:
+            message = f"stopped without a replacement: its node {reason}"
             yield (
                 SetDesiredState(task.id, TASK_STATE_SHUTDOWN),
-                events.of_task(task, "TaskStopped", said, warning=True),
+                events.task_event(task, "TaskStopped", message, warning=True),
             )

@@ -27,52 +27,52 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.model.actions import Action, StartAt
 from swarmpy.core.model.slots import Slot, slots_of
-from swarmpy.core.model.task import has_node, is_being_stopped, is_live, keeps_slot
+from swarmpy.core.model.task import has_node, is_being_stopped, is_live, occupies_slot
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_READY
 
-UNTIL_TOLD_MS = 1 << 53
+HELD_INDEFINITELY_MS = 1 << 53
 """A `start_after_ms` value that holds the task until the managers set a real time."""
 
 
-def is_alone(task: Task) -> bool:
+def is_at_most_one(task: Task) -> bool:
     """Return whether the task must never run at the same time as another task of its slot."""
     return bool(task.name)
 
 
-def waits_until_told(task: Task) -> bool:
-    return task.start_after_ms >= UNTIL_TOLD_MS
+def is_held_indefinitely(task: Task) -> bool:
+    return task.start_after_ms >= HELD_INDEFINITELY_MS
 
 
-def may_run(task: Task) -> bool:
+def may_be_running(task: Task) -> bool:
     """Return whether a node may be running the task, or be about to start it."""
-    return has_node(task) and is_live(task) and not waits_until_told(task)
+    return has_node(task) and is_live(task) and not is_held_indefinitely(task)
 
 
-def waiting(task: Task, others: Iterable[Task]) -> Task:
+def hold_for_predecessors(task: Task, others: Iterable[Task]) -> Task:
     """Return the new task, held if it is at-most-one and another task of its slot may be
     running.
     """
-    if is_alone(task):
-        if any(may_run(other) for other in others):
-            task.start_after_ms, task.stop_first = UNTIL_TOLD_MS, True
+    if is_at_most_one(task):
+        if any(may_be_running(other) for other in others):
+            task.start_after_ms, task.stop_first = HELD_INDEFINITELY_MS, True
         elif task.stop_first:
             task.start_after_ms, task.stop_first = 0, False
     return task
 
 
 DEFAULT_STOP_GRACE_S = 10.0
-SLACK_S = 60.0
+STOP_MARGIN_S = 60.0
 """How long to wait for a stopping task beyond its own grace period."""
 
 
-def limit_ms(stopping: Iterable[Task], now_ms: int) -> int:
+def stop_deadline_ms(stopping: Iterable[Task], now_ms: int) -> int:
     """Return the deadline for these tasks to terminate if they are asked to stop now."""
     longest_s = max((_stop_s(task) for task in stopping), default=0.0)
-    return now_ms + int((longest_s + SLACK_S) * 1000)
+    return now_ms + int((longest_s + STOP_MARGIN_S) * 1000)
 
 
-def starts(
+def start_steps(
     tasks: Iterable[Task], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
     """Yield a step for each waiting task of one service that may now start.
@@ -80,29 +80,31 @@ def starts(
     A predecessor on a down or removed node gets no traffic, so only at-most-one tasks wait for it.
     """
     for slot in slots_of(tasks):
-        if is_alone(slot.tasks[-1]):
-            yield from _start_alone(slot, now_ms)
+        if is_at_most_one(slot.tasks[-1]):
+            yield from _start_at_most_one(slot, now_ms)
             continue
-        for place, task in enumerate(slot.tasks):
-            if _waits(task, now_ms) and not any(
-                is_being_stopped(before) and _can_tell(before, nodes)
-                for before in slot.tasks[:place]
+        for index, task in enumerate(slot.tasks):
+            if _is_waiting(task, now_ms) and not any(
+                is_being_stopped(predecessor) and _agent_can_report(predecessor, nodes)
+                for predecessor in slot.tasks[:index]
             ):
                 yield (StartAt(task.id, now_ms),)
 
 
-def _start_alone(slot: Slot, now_ms: int) -> Iterator[tuple[Action, ...]]:
-    first = next((task for task in slot.tasks if _waits(task, now_ms)), None)
-    if first is not None and not any(may_run(task) for task in slot.tasks):
+def _start_at_most_one(slot: Slot, now_ms: int) -> Iterator[tuple[Action, ...]]:
+    first = next((task for task in slot.tasks if _is_waiting(task, now_ms)), None)
+    if first is not None and not any(may_be_running(task) for task in slot.tasks):
         yield (StartAt(first.id, now_ms),)
 
 
-def _waits(task: Task, now_ms: int) -> bool:
+def _is_waiting(task: Task, now_ms: int) -> bool:
     may_start_yet = task.status.state <= TASK_STATE_READY
-    return task.stop_first and keeps_slot(task) and may_start_yet and task.start_after_ms > now_ms
+    return (
+        task.stop_first and occupies_slot(task) and may_start_yet and task.start_after_ms > now_ms
+    )
 
 
-def _can_tell(task: Task, nodes: Mapping[str, Node]) -> bool:
+def _agent_can_report(task: Task, nodes: Mapping[str, Node]) -> bool:
     """Return whether an agent will report the task's termination."""
     node = nodes.get(task.node_id)
     return node is not None and node.status.state != NODE_STATE_DOWN

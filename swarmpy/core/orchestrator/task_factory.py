@@ -9,8 +9,14 @@ from collections.abc import Iterable, Iterator
 
 from swarmpy.core.allocator.ports import is_allocated
 from swarmpy.core.container.images import digests_for, runs_pinned_digests
-from swarmpy.core.model.service import REPLICATED_JOB, give_name, is_bare, is_stateful, mode_of
-from swarmpy.core.model.volumes import mounted
+from swarmpy.core.model.service import (
+    REPLICATED_JOB,
+    is_bare,
+    is_stateful,
+    mode_of,
+    set_stateful_identity,
+)
+from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
     PUBLISH_MODE_HOST,
@@ -56,11 +62,11 @@ def new_task(
         image_digests=digests_for(service),
         pod_security=service.pod_security,
     )
-    task.status.state = _first_state(task)
+    task.status.state = _initial_state(task)
     if mode_of(service) == REPLICATED_JOB:
         task.environment[COMPLETION_INDEX] = str(slot - 1)
     if is_stateful(service):
-        give_name(task, service)
+        set_stateful_identity(task, service)
     if is_bare(service):
         task.name = service.spec.name
     return task
@@ -83,7 +89,7 @@ def successor(task: Task, *, start_after_ms: int = 0) -> Task:
 
     Only a rollout moves a slot to another spec.
     """
-    following = Task(
+    replacement = Task(
         spec=task.spec,
         service_id=task.service_id,
         service_name=task.service_name,
@@ -101,17 +107,17 @@ def successor(task: Task, *, start_after_ms: int = 0) -> Task:
         image_digests=task.image_digests,
         pod_security=task.pod_security,
     )
-    following.status.state = _first_state(following)
-    return following
+    replacement.status.state = _initial_state(replacement)
+    return replacement
 
 
-def _first_state(task: Task) -> TaskState.ValueType:
+def _initial_state(task: Task) -> TaskState.ValueType:
     """Return NEW if the task needs the allocator for networks or volumes, and PENDING otherwise."""
-    needs_more = bool(task.spec.networks) or any(mounted(task.spec))
-    return TASK_STATE_NEW if needs_more else TASK_STATE_PENDING
+    needs_allocation = bool(task.spec.networks) or any(mounted_volumes(task.spec))
+    return TASK_STATE_NEW if needs_allocation else TASK_STATE_PENDING
 
 
-def may_make_tasks(service: Service) -> bool:
+def can_create_tasks(service: Service) -> bool:
     """Return whether the service is not being removed and its ports are allocated."""
     return not service.removing and (not service.spec.endpoint.ports or is_allocated(service))
 
@@ -126,10 +132,10 @@ def is_current(service: Service, task: Task) -> bool:
         task.spec == service.spec.task and runs_pinned_digests(service, task)
     ):
         return False
-    return _bound(task.ports) == _bound(service.ports)
+    return _immutable_ports(task.ports) == _immutable_ports(service.ports)
 
 
-def _bound(ports: Iterable[PortConfig]) -> set[tuple[int, int, int, str]]:
+def _immutable_ports(ports: Iterable[PortConfig]) -> set[tuple[int, int, int, str]]:
     """Return the port settings that cannot change on a running container."""
     return {
         (port.protocol, port.target, port.published, port.address)

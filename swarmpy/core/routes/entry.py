@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from swarmpy.core.routes.matcher import Rank, places
+from swarmpy.core.routes.matcher import Rank, matches_by_rank
 from swarmpy.pb.dispatcher_pb2 import Backend, ServiceEndpoints
 from swarmpy.pb.http_pb2 import HttpRoute, PoolShare, RouteBackend, Upstream, UpstreamPool
 from swarmpy.pb.objects_pb2 import Route
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class TableEntry:
     """A route at one rank in the table."""
 
     rank: Rank
@@ -31,33 +31,33 @@ class Entry:
             yield (True, self.rank), self.to_tls
 
 
-def entries_of(
-    row: Route, services: Mapping[str, ServiceEndpoints], node_id: str
-) -> Iterator[Entry]:
+def table_entries(
+    stored: Route, services: Mapping[str, ServiceEndpoints], node_id: str
+) -> Iterator[TableEntry]:
     """Yield the entries of a route.
 
     The share of a backend without tasks goes to the other backends.
     """
-    found = [*_pools(row, services, node_id)]
+    found = [*_pools(stored, services, node_id)]
     mirrors = [
-        (_pool(row, one, services[one.service], node_id), one.mirror_percent)
-        for one in row.spec.backends
+        (_pool(stored, one, services[one.service], node_id), one.mirror_percent)
+        for one in stored.spec.backends
         if one.mirror_percent and one.service in services
     ]
     pools = tuple([(pool.id, pool) for pool, _ in found + mirrors])
     shares = [PoolShare(pool_id=pool.id, weight=weight) for pool, weight in found]
-    for rank, matches in places(row).items():
+    for rank, matches in matches_by_rank(stored).items():
         route = HttpRoute(
-            id=row.id,
-            name=row.spec.name,
+            id=stored.id,
+            name=stored.spec.name,
             matches=matches,
-            filters=row.spec.filters,
+            filters=stored.spec.filters,
             shares=shares,
             mirrors=[PoolShare(pool_id=pool.id, weight=percent) for pool, percent in mirrors],
-            redirect_to_tls=row.spec.tls.redirect,
-            hsts_s=row.spec.tls.hsts_s,
+            redirect_to_tls=stored.spec.tls.redirect,
+            hsts_s=stored.spec.tls.hsts_s,
         )
-        yield Entry(rank, route, _to_tls(route), pools)
+        yield TableEntry(rank, route, _to_tls(route), pools)
 
 
 def _to_tls(route: HttpRoute) -> HttpRoute | None:
@@ -76,14 +76,14 @@ def _pools(
     """Yield each pool of a route with its weight."""
     found = [
         (_pool(route, backend, services[backend.service], node_id), weight)
-        for backend, weight in weighted(route.spec.backends)
+        for backend, weight in weighted_backends(route.spec.backends)
         if backend.service in services
     ]
-    manned = [one for one in found if one[0].upstreams]
-    yield from manned or found
+    with_upstreams = [one for one in found if one[0].upstreams]
+    yield from with_upstreams or found
 
 
-def weighted(backends: Sequence[RouteBackend]) -> list[tuple[RouteBackend, int]]:
+def weighted_backends(backends: Sequence[RouteBackend]) -> list[tuple[RouteBackend, int]]:
     """Return the backends that serve traffic. If none has a weight, they share equally."""
     if not any(one.weight for one in backends):
         return [(one, 1) for one in backends if not one.mirror_percent]
@@ -91,28 +91,30 @@ def weighted(backends: Sequence[RouteBackend]) -> list[tuple[RouteBackend, int]]
 
 
 def _pool(
-    route: Route, backend: RouteBackend, told: ServiceEndpoints, node_id: str
+    route: Route, backend: RouteBackend, endpoints: ServiceEndpoints, node_id: str
 ) -> UpstreamPool:
     """Return the pool for one service port.
 
     Routes without a policy share the pool, and therefore its upstream statistics.
     """
     port = backend.port_name or str(backend.port)
-    pool_id = f"{told.id}:{port}"
-    is_special = route.spec.HasField("policy")
-    if is_special:
+    pool_id = f"{endpoints.id}:{port}"
+    has_policy = route.spec.HasField("policy")
+    if has_policy:
         pool_id += f"@{route.id}"
     return UpstreamPool(
         id=pool_id,
-        name=f"{told.name}:{port}",
-        policy=route.spec.policy if is_special else None,
-        upstreams=_upstreams(told, backend, node_id),
+        name=f"{endpoints.name}:{port}",
+        policy=route.spec.policy if has_policy else None,
+        upstreams=_upstreams(endpoints, backend, node_id),
     )
 
 
-def _upstreams(told: ServiceEndpoints, wanted: RouteBackend, node_id: str) -> Iterator[Upstream]:
+def _upstreams(
+    endpoints: ServiceEndpoints, wanted: RouteBackend, node_id: str
+) -> Iterator[Upstream]:
     seen: set[str] = set()
-    for frontend in told.frontends:
+    for frontend in endpoints.frontends:
         port = frontend.port
         if port.name != wanted.port_name if wanted.port_name else port.target != wanted.port:
             continue

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 
-class Malformed(Exception):
+class MalformedMessage(Exception):
     """The client receives `status`, and the message must not be forwarded."""
 
-    def __init__(self, why: str, status: int = 400) -> None:
-        super().__init__(why)
-        self.why = why
+    def __init__(self, reason: str, status: int = 400) -> None:
+        super().__init__(reason)
+        self.reason = reason
         self.status = status

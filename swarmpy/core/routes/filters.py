@@ -7,11 +7,11 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from swarmpy.core.routes.filter import Filter, Reply
-from swarmpy.core.routes.headers import without
-from swarmpy.core.routes.passwords import PasswordFilter
+from swarmpy.core.routes.filter import Filter, LocalReply
+from swarmpy.core.routes.headers import remove_headers
+from swarmpy.core.routes.passwords import BasicAuthFilter
 from swarmpy.core.routes.pattern import Pattern
-from swarmpy.core.routes.ranges import Ranges
+from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.core.routes.request import Request
 from swarmpy.errors import InvalidInput
@@ -25,18 +25,18 @@ _REPLACED_PATH: Final = frozenset({b"x-replaced-path"})
 class PrefixFilter(Filter):
     """Replaces a path prefix."""
 
-    __slots__ = ("_gone", "_new")
+    __slots__ = ("_new", "_old")
 
-    def __init__(self, gone: str | None, new: str) -> None:
+    def __init__(self, old: str | None, new: str) -> None:
         """If `old` is None, the path that the route matched is replaced."""
-        self._gone = None if gone is None else gone.encode()
+        self._old = None if old is None else old.encode()
         self._new = new.rstrip("/").encode()
 
-    def apply(self, request: Request, now: float) -> Reply | None:
-        gone = (request.matched if self._gone is None else self._gone).rstrip(b"/")
-        if request.path.startswith(gone):
-            request.prefix += gone
-            rest = request.path[len(gone) :]
+    def apply(self, request: Request, now: float) -> LocalReply | None:
+        old = (request.matched if self._old is None else self._old).rstrip(b"/")
+        if request.path.startswith(old):
+            request.prefix += old
+            rest = request.path[len(old) :]
             request.path = self._new + (rest if rest[:1] == b"/" else b"/" + rest)
         return None
 
@@ -50,15 +50,15 @@ class PathRewriteFilter(Filter):
         self._pattern = Pattern(spec.regex)
         self._replacement = _references(spec.replacement, self._pattern.groups)
 
-    def apply(self, request: Request, now: float) -> Reply | None:
-        path = self._pattern.replaced(request.path, self._replacement)
+    def apply(self, request: Request, now: float) -> LocalReply | None:
+        path = self._pattern.substitute(request.path, self._replacement)
         if path is None:
             return None
         if not path.startswith(b"/"):
             path = b"/" + path
         if _DOT_SEGMENT.search(path):  # /api../x must not become /v1/../x and escape /v1
-            return Reply(400)
-        lines = without(request.lines, _REPLACED_PATH)
+            return LocalReply(400)
+        lines = remove_headers(request.lines, _REPLACED_PATH)
         request.lines = lines + b"\r\nX-Replaced-Path: " + request.path
         request.path = path
         return None
@@ -78,9 +78,9 @@ class RedirectFilter(Filter):
         )
         self._is_permanent = spec.permanent
 
-    def apply(self, request: Request, now: float) -> Reply | None:
+    def apply(self, request: Request, now: float) -> LocalReply | None:
         if self._pattern is not None:
-            url = self._pattern.replaced(request.url, self._replacement)
+            url = self._pattern.substitute(request.url, self._replacement)
             if url is None or url == request.url:
                 return None
         else:
@@ -89,7 +89,7 @@ class RedirectFilter(Filter):
                 return None
             url = self._scheme + b"://" + request.headers.hop.host + self._port
             url += request.path + request.query
-        return Reply(self._status(request.method), b"Location: " + url + b"\r\n")
+        return LocalReply(self._status(request.method), b"Location: " + url + b"\r\n")
 
     def _status(self, method: bytes) -> int:
         """Return a redirect status that preserves the method and body."""
@@ -101,24 +101,24 @@ class RedirectFilter(Filter):
 class HeaderFilter(Filter):
     """Sets and removes request and response headers."""
 
-    __slots__ = ("_answer_gone", "_answer_lines", "_gone", "_lines")
+    __slots__ = ("_lines", "_removed", "_response_lines", "_response_removed")
 
     def __init__(self, spec: HeaderChange) -> None:
-        self._gone = _names(spec.request)
+        self._removed = _names(spec.request)
         self._lines = _lines(spec.request)
-        self._answer_gone = _names(spec.response)
-        self._answer_lines = _lines(spec.response)
+        self._response_removed = _names(spec.response)
+        self._response_lines = _lines(spec.response)
 
-    def apply(self, request: Request, now: float) -> Reply | None:
-        if self._gone:
-            kept = without(request.lines, self._gone)
+    def apply(self, request: Request, now: float) -> LocalReply | None:
+        if self._removed:
+            kept = remove_headers(request.lines, self._removed)
             request.lines = kept + b"\r\n" + self._lines[:-2] if self._lines else kept
-        request.answer_without |= self._answer_gone
-        request.answer_lines += self._answer_lines
+        request.response_removed |= self._response_removed
+        request.response_lines += self._response_lines
         return None
 
 
-class RateFilter(Filter):
+class RateLimitFilter(Filter):
     """Limits the request rate of each client."""
 
     __slots__ = ("_limit",)
@@ -126,24 +126,24 @@ class RateFilter(Filter):
     def __init__(self, spec: RateLimitSpec) -> None:
         self._limit = RateLimit(spec.average / (spec.period_s or 1.0), spec.burst)
 
-    def apply(self, request: Request, now: float) -> Reply | None:
+    def apply(self, request: Request, now: float) -> LocalReply | None:
         wait_s = self._limit.wait_s(request.forwarded.client, now)
-        return Reply(429, b"Retry-After: %d\r\n" % math.ceil(wait_s)) if wait_s else None
+        return LocalReply(429, b"Retry-After: %d\r\n" % math.ceil(wait_s)) if wait_s else None
 
 
-class ClientFilter(Filter):
+class IpAllowListFilter(Filter):
     """Allows only clients in the given address ranges."""
 
     __slots__ = ("_ranges",)
 
     def __init__(self, ranges: Iterable[str]) -> None:
-        self._ranges = Ranges(ranges)
+        self._ranges = AddressRanges(ranges)
 
-    def apply(self, request: Request, now: float) -> Reply | None:
-        return None if self._ranges.hold(request.forwarded.client) else Reply(403)
+    def apply(self, request: Request, now: float) -> LocalReply | None:
+        return None if self._ranges.contains(request.forwarded.client) else LocalReply(403)
 
 
-class TextFilter(Filter):
+class DirectResponseFilter(Filter):
     """Responds to every request with a fixed text."""
 
     __slots__ = ("_text",)
@@ -151,11 +151,11 @@ class TextFilter(Filter):
     def __init__(self, text: str) -> None:
         self._text = text.encode()
 
-    def apply(self, request: Request, now: float) -> Reply | None:
-        return Reply(200, text=self._text)
+    def apply(self, request: Request, now: float) -> LocalReply | None:
+        return LocalReply(200, text=self._text)
 
 
-def filter_of(spec: HttpFilter) -> Filter:
+def build_filter(spec: HttpFilter) -> Filter:
     """Build the filter for a spec. Raises InvalidInput."""
     which = spec.WhichOneof("filter")
     if which is None:
@@ -200,7 +200,7 @@ _FILTERS: Final[Mapping[str, Callable[[HttpFilter], Filter]]] = {
     "rewrite_path": lambda spec: PathRewriteFilter(spec.rewrite_path),
     "redirect": lambda spec: RedirectFilter(spec.redirect),
     "headers": lambda spec: HeaderFilter(spec.headers),
-    "basic_auth": lambda spec: PasswordFilter(spec.basic_auth),
-    "rate_limit": lambda spec: RateFilter(spec.rate_limit),
-    "ip_allow_list": lambda spec: ClientFilter(spec.ip_allow_list.ranges),
+    "basic_auth": lambda spec: BasicAuthFilter(spec.basic_auth),
+    "rate_limit": lambda spec: RateLimitFilter(spec.rate_limit),
+    "ip_allow_list": lambda spec: IpAllowListFilter(spec.ip_allow_list.ranges),
 }

@@ -13,8 +13,8 @@ from collections import defaultdict
 from functools import lru_cache
 from typing import Final
 
-from swarmpy.core.routes.errors import Malformed
-from swarmpy.core.routes.url import host_of
+from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.core.routes.url import normalize_host
 
 
 class Forwarded:
@@ -91,12 +91,12 @@ _SPECIAL: Final[dict[bytes, int]] = {
 }
 _FORWARDED: Final = b"x-forwarded-"
 
-KNOWN_MAX: Final = 4096
+LINE_CACHE_SIZE: Final = 4096
 LINE_MAX_BYTES: Final = 512
 """Longer lines are not cached, because they rarely repeat."""
 
 
-class Meanings(dict[bytes, int]):
+class HeaderKindCache(dict[bytes, int]):
     """Maps a header line to its kind, such as PASS. Raises MalformedMessage for invalid lines."""
 
     def __init__(self) -> None:
@@ -105,34 +105,34 @@ class Meanings(dict[bytes, int]):
         """The previous generation. Entries that are not used again are dropped at the next swap."""
 
     def __missing__(self, line: bytes) -> int:
-        known = self._old.get(line, -1)
-        if known < 0:
-            known = _read(line)
+        kind = self._old.get(line, -1)
+        if kind < 0:
+            kind = _classify(line)
         if len(line) <= LINE_MAX_BYTES:
-            if len(self) >= KNOWN_MAX:
+            if len(self) >= LINE_CACHE_SIZE:
                 self._old = dict(self)
                 self.clear()
-            self[line] = known
-        return known
+            self[line] = kind
+        return kind
 
 
-MEANINGS: Final = Meanings()
+HEADER_KINDS: Final = HeaderKindCache()
 
 
-def without(lines: bytes, names: frozenset[bytes]) -> bytes:
+def remove_headers(lines: bytes, names: frozenset[bytes]) -> bytes:
     """Remove the headers with the given lowercase names."""
     return b"\r\n".join(
         [line for line in lines.split(b"\r\n") if line.partition(b":")[0].lower() not in names]
     )
 
 
-def _read(line: bytes) -> int:
+def _classify(line: bytes) -> int:
     parts = _LINE.fullmatch(line)
     if parts is None:
-        raise Malformed("header line has an invalid name or contains a control character")
+        raise MalformedMessage("header line has an invalid name or contains a control character")
     name = parts[1].lower()
     if name == b"expect" and line[7:].strip(b" \t").lower() != b"100-continue":
-        raise Malformed("Expect is not 100-continue", 417)
+        raise MalformedMessage("Expect is not 100-continue", 417)
     if name in _SPECIAL:
         return _SPECIAL[name]
     # Upstreams that turn headers into variables treat X_Real_IP as X-Real-IP.
@@ -143,13 +143,13 @@ def _read(line: bytes) -> int:
 FIELDS_MAX: Final = 100
 DIGITS: Final = b"0123456789"
 LENGTH_DIGITS_MAX: Final = 18
-RECENT_MAX: Final = 1024
-RECENT_MAX_BYTES: Final = 1024
-HOPS_MAX: Final = 256
+BLOCK_CACHE_SIZE: Final = 1024
+CACHED_BLOCK_MAX_BYTES: Final = 1024
+HOP_CACHE_SIZE: Final = 256
 """Kept small because each entry can be as large as a request head."""
 _COOKIES: Final = re.compile(rb"(?im)^cookie:[ \t]*([^\r]*)")
 _HOST_CHARACTERS: Final = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._:[]"
-NOT_TO_BE_NAMED: Final = frozenset(
+PROTECTED_HEADERS: Final = frozenset(
     {b"host", b"content-length", b"transfer-encoding", b"cookie", b"authorization"}
 )
 """The Connection header may not remove these, because that would change the message's meaning."""
@@ -162,47 +162,47 @@ def is_number(text: bytes) -> bool:
     return bool(text) and not text.translate(None, DIGITS) and len(text) <= LENGTH_DIGITS_MAX
 
 
-class Hop:
+class HopHeaders:
     """The parsed Host, framing and hop-by-hop headers. Most requests have the same ones."""
 
     __slots__ = (
-        "_dropped", "_named", "authority", "closes", "host", "is_chunked", "keeps", "length",
+        "_dropped", "_named", "authority", "closes", "host", "is_chunked", "keep_alive", "length",
         "upgrade",
     )  # fmt: skip
 
     def __init__(self, lines: tuple[bytes, ...]) -> None:
         """Raises MalformedMessage if the headers are invalid or the framing is ambiguous."""
-        said: defaultdict[int, list[bytes]] = defaultdict(list)
+        values: defaultdict[int, list[bytes]] = defaultdict(list)
         self._dropped: set[bytes] = set()
         for line in lines:
-            kind, value = MEANINGS[line], line.partition(b":")[2].strip(b" \t")
-            said[kind].append(value)
+            kind, value = HEADER_KINDS[line], line.partition(b":")[2].strip(b" \t")
+            values[kind].append(value)
             # Upstream connections are also kept alive, so that line can stay.
             if kind in {DROP, UPGRADE} or (kind == CONNECTION and value != b"keep-alive"):
                 self._dropped.add(line)
-        self.length: int = _length(said[LENGTH], said[ENCODING])
+        self.length: int = _length(values[LENGTH], values[ENCODING])
         """Body length in bytes, unless the body is chunked."""
-        self.is_chunked: bool = bool(said[ENCODING])
-        self.authority: bytes = b",".join(said[HOST])
+        self.is_chunked: bool = bool(values[ENCODING])
+        self.authority: bytes = b",".join(values[HOST])
         """The Host header as received."""
         if not self.authority or self.authority.translate(None, _HOST_CHARACTERS):
-            raise Malformed("missing, duplicate or invalid Host header")
-        self.host: bytes = host_of(self.authority)
-        options = {one.strip(b" \t") for one in b",".join(said[CONNECTION]).lower().split(b",")}
+            raise MalformedMessage("missing, duplicate or invalid Host header")
+        self.host: bytes = normalize_host(self.authority)
+        options = {one.strip(b" \t") for one in b",".join(values[CONNECTION]).lower().split(b",")}
         self.closes: bool = b"close" in options
-        self.keeps: bool = b"keep-alive" in options
+        self.keep_alive: bool = b"keep-alive" in options
         """Whether the client requested keep-alive, which is only needed in HTTP/1.0."""
-        upgrade = said[UPGRADE][-1] if said[UPGRADE] and b"upgrade" in options else b""
+        upgrade = values[UPGRADE][-1] if values[UPGRADE] and b"upgrade" in options else b""
         self.upgrade: bytes = b"" if _NO_UPGRADE.search(upgrade) else upgrade
         """The protocol that the client wants to upgrade to."""
-        self._named = frozenset(options - NOT_TO_BE_NAMED - {b"", b"keep-alive"})
+        self._named = frozenset(options - PROTECTED_HEADERS - {b"", b"keep-alive"})
         """Headers that the Connection header marks as hop-by-hop."""
 
-    def passed(self, block: bytes, lines: list[bytes]) -> bytes:
+    def strip(self, block: bytes, lines: list[bytes]) -> bytes:
         """Return the headers to forward. `lines` is `block` split into lines."""
         if self._dropped:
             block = b"\r\n".join([line for line in lines if line not in self._dropped])
-        return without(block, self._named) if self._named else block
+        return remove_headers(block, self._named) if self._named else block
 
 
 class Headers:
@@ -214,9 +214,9 @@ class Headers:
         """`block` has no trailing CRLF. Raises MalformedMessage."""
         lines = block.split(b"\r\n")
         if len(lines) > FIELDS_MAX:
-            raise Malformed(f"more than {FIELDS_MAX} header fields", 431)
-        self.hop: Hop = _recent_hop(tuple(filter(MEANINGS.__getitem__, lines)))
-        self.lines: bytes = self.hop.passed(block, lines)
+            raise MalformedMessage(f"more than {FIELDS_MAX} header fields", 431)
+        self.hop: HopHeaders = _recent_hop(tuple(filter(HEADER_KINDS.__getitem__, lines)))
+        self.lines: bytes = self.hop.strip(block, lines)
         """The lines to forward, without a trailing CRLF."""
 
     @property
@@ -225,20 +225,20 @@ class Headers:
         return b"; ".join(_COOKIES.findall(self.lines))
 
 
-def recent_headers(block: bytes) -> Headers:
+def cached_headers(block: bytes) -> Headers:
     """Parse a header block, using a cache that all connections share."""
-    return _recent(block) if len(block) <= RECENT_MAX_BYTES else Headers(block)
+    return _recent(block) if len(block) <= CACHED_BLOCK_MAX_BYTES else Headers(block)
 
 
-_recent: Final = lru_cache(RECENT_MAX)(Headers)
-_recent_hop: Final = lru_cache(HOPS_MAX)(Hop)
+_recent: Final = lru_cache(BLOCK_CACHE_SIZE)(Headers)
+_recent_hop: Final = lru_cache(HOP_CACHE_SIZE)(HopHeaders)
 
 
 def _length(lengths: list[bytes], encodings: list[bytes]) -> int:
     if lengths and not is_number(b",".join(lengths)):
-        raise Malformed("duplicate or invalid Content-Length")
+        raise MalformedMessage("duplicate or invalid Content-Length")
     if encodings and b",".join(encodings).lower() != b"chunked":
-        raise Malformed("Transfer-Encoding is not chunked", 501)
+        raise MalformedMessage("Transfer-Encoding is not chunked", 501)
     if encodings and lengths:
-        raise Malformed("both Transfer-Encoding and Content-Length")
+        raise MalformedMessage("both Transfer-Encoding and Content-Length")
     return int(lengths[0]) if lengths else 0

@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import Final, TypeAlias
 
 from swarmpy.core.routes.pattern import Pattern
-from swarmpy.core.routes.ranges import Ranges
+from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_EXACT,
     PATH_MATCH_REGEX,
@@ -27,22 +27,24 @@ Rank: TypeAlias = tuple[int, int, int, bool, int, int, str]
 """The smaller rank wins. Two routes never have the same rank."""
 
 
-def in_order(routes: Iterable[Route]) -> list[tuple[Route, Sequence[HttpMatch]]]:
+def ranked_routes(routes: Iterable[Route]) -> list[tuple[Route, Sequence[HttpMatch]]]:
     """Return the routes in match order. A route appears once for each of its ranks."""
-    tried = {rank: (one, matches) for one in routes for rank, matches in places(one).items()}
-    return [tried[rank] for rank in sorted(tried)]
+    by_rank = {
+        rank: (one, matches) for one in routes for rank, matches in matches_by_rank(one).items()
+    }
+    return [by_rank[rank] for rank in sorted(by_rank)]
 
 
-def places(route: Route) -> Mapping[Rank, Sequence[HttpMatch]]:
+def matches_by_rank(route: Route) -> Mapping[Rank, Sequence[HttpMatch]]:
     """Group a route's matches by rank."""
     found: dict[Rank, list[HttpMatch]] = {}
     for match in route.spec.matches or [HttpMatch()]:
-        for rank, one in _places(route, match):
+        for rank, one in _split_by_rank(route, match):
             found.setdefault(rank, []).append(one)
     return found
 
 
-def _places(route: Route, match: HttpMatch) -> Iterator[tuple[Rank, HttpMatch]]:
+def _split_by_rank(route: Route, match: HttpMatch) -> Iterator[tuple[Rank, HttpMatch]]:
     """Split a match into one match for each group of hosts with the same rank."""
     hosts: dict[Rank, list[str]] = {}
     for host in match.hosts or [""]:
@@ -78,18 +80,18 @@ class HeaderRule:
         self._value = match.value.encode()
         self._pattern = Pattern(match.value) if match.regex else None
 
-    def holds(self, headers: bytes) -> bool:
+    def matches(self, headers: bytes) -> bool:
         """Return whether any header with this name has a value that matches in full."""
         for line in headers.split(b"\r\n"):
             name, _, value = line.partition(b":")
-            if name.lower() == self._name and self._fits(value.strip(b" \t")):
+            if name.lower() == self._name and self._value_matches(value.strip(b" \t")):
                 return True
         return False
 
-    def _fits(self, value: bytes) -> bool:
+    def _value_matches(self, value: bytes) -> bool:
         if self._pattern is None:
             return value == self._value
-        return self._pattern.is_all_of(value)
+        return self._pattern.fullmatch(value)
 
 
 class Rule:
@@ -122,52 +124,52 @@ class Rule:
         self._pattern = Pattern(match.path) if is_pattern else None
         self._methods = tuple([method.encode() for method in match.methods])
         self._headers = tuple([HeaderRule(one) for one in match.headers])
-        self._clients = Ranges(match.clients) if match.clients else None
+        self._clients = AddressRanges(match.clients) if match.clients else None
         self._unless = tuple([Rule(one) for one in match.unless])
         self.is_plain = not (
             self._pattern or self._methods or self._headers or self._clients or self._unless
         )
         """Whether the rule has no conditions other than host and path."""
 
-    def holds(self, path: bytes, method: bytes, headers: bytes, client: str) -> bool:
+    def matches(self, path: bytes, method: bytes, headers: bytes, client: str) -> bool:
         """Check the remaining conditions. The caller has matched the host and path prefix."""
         return (
             (not self._methods or method in self._methods)
-            and (self._clients is None or self._clients.hold(client))
-            and (self._pattern is None or self._pattern.is_all_of(path))
-            and all(header.holds(headers) for header in self._headers)
-            and not any(one.holds(path, method, headers, client) for one in self._unless)
+            and (self._clients is None or self._clients.contains(client))
+            and (self._pattern is None or self._pattern.fullmatch(path))
+            and all(header.matches(headers) for header in self._headers)
+            and not any(one.matches(path, method, headers, client) for one in self._unless)
         )
 
 
-def rules_of(route: HttpRoute) -> list[Rule]:
+def compile_rules(route: HttpRoute) -> list[Rule]:
     """Compile a route's matches, any of which selects it. Raises InvalidInput."""
     return [Rule(match) for match in route.matches]
 
 
-class Paths:
+class PathIndex:
     """The rules of one host, indexed by path. Each list is in table order."""
 
-    __slots__ = ("_beginnings", "_exact", "_lengths", "_scanned")
+    __slots__ = ("_exact", "_lengths", "_prefixes", "_regex_rules")
 
     def __init__(self, rules: Iterable[Rule]) -> None:
         """`rules` must be in table order."""
         self._exact: dict[bytes, list[Rule]] = {}
-        self._beginnings: dict[bytes, list[Rule]] = {}
-        self._scanned: list[Rule] = []
+        self._prefixes: dict[bytes, list[Rule]] = {}
+        self._regex_rules: list[Rule] = []
         """Regex rules, the only ones that are scanned linearly."""
         for rule in rules:
             path = rule.path
             if rule.kind == PATH_MATCH_TEXT or not path:
-                self._beginnings.setdefault(path, []).append(rule)
+                self._prefixes.setdefault(path, []).append(rule)
             elif rule.kind == PATH_MATCH_EXACT:
                 self._exact.setdefault(path, []).append(rule)
             elif rule.kind == PATH_MATCH_REGEX:
-                self._scanned.append(rule)
+                self._regex_rules.append(rule)
             else:  # by path segment: /a matches /a and everything under /a/
                 self._exact.setdefault(path.rstrip(b"/"), []).append(rule)
-                self._beginnings.setdefault(path.rstrip(b"/") + b"/", []).append(rule)
-        self._lengths = sorted({len(text) for text in self._beginnings})
+                self._prefixes.setdefault(path.rstrip(b"/") + b"/", []).append(rule)
+        self._lengths = sorted({len(text) for text in self._prefixes})
 
     def find(
         self, best: Rule | None, path: bytes, method: bytes, headers: bytes, client: str
@@ -178,11 +180,11 @@ class Paths:
         for length in self._lengths:
             if length > len(path):
                 break
-            rules = self._beginnings.get(path[:length])
+            rules = self._prefixes.get(path[:length])
             if rules is not None:
                 best = _first(rules, best, path, method, headers, client)
-        if self._scanned:
-            best = _first(self._scanned, best, path, method, headers, client)
+        if self._regex_rules:
+            best = _first(self._regex_rules, best, path, method, headers, client)
         return best
 
 
@@ -193,7 +195,7 @@ def _first(
     for rule in rules:
         if best is not None and rule.route >= best.route:
             break
-        if rule.is_plain or rule.holds(path, method, headers, client):
+        if rule.is_plain or rule.matches(path, method, headers, client):
             return rule
     return best
 
@@ -206,7 +208,7 @@ _ANY: Final = b""
 class Matcher:
     """An index of a table's routes. Lookup cost does not grow with the number of routes."""
 
-    __slots__ = ("_any", "_has_parents", "_paths", "_routes", "_rules", "_schemes")
+    __slots__ = ("_any", "_has_wildcards", "_paths", "_routes", "_rules", "_schemes")
 
     def __init__(self, routes: Iterable[Sequence[Rule]], scheme: str = "") -> None:
         """`routes` holds the rules of each route. `scheme` is that of the requests; "" is any."""
@@ -214,34 +216,34 @@ class Matcher:
         self._routes: list[Sequence[Rule]] = []
         self._rules: dict[bytes, list[Rule]] = {}
         """Rules by host."""
-        self._paths: dict[bytes, Paths] = {}
+        self._paths: dict[bytes, PathIndex] = {}
         """Path indexes by host, built on first use because most hosts of a large table are idle."""
-        self._any: Paths | None = None
-        self._has_parents: bool = False
-        self.follow((), enumerate(routes))
+        self._any: PathIndex | None = None
+        self._has_wildcards: bool = False
+        self.update((), enumerate(routes))
 
-    def follow(self, gone: Sequence[int], come: Iterable[tuple[int, Sequence[Rule]]]) -> None:
+    def update(self, removed: Sequence[int], added: Iterable[tuple[int, Sequence[Rule]]]) -> None:
         """Remove the routes at `removed`, then insert `added`. Both are in ascending order."""
-        for place in reversed(gone):
-            for host, rule in self._named(self._routes.pop(place)):
+        for index in reversed(removed):
+            for host, rule in self._rules_by_host(self._routes.pop(index)):
                 self._paths.pop(host, None)
                 self._rules[host].remove(rule)
                 if not self._rules[host]:
                     del self._rules[host]
-        for place, rules in come:
-            self._routes.insert(place, rules)
-            for host, rule in self._named(rules):
+        for index, rules in added:
+            self._routes.insert(index, rules)
+            for host, rule in self._rules_by_host(rules):
                 self._paths.pop(host, None)
                 self._rules.setdefault(host, []).append(rule)
-                self._has_parents |= host.startswith(WILDCARD)
-        for place, rules in enumerate(self._routes):
+                self._has_wildcards |= host.startswith(WILDCARD)
+        for index, rules in enumerate(self._routes):
             for rule in rules:
-                rule.route = place
-        self._any = self._first_asked(_ANY) if _ANY in self._rules else None
+                rule.route = index
+        self._any = self._build_index(_ANY) if _ANY in self._rules else None
 
-    def _named(self, rules: Sequence[Rule]) -> list[tuple[bytes, Rule]]:
-        meant = [rule for rule in rules if rule.scheme in self._schemes]
-        return [(host, rule) for rule in meant for host in rule.hosts or (_ANY,)]
+    def _rules_by_host(self, rules: Sequence[Rule]) -> list[tuple[bytes, Rule]]:
+        applicable = [rule for rule in rules if rule.scheme in self._schemes]
+        return [(host, rule) for rule in applicable for host in rule.hosts or (_ANY,)]
 
     def find(
         self, host: bytes, path: bytes, method: bytes, headers: bytes, client: str
@@ -252,21 +254,21 @@ class Matcher:
         """
         best: Rule | None = None
         if host in self._rules:
-            paths = self._paths.get(host) or self._first_asked(host)
+            paths = self._paths.get(host) or self._build_index(host)
             best = paths.find(best, path, method, headers, client)
-        if self._has_parents:
+        if self._has_wildcards:
             parent = WILDCARD + host.partition(b".")[2]
             if parent in self._rules:
-                paths = self._paths.get(parent) or self._first_asked(parent)
+                paths = self._paths.get(parent) or self._build_index(parent)
                 best = paths.find(best, path, method, headers, client)
         if self._any is not None:
             best = self._any.find(best, path, method, headers, client)
         return best
 
-    def _first_asked(self, host: bytes) -> Paths:
-        paths = self._paths[host] = Paths(sorted(self._rules[host], key=attrgetter("route")))
+    def _build_index(self, host: bytes) -> PathIndex:
+        paths = self._paths[host] = PathIndex(sorted(self._rules[host], key=attrgetter("route")))
         return paths
 
-    def knows(self, host: bytes) -> bool:
+    def has_host(self, host: bytes) -> bool:
         """Return whether any route names the host."""
         return host in self._rules or WILDCARD + host.partition(b".")[2] in self._rules

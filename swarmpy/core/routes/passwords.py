@@ -9,8 +9,8 @@ from functools import cache
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
-from swarmpy.core.routes.filter import Filter, Reply
-from swarmpy.core.routes.headers import without
+from swarmpy.core.routes.filter import Filter, LocalReply
+from swarmpy.core.routes.headers import remove_headers
 from swarmpy.core.routes.request import Request
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import BasicAuth
@@ -18,7 +18,7 @@ from swarmpy.pb.http_pb2 import BasicAuth
 if TYPE_CHECKING:
     from passlib.context import CryptContext
 
-KNOWN_MAX: Final = 4096
+CACHE_SIZE: Final = 4096
 _AUTHORIZATION: Final = b"authorization"
 
 
@@ -37,7 +37,7 @@ def load_hash_backends() -> None:
             handler.get_backend()
 
 
-class Later(Reply):
+class Deferred(LocalReply):
     """Not a response: run `work`, which takes up to a second, then apply the filter again."""
 
     __slots__ = ("work",)
@@ -47,43 +47,45 @@ class Later(Reply):
         self.work = work
 
 
-class PasswordFilter(Filter):
+class BasicAuthFilter(Filter):
     """Requires a user name and password (RFC 7617)."""
 
-    __slots__ = ("_known", "_realm", "_takes_header", "_users")
+    __slots__ = ("_cache", "_realm", "_removes_header", "_users")
 
     def __init__(self, spec: BasicAuth) -> None:
         """Raises InvalidInput if a user is not in htpasswd format."""
         self._realm = (spec.realm or "swarmpy").replace('"', "'").encode()
-        self._takes_header = not spec.keep_header
+        self._removes_header = not spec.keep_header
         self._users = dict(_user(line) for line in spec.users)
-        self._known: dict[bytes, bool] = {}
+        self._cache: dict[bytes, bool] = {}
         """Maps the digest of the credentials to whether they are valid."""
 
-    def apply(self, request: Request, now: float) -> Reply | None:
-        sent = _credentials(request.lines)
-        if sent is not None:
-            digest = sha256(sent).digest()
-            is_right = self._known.get(digest)
-            if is_right is None:
-                return Later(lambda: self._check(sent, digest))
-            if is_right:
-                if self._takes_header:
-                    request.lines = without(request.lines, frozenset({_AUTHORIZATION}))
+    def apply(self, request: Request, now: float) -> LocalReply | None:
+        credentials = _credentials(request.lines)
+        if credentials is not None:
+            digest = sha256(credentials).digest()
+            is_valid = self._cache.get(digest)
+            if is_valid is None:
+                return Deferred(lambda: self._check(credentials, digest))
+            if is_valid:
+                if self._removes_header:
+                    request.lines = remove_headers(request.lines, frozenset({_AUTHORIZATION}))
                 return None
-        return Reply(401, b'WWW-Authenticate: Basic realm="%b", charset="UTF-8"\r\n' % self._realm)
+        return LocalReply(
+            401, b'WWW-Authenticate: Basic realm="%b", charset="UTF-8"\r\n' % self._realm
+        )
 
-    def _check(self, sent: bytes, digest: bytes) -> None:
-        name, _, password = sent.partition(b":")
+    def _check(self, credentials: bytes, digest: bytes) -> None:
+        name, _, password = credentials.partition(b":")
         stored = self._users.get(name)
         # Hash for unknown users too, so that timing does not reveal which users exist.
         try:
-            is_right = _hashes().verify(password, stored or next(iter(self._users.values())))
+            is_valid = _hashes().verify(password, stored or next(iter(self._users.values())))
         except ValueError:  # too long, or contains bytes that the hash does not allow
-            is_right = False
-        if len(self._known) >= KNOWN_MAX:
-            self._known.clear()
-        self._known[digest] = is_right and stored is not None
+            is_valid = False
+        if len(self._cache) >= CACHE_SIZE:
+            self._cache.clear()
+        self._cache[digest] = is_valid and stored is not None
 
 
 def _credentials(lines: bytes) -> bytes | None:

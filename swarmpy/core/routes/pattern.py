@@ -38,9 +38,9 @@ class Pattern:
         try:
             self._compiled = re2.compile(text.encode(), _OPTIONS)
         except re2.error as error:
-            why = error.args[0].decode(errors="replace")
+            reason = error.args[0].decode(errors="replace")
             raise InvalidInput(
-                f"invalid pattern {text!r} ({why}), expected RE2 syntax",
+                f"invalid pattern {text!r} ({reason}), expected RE2 syntax",
                 remedy="correct it; lookaround and backreferences are not supported",
             ) from None
 
@@ -48,11 +48,11 @@ class Pattern:
     def groups(self) -> int:
         return int(self._compiled.groups)
 
-    def is_all_of(self, value: bytes) -> bool:
+    def fullmatch(self, value: bytes) -> bool:
         """Return whether the pattern matches the whole value."""
         return self._compiled.fullmatch(value) is not None
 
-    def replaced(self, value: bytes, replacement: bytes) -> bytes | None:
+    def substitute(self, value: bytes, replacement: bytes) -> bytes | None:
         """Replace every match, expanding group references. Return None if nothing matches."""
         result, end = b"", -1
         for found in self._compiled.finditer(value):

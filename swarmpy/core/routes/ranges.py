@@ -16,7 +16,7 @@ from ipaddress import (
 from swarmpy.errors import InvalidInput
 
 
-class Ranges:
+class AddressRanges:
     """A set of CIDR ranges or single addresses."""
 
     __slots__ = ("_networks",)
@@ -25,7 +25,7 @@ class Ranges:
         """Raises InvalidInput if a range is invalid."""
         self._networks = [_network(one) for one in ranges]
 
-    def hold(self, client: str) -> bool:
+    def contains(self, client: str) -> bool:
         """Return whether any range contains the address. IPv4-mapped addresses count as IPv4."""
         address = _address(client)
         return any(address in network for network in self._networks)

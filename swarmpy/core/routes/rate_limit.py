@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-RETRIES_FREE: Final = 10.0
-RETRIES_SHARE: Final = 0.2
+RETRY_RESERVE: Final = 10.0
+RETRY_RATIO: Final = 0.2
 
 
 class RetryBudget:
@@ -17,18 +17,18 @@ class RetryBudget:
     __slots__ = ("_at", "_tokens")
 
     def __init__(self) -> None:
-        self._tokens: float = RETRIES_FREE
+        self._tokens: float = RETRY_RESERVE
         self._at: float = 0.0
 
-    def request(self) -> None:
+    def record_request(self) -> None:
         """Record a request that received a response."""
-        if self._tokens < RETRIES_FREE * 10:
-            self._tokens += RETRIES_SHARE
+        if self._tokens < RETRY_RESERVE * 10:
+            self._tokens += RETRY_RATIO
 
     def take(self, now: float) -> bool:
         """Spend one retry. Return False if the budget is exhausted."""
-        if self._tokens < RETRIES_FREE:
-            self._tokens = min(self._tokens + now - self._at, RETRIES_FREE)
+        if self._tokens < RETRY_RESERVE:
+            self._tokens = min(self._tokens + now - self._at, RETRY_RESERVE)
         self._at = now
         if self._tokens < 1.0:
             return False
@@ -53,8 +53,8 @@ class RateLimit:
         """Take a token and return 0, or return the seconds until one is available."""
         left, at = self._clients.pop(client, (self._burst, now))
         left = min(left + (now - at) * self._average, self._burst)
-        is_in_time = left >= 1.0
-        self._clients[client] = (left - 1.0 if is_in_time else left, now)
+        is_allowed = left >= 1.0
+        self._clients[client] = (left - 1.0 if is_allowed else left, now)
         if len(self._clients) > self.CLIENTS_MAX:
             del self._clients[next(iter(self._clients))]
-        return 0.0 if is_in_time else (1.0 - left) / self._average
+        return 0.0 if is_allowed else (1.0 - left) / self._average

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.errors import MalformedMessage
 from swarmpy.core.routes.headers import TOKEN, Forwarded, Headers
-from swarmpy.core.routes.url import resolved
+from swarmpy.core.routes.url import normalize_path
 
-_FIRST: Final = re.compile(
+_REQUEST_LINE: Final = re.compile(
     rb"([%b]+) (/[^\0- \"#<>\\^`{|}\x7f?]*)(\?[^\0- \"#<>\\^`{|}\x7f]*)?" % re.escape(TOKEN)
 )
 """Method, path and query. Allows more characters than RFC 3986, because browsers send them."""
@@ -22,9 +22,6 @@ class Request:
     """A request head. Filters may modify `path`, `query` and the header lines."""
 
     __slots__ = (
-        "answer_cookie",
-        "answer_lines",
-        "answer_without",
         "forwarded",
         "headers",
         "lines",
@@ -33,18 +30,23 @@ class Request:
         "path",
         "prefix",
         "query",
+        "response_cookie",
+        "response_lines",
+        "response_removed",
     )
 
-    def __init__(self, first: bytes, headers: Headers, forwarded: Forwarded) -> None:
+    def __init__(self, request_line: bytes, headers: Headers, forwarded: Forwarded) -> None:
         """`request_line` is "METHOD TARGET". Raises MalformedMessage."""
-        parts = _FIRST.fullmatch(first) or _FIRST.fullmatch(_in_origin_form(first, headers))
+        parts = _REQUEST_LINE.fullmatch(request_line) or _REQUEST_LINE.fullmatch(
+            _in_origin_form(request_line, headers)
+        )
         if parts is None:
-            raise Malformed("invalid request line")
+            raise MalformedMessage("invalid request line")
         method, path, query = parts.groups(b"")
         if method in {b"CONNECT", b"TRACE"}:
-            raise Malformed("CONNECT and TRACE are not allowed", 405)
+            raise MalformedMessage("CONNECT and TRACE are not allowed", 405)
         self.method: bytes = method
-        self.path: bytes = resolved(path)
+        self.path: bytes = normalize_path(path)
         """The normalized path, used both for route matching and for the upstream request."""
         self.query: bytes = query
         self.headers = headers
@@ -56,24 +58,24 @@ class Request:
         """The prefix that was stripped from the path."""
         self.forwarded = forwarded
         """The client's address and connection details."""
-        self.answer_lines: bytes = b""
+        self.response_lines: bytes = b""
         """CRLF-terminated header lines to add to the response."""
-        self.answer_cookie: bytes = b""
+        self.response_cookie: bytes = b""
         """The Set-Cookie line for a sticky session."""
-        self.answer_without: frozenset[bytes] = _NONE
+        self.response_removed: frozenset[bytes] = _NONE
         """Lowercase names of the headers to remove from the response."""
 
     def head(self, request_id: bytes) -> bytes:
         """Return the upstream request head, including the final empty line."""
         hop = self.headers.hop
-        ours = self.forwarded.lines(hop.authority)
+        added = self.forwarded.lines(hop.authority)
         if self.prefix:
-            ours += b"X-Forwarded-Prefix: %b\r\n" % self.prefix
+            added += b"X-Forwarded-Prefix: %b\r\n" % self.prefix
         if hop.upgrade:
-            ours += b"Connection: Upgrade\r\nUpgrade: %b\r\n" % hop.upgrade
+            added += b"Connection: Upgrade\r\nUpgrade: %b\r\n" % hop.upgrade
         return b"".join((
             self.method, b" ", self.path, self.query, b" HTTP/1.1\r\n", self.lines, b"\r\n",
-            ours, b"X-Request-Id: ", request_id, b"\r\n\r\n",
+            added, b"X-Request-Id: ", request_id, b"\r\n\r\n",
         ))  # fmt: skip
 
     @property
@@ -83,16 +85,16 @@ class Request:
         return scheme + self.headers.hop.authority + self.path + self.query
 
 
-def _in_origin_form(first: bytes, headers: Headers) -> bytes:
+def _in_origin_form(request_line: bytes, headers: Headers) -> bytes:
     """Convert an absolute-form target to origin form. Its host must match the Host header."""
-    method, _, target = first.partition(b" ")
+    method, _, target = request_line.partition(b" ")
     if target[:1] == b"/":
-        return first
+        return request_line
     scheme, _, rest = target.partition(b"://")
     authority, slash, path = rest.partition(b"/")
     if (
         scheme.lower() not in {b"http", b"https"}
         or authority.lower() != headers.hop.authority.lower()
     ):
-        raise Malformed("request target is invalid or does not match the Host header")
+        raise MalformedMessage("request target is invalid or does not match the Host header")
     return method + b" " + (slash + path if slash else b"/")

@@ -9,6 +9,6 @@ from swarmpy.pb.objects_pb2 import Node
 LABEL: Final = "swarmpy.ingress"
 
 
-def routes_http(node: Node) -> bool:
+def is_ingress_node(node: Node) -> bool:
     """Return whether the node has ingress enabled. Only such nodes receive private keys."""
     return node.description.has_ingress and node.spec.labels.get(LABEL, "").lower() != "false"

@@ -13,26 +13,26 @@ DURATIONS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 1
 """Upper bounds of the histogram buckets. One more bucket counts longer requests."""
 
 
-class Served:
+class RequestStats:
     """Request statistics of one service since the worker started."""
 
-    __slots__ = ("answers", "durations", "took_s")
+    __slots__ = ("durations", "responses", "took_s")
 
     def __init__(self) -> None:
-        self.answers: list[int] = [0] * 10
+        self.responses: list[int] = [0] * 10
         """Response counts, indexed by the first digit of the status."""
         self.durations: list[int] = [0] * (len(DURATIONS_S) + 1)
         self.took_s: float = 0.0
         """Sum of all durations."""
 
-    def note(self, status: int, took_s: float) -> None:
+    def record(self, status: int, took_s: float) -> None:
         """Record one request, timed from its head to the end of its response."""
-        self.answers[status // 100] += 1
+        self.responses[status // 100] += 1
         self.durations[bisect_left(DURATIONS_S, took_s)] += 1
         self.took_s += took_s
 
 
-def sum_of(reports: Iterable[IngressReport]) -> IngressReport:
+def merge_reports(reports: Iterable[IngressReport]) -> IngressReport:
     """Merge reports: add up the counts and keep the worst latency and score."""
     upstreams: dict[str, UpstreamReport] = {}
     routes: dict[str, RouteReport] = {}
@@ -41,19 +41,19 @@ def sum_of(reports: Iterable[IngressReport]) -> IngressReport:
     for report in reports:
         connections += report.connections
         for one in report.upstreams:
-            whole = upstreams.setdefault(
+            total = upstreams.setdefault(
                 one.upstream_id, UpstreamReport(upstream_id=one.upstream_id)
             )
-            whole.requests += one.requests
-            whole.failures += one.failures
-            whole.in_flight += one.in_flight
-            whole.latency_s = max(whole.latency_s, one.latency_s)
-            whole.score = max(whole.score, one.score)
-            whole.ejected = whole.ejected or one.ejected
+            total.requests += one.requests
+            total.failures += one.failures
+            total.in_flight += one.in_flight
+            total.latency_s = max(total.latency_s, one.latency_s)
+            total.score = max(total.score, one.score)
+            total.ejected = total.ejected or one.ejected
         for route in report.routes:
             sums = routes.setdefault(route.route_id, RouteReport(route_id=route.route_id))
-            for first, count in route.answers.items():
-                sums.answers[first] += count
+            for status_class, count in route.answers.items():
+                sums.answers[status_class] += count
             sums.bytes_in += route.bytes_in
             sums.bytes_out += route.bytes_out
         for served in report.services:
@@ -66,11 +66,11 @@ def sum_of(reports: Iterable[IngressReport]) -> IngressReport:
     )
 
 
-def _add(whole: ServedReport, part: ServedReport) -> None:
-    for first, count in part.answers.items():
-        whole.answers[first] += count
-    longest = zip_longest(whole.durations, part.durations, fillvalue=0)
-    whole.durations[:] = [one + other for one, other in longest]
-    whole.took_s += part.took_s
-    whole.retries += part.retries
-    whole.ejected = max(whole.ejected, part.ejected)
+def _add(total: ServedReport, part: ServedReport) -> None:
+    for status_class, count in part.answers.items():
+        total.answers[status_class] += count
+    longest = zip_longest(total.durations, part.durations, fillvalue=0)
+    total.durations[:] = [one + other for one, other in longest]
+    total.took_s += part.took_s
+    total.retries += part.retries
+    total.ejected = max(total.ejected, part.ejected)

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from swarmpy.core.model.diff import changed_keys
-from swarmpy.core.routes.entry import Entry, entries_of
+from swarmpy.core.routes.entry import TableEntry, table_entries
 from swarmpy.core.routes.matcher import Rank
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.http_pb2 import (
@@ -35,16 +35,16 @@ class IngressTable:
     """The first is the default, for clients that send no server name."""
 
 
-class Tables:
+class TableBuilder:
     """Builds a node's successive tables. They share unchanged objects, so updates are cheap."""
 
     def __init__(self, node_id: str = "") -> None:
         self._node_id = node_id
-        self._rows: Mapping[str, Route] = {}
+        self._stored_routes: Mapping[str, Route] = {}
         self._services: Mapping[str, ServiceEndpoints] = {}
-        self._led: defaultdict[str, set[str]] = defaultdict(set)
+        self._routes_by_service: defaultdict[str, set[str]] = defaultdict(set)
         """Maps a service name, whether or not it exists, to the ids of the routes that use it."""
-        self._entries: dict[str, list[Entry]] = {}
+        self._entries: dict[str, list[TableEntry]] = {}
         """By route id."""
         self._routes: list[HttpRoute] = []
         self._ranks: list[tuple[bool, Rank]] = []
@@ -54,18 +54,18 @@ class Tables:
         """Number of entries that use each pool."""
         self._table = IngressTable()
 
-    def next(
+    def build(
         self,
-        rows: Mapping[str, Route],
-        told: Collection[ServiceEndpoints],
+        routes: Mapping[str, Route],
+        endpoints: Collection[ServiceEndpoints],
         certificates: Iterable[ServerCertificate] = (),
     ) -> IngressTable:
         """Return the table for `routes`, keyed by id. If nothing changed, it is the last table."""
-        self._follow(dict(rows), _by_name(told))
+        self._update(dict(routes), _by_name(endpoints))
         ordered = sorted(certificates, key=lambda one: one.id)
         table = IngressTable(
             self._table.version,
-            [_proof(one) for one in ordered if one.http_proof] + self._routes,
+            [_challenge_route(one) for one in ordered if one.http_proof] + self._routes,
             self._pools.copy(),
             [one for one in ordered if not one.http_proof],
         )
@@ -73,35 +73,37 @@ class Tables:
             self._table = replace(table, version=table.version + 1)
         return self._table
 
-    def _follow(self, rows: Mapping[str, Route], services: Mapping[str, ServiceEndpoints]) -> None:
+    def _update(
+        self, routes: Mapping[str, Route], services: Mapping[str, ServiceEndpoints]
+    ) -> None:
         """Rebuild the entries of the routes that changed or whose services changed."""
-        due = set(changed_keys(self._rows, rows))
+        stale = set(changed_keys(self._stored_routes, routes))
         for name in changed_keys(self._services, services):
-            due |= self._led.pop(name, set())
-        for row_id in due:
-            for entry in self._entries.pop(row_id, ()):
+            stale |= self._routes_by_service.pop(name, set())
+        for route_id in stale:
+            for entry in self._entries.pop(route_id, ()):
                 self._remove(entry)
-        for row_id in sorted(due & rows.keys()):
-            self._entries[row_id] = [*entries_of(rows[row_id], services, self._node_id)]
-            for entry in self._entries[row_id]:
+        for route_id in sorted(stale & routes.keys()):
+            self._entries[route_id] = [*table_entries(routes[route_id], services, self._node_id)]
+            for entry in self._entries[route_id]:
                 self._insert(entry)
-            for backend in rows[row_id].spec.backends:
-                self._led[backend.service].add(row_id)
-        self._rows, self._services = rows, services
+            for backend in routes[route_id].spec.backends:
+                self._routes_by_service[backend.service].add(route_id)
+        self._stored_routes, self._services = routes, services
 
-    def _insert(self, entry: Entry) -> None:
+    def _insert(self, entry: TableEntry) -> None:
         for rank, route in entry.ranked():
-            place = bisect_left(self._ranks, rank)
-            self._ranks.insert(place, rank)
-            self._routes.insert(place, route)
+            index = bisect_left(self._ranks, rank)
+            self._ranks.insert(index, rank)
+            self._routes.insert(index, route)
         for pool_id, pool in entry.pools:
             self._pools[pool_id] = pool
             self._users[pool_id] += 1
 
-    def _remove(self, entry: Entry) -> None:
+    def _remove(self, entry: TableEntry) -> None:
         for rank, _ in entry.ranked():
-            place = bisect_left(self._ranks, rank)
-            del self._ranks[place], self._routes[place]
+            index = bisect_left(self._ranks, rank)
+            del self._ranks[index], self._routes[index]
         for pool_id, _ in entry.pools:
             self._users[pool_id] -= 1
             if not self._users[pool_id]:
@@ -110,22 +112,24 @@ class Tables:
 
 def ingress_table(
     routes: Iterable[Route],
-    told: Iterable[ServiceEndpoints],
+    endpoints: Iterable[ServiceEndpoints],
     certificates: Iterable[ServerCertificate] = (),
     node_id: str = "",
 ) -> IngressTable:
     """Build a node's table from scratch."""
-    return Tables(node_id).next({row.id: row for row in routes}, [*told], certificates)
+    return TableBuilder(node_id).build(
+        {route.id: route for route in routes}, [*endpoints], certificates
+    )
 
 
-def _by_name(told: Collection[ServiceEndpoints]) -> Mapping[str, ServiceEndpoints]:
+def _by_name(endpoints: Collection[ServiceEndpoints]) -> Mapping[str, ServiceEndpoints]:
     """Index endpoints by name. A load balancer takes precedence over a service."""
-    services = {one.name: one for one in told}
-    services.update({one.name: one for one in told if one.HasField("balancer")})
+    services = {one.name: one for one in endpoints}
+    services.update({one.name: one for one in endpoints if one.HasField("balancer")})
     return services
 
 
-def _proof(challenge: ServerCertificate) -> HttpRoute:
+def _challenge_route(challenge: ServerCertificate) -> HttpRoute:
     """Return the route for an ACME HTTP-01 challenge (RFC 8555, 8.3). It precedes all others."""
     token = challenge.http_proof.partition(".")[0]
     path = f"/.well-known/acme-challenge/{token}"

@@ -15,7 +15,7 @@ _UNRESOLVED: Final = re.compile(rb"%|/[/.]")
 _SLASHES: Final = re.compile(rb"//+")
 
 
-def host_of(header: bytes) -> bytes:
+def normalize_host(header: bytes) -> bytes:
     """Return the name in a Host header, in lowercase and without port or trailing dot."""
     host = header.lower()
     if host[-1:] != b"]":
@@ -25,12 +25,12 @@ def host_of(header: bytes) -> bytes:
     return host.removesuffix(b".")
 
 
-def path_of(target: bytes) -> bytes:
+def target_path(target: bytes) -> bytes:
     """Return the normalized path of an origin-form target, without the query."""
-    return resolved(target.partition(b"?")[0])
+    return normalize_path(target.partition(b"?")[0])
 
 
-def resolved(path: bytes) -> bytes:
+def normalize_path(path: bytes) -> bytes:
     """Decode unreserved characters, merge slashes and remove dot segments."""
     if _UNRESOLVED.search(path) is None:
         return path

@@ -10,7 +10,7 @@ from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import TaskAffinity
 
 
-class Term(NamedTuple):
+class AffinityTerm(NamedTuple):
     """An affinity or anti-affinity term. Nodes with the same value of `key` form one domain."""
 
     service: str
@@ -32,7 +32,7 @@ class Term(NamedTuple):
         )
 
     @property
-    def whom(self) -> str:
+    def target(self) -> str:
         """A description of the selected services, for messages."""
         if self.service:
             return self.service
@@ -43,29 +43,29 @@ class SkewRule(NamedTuple):
     """A topology spread rule: how much task counts may differ between the values of a key."""
 
     key: str
-    most: int
+    max_skew: int
     is_required: bool
 
 
-def terms_of(placement: Placement) -> tuple[Term, ...]:
+def affinity_terms(placement: Placement) -> tuple[AffinityTerm, ...]:
     return (
-        *(_term(one, is_anti=False) for one in placement.affinity),
-        *(_term(one, is_anti=True) for one in placement.anti_affinity),
+        *(_term(term, is_anti=False) for term in placement.affinity),
+        *(_term(term, is_anti=True) for term in placement.anti_affinity),
     )
 
 
-def required_anti_terms(placement: Placement) -> Iterator[Term]:
+def required_anti_terms(placement: Placement) -> Iterator[AffinityTerm]:
     """Yield the required anti-affinity terms. They are symmetric, so other tasks obey them too."""
-    return (_term(one, is_anti=True) for one in placement.anti_affinity if not one.weight)
+    return (_term(term, is_anti=True) for term in placement.anti_affinity if not term.weight)
 
 
 def skew_rules(placement: Placement) -> tuple[SkewRule, ...]:
     return tuple(
-        SkewRule(one.topology_key, one.max_skew, not one.schedule_anyway)
-        for one in placement.topology_spread
+        SkewRule(rule.topology_key, rule.max_skew, not rule.schedule_anyway)
+        for rule in placement.topology_spread
     )
 
 
-def _term(one: TaskAffinity, *, is_anti: bool) -> Term:
-    labels = tuple(sorted(one.labels.items()))
-    return Term(one.service, labels, one.topology_key, is_anti, one.weight)
+def _term(affinity: TaskAffinity, *, is_anti: bool) -> AffinityTerm:
+    labels = tuple(sorted(affinity.labels.items()))
+    return AffinityTerm(affinity.service, labels, affinity.topology_key, is_anti, affinity.weight)

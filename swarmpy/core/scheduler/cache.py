@@ -19,16 +19,21 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from swarmpy.core.model.actions import ACTIONS_AT_ONCE, AssignTask, Decision
-from swarmpy.core.model.task import has_failed, has_node, is_ended, keeps_slot, since_ms
-from swarmpy.core.scheduler.context import Around
-from swarmpy.core.scheduler.node_info import FAILURES_COUNT_FOR_MS, Version, failed_lately, tally
-from swarmpy.core.scheduler.place import Placement, Suited, is_pending, place
+from swarmpy.core.model.actions import MAX_ACTIONS_PER_DECISION, AssignTask, Decision
+from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot, since_ms
+from swarmpy.core.scheduler.context import SchedulingContext
+from swarmpy.core.scheduler.node_info import (
+    FAILURE_WINDOW_MS,
+    Version,
+    build_node_infos,
+    failed_recently,
+)
+from swarmpy.core.scheduler.place import FeasibilityCache, Placement, is_pending, place
 from swarmpy.pb.objects_pb2 import Node, Task
 
-ANYWHERE = range(1, 2 * ACTIONS_AT_ONCE)
+SPLIT_ANYWHERE = range(1, 2 * MAX_ACTIONS_PER_DECISION)
 """A scheduling decision may be split after any action, even with events prepended."""
-Held: TypeAlias = tuple[str, bool]
+Occupancy: TypeAlias = tuple[str, bool]
 """What a task occupies: its node id, and whether it still occupies its slot."""
 
 
@@ -41,134 +46,140 @@ class Failure:
     until_ms: int
 
 
-class Ledger:
+class SchedulerCache:
     """The `NodeInfo` of every node, and the pending tasks."""
 
     def __init__(self, nodes: Iterable[Node], tasks: Iterable[Task], now_ms: int) -> None:
-        rows = list(tasks)
-        self.tallies = tally(nodes, rows, now_ms)
-        self.waiting = {task.id: task for task in rows if is_pending(task)}
-        self._failures = {task.id: _failure(task) for task in rows if failed_lately(task, now_ms)}
-        self._promised: dict[str, tuple[Task, str]] = {}
+        all_tasks = list(tasks)
+        self.node_infos = build_node_infos(nodes, all_tasks, now_ms)
+        self.pending = {task.id: task for task in all_tasks if is_pending(task)}
+        self._failures = {
+            task.id: _failure(task) for task in all_tasks if failed_recently(task, now_ms)
+        }
+        self._assumed: dict[str, tuple[Task, str]] = {}
         """Task id -> (task, node id) for placements that are decided but not yet committed."""
-        self._going_on: Iterator[Placement] | None = None
-        self._suited: Suited | None = None
+        self._unfinished: Iterator[Placement] | None = None
+        self._feasibility: FeasibilityCache | None = None
         """Reset to None when a node or a nomination changes."""
 
     # --- applying changes
 
-    def follow_task(self, old: Task | None, new: Task | None) -> None:
+    def apply_task_change(self, old: Task | None, new: Task | None) -> None:
         """Apply one task change. Changes must arrive in order."""
-        before, after = self._held_before(old), _held(new)
+        before, after = self._previous_occupancy(old), _occupancy(new)
         if before != after:
-            self._going_on = None
+            self._unfinished = None
             self._count(old, before, -1)
             self._count(new, after, 1)
-        self._follow_waiting(old, new)
-        self._follow_failure(old, new)
+        self._update_pending(old, new)
+        self._update_failures(old, new)
 
-    def follow_node(self, old: Node, new: Node | None) -> None:
+    def apply_node_change(self, old: Node, new: Node | None) -> None:
         """Apply a change to a known node. A new node requires a new cache."""
-        self._going_on = self._suited = None
+        self._unfinished = self._feasibility = None
         if new is None:
-            del self.tallies[old.id]
+            del self.node_infos[old.id]
         else:
-            self.tallies[new.id].become(new)
+            self.node_infos[new.id].set_node(new)
 
-    def look_around(self) -> None:
+    def invalidate_context(self) -> None:
         """Discard the unfinished decision, because the scheduling context has changed."""
-        self._going_on = None
+        self._unfinished = None
 
     # --- deciding
 
-    def decide(self, around: Callable[[], Around], now_ms: int) -> Decision:
+    def decide(self, get_context: Callable[[], SchedulingContext], now_ms: int) -> Decision:
         """Return the next placements, as many as fit in one transaction.
 
         The context callback is called when a decision starts, and not when it continues.
         """
-        self._take_back()
-        self._forget_failures(now_ms)
-        begins = self._going_on is None
-        if self._going_on is None:
-            self._suited = self._suited or Suited(self.tallies.values())
-            waiting = list(self.waiting.values())
-            self._going_on = place(waiting, self.tallies, around(), self._suited)
+        self._roll_back_assumed()
+        self._expire_failures(now_ms)
+        is_new = self._unfinished is None
+        if self._unfinished is None:
+            self._feasibility = self._feasibility or FeasibilityCache(self.node_infos.values())
+            pending = list(self.pending.values())
+            self._unfinished = place(pending, self.node_infos, get_context(), self._feasibility)
         actions = []
-        for action in self._going_on:
+        for action in self._unfinished:
             if isinstance(action, AssignTask):
-                self._promised[action.task_id] = (self.waiting[action.task_id], action.node_id)
+                self._assumed[action.task_id] = (self.pending[action.task_id], action.node_id)
             actions.append(action)
-            if len(actions) >= ACTIONS_AT_ONCE:
-                return Decision(tuple(actions), look_again_ms=0, cuts=ANYWHERE)
-        self._going_on = None
+            if len(actions) >= MAX_ACTIONS_PER_DECISION:
+                return Decision(tuple(actions), requeue_at_ms=0, split_points=SPLIT_ANYWHERE)
+        self._unfinished = None
         # A continued decision does not include tasks that arrived in the meantime.
-        return Decision(tuple(actions), look_again_ms=None if begins else 0, cuts=ANYWHERE)
+        return Decision(
+            tuple(actions), requeue_at_ms=None if is_new else 0, split_points=SPLIT_ANYWHERE
+        )
 
-    def _take_back(self) -> None:
+    def _roll_back_assumed(self) -> None:
         """Roll back assumed placements that are still unconfirmed: their transaction was
         dropped.
         """
-        for task, node_id in self._promised.values():
-            self._going_on = None
+        for task, node_id in self._assumed.values():
+            self._unfinished = None
             self._count(task, (node_id, True), -1)
-        self._promised.clear()
+        self._assumed.clear()
 
     # --- counting
 
-    def _held_before(self, old: Task | None) -> Held | None:
-        promised = None if old is None else self._promised.pop(old.id, None)
-        return _held(old) if promised is None else (promised[1], True)
+    def _previous_occupancy(self, old: Task | None) -> Occupancy | None:
+        promised = None if old is None else self._assumed.pop(old.id, None)
+        return _occupancy(old) if promised is None else (promised[1], True)
 
-    def _count(self, task: Task | None, held: Held | None, step: int) -> None:
-        on = None if held is None else self.tallies.get(held[0])
-        if on is not None and task is not None:
-            (on.add if step > 0 else on.remove)(task)
+    def _count(self, task: Task | None, occupancy: Occupancy | None, delta: int) -> None:
+        info = None if occupancy is None else self.node_infos.get(occupancy[0])
+        if info is not None and task is not None:
+            (info.add if delta > 0 else info.remove)(task)
 
-    def _follow_waiting(self, old: Task | None, new: Task | None) -> None:
+    def _update_pending(self, old: Task | None, new: Task | None) -> None:
         if old is not None and old.nominated_node_id:
-            self._keep_no_more(old)
+            self._clear_nomination(old)
         if new is not None and is_pending(new):
-            self.waiting[new.id] = new
-            if new.nominated_node_id in self.tallies:
-                self.tallies[new.nominated_node_id].keep_for(new)
-                self._going_on = self._suited = None
-        elif old is not None and self.waiting.pop(old.id, None) is not None:
+            self.pending[new.id] = new
+            if new.nominated_node_id in self.node_infos:
+                self.node_infos[new.nominated_node_id].nominate(new)
+                self._unfinished = self._feasibility = None
+        elif old is not None and self.pending.pop(old.id, None) is not None:
             is_placed = new is not None and has_node(new)
-            self._going_on = self._going_on if is_placed else None
+            self._unfinished = self._unfinished if is_placed else None
 
-    def _keep_no_more(self, task: Task) -> None:
-        on = self.tallies.get(task.nominated_node_id)
-        if on is not None and on.nominated.pop(task.id, None) is not None:
-            self._going_on = self._suited = None
+    def _clear_nomination(self, task: Task) -> None:
+        info = self.node_infos.get(task.nominated_node_id)
+        if info is not None and info.nominated.pop(task.id, None) is not None:
+            self._unfinished = self._feasibility = None
 
-    def _follow_failure(self, old: Task | None, new: Task | None) -> None:
+    def _update_failures(self, old: Task | None, new: Task | None) -> None:
         if new is not None and has_failed(new) and not (old is not None and has_failed(old)):
             self._failures[new.id] = _failure(new)
             self._count_failure(new.id, 1)
         elif new is None and old is not None and old.id in self._failures:
-            self._forget_failure(old.id)
+            self._remove_failure(old.id)
 
-    def _forget_failures(self, now_ms: int) -> None:
-        for task_id in [key for key, one in self._failures.items() if one.until_ms <= now_ms]:
-            self._forget_failure(task_id)
+    def _expire_failures(self, now_ms: int) -> None:
+        for task_id in [
+            key for key, failure in self._failures.items() if failure.until_ms <= now_ms
+        ]:
+            self._remove_failure(task_id)
 
-    def _forget_failure(self, task_id: str) -> None:
+    def _remove_failure(self, task_id: str) -> None:
         self._count_failure(task_id, -1)
         del self._failures[task_id]
 
-    def _count_failure(self, task_id: str, step: int) -> None:
+    def _count_failure(self, task_id: str, delta: int) -> None:
         failure = self._failures[task_id]
-        on = self.tallies.get(failure.node_id)
-        if on is not None:
-            on.count_failure(failure.version, step)
+        info = self.node_infos.get(failure.node_id)
+        if info is not None:
+            info.count_failure(failure.version, delta)
 
 
-def _held(task: Task | None) -> Held | None:
-    if task is None or not task.node_id or is_ended(task) or not has_node(task):
+def _occupancy(task: Task | None) -> Occupancy | None:
+    if task is None or not task.node_id or is_terminated(task) or not has_node(task):
         return None
-    return task.node_id, keeps_slot(task)
+    return task.node_id, occupies_slot(task)
 
 
 def _failure(task: Task) -> Failure:
     version = (task.service_id, task.spec_version)
-    return Failure(task.node_id, version, since_ms(task) + FAILURES_COUNT_FOR_MS)
+    return Failure(task.node_id, version, since_ms(task) + FAILURE_WINDOW_MS)

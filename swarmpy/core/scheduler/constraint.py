@@ -100,44 +100,44 @@ class Constraint:
     key: str
     operator: str
     values: tuple[str, ...] = ()
-    others: tuple[Constraint, ...] = ()
+    alternatives: tuple[Constraint, ...] = ()
     """Alternatives, any of which also satisfies the constraint."""
 
     def holds(self, node: Node) -> bool:
-        return self._holds(node) or any(other.holds(node) for other in self.others)
+        return self._holds(node) or any(other.holds(node) for other in self.alternatives)
 
     def _holds(self, node: Node) -> bool:
-        has = find_value(self.key, node)
-        if has is None or self.operator.endswith("exists"):
-            return (self.operator in NEGATED) is (has is None)
+        actual = find_value(self.key, node)
+        if actual is None or self.operator.endswith("exists"):
+            return (self.operator in NEGATED) is (actual is None)
         match self.operator:
             case "=~":
-                return pattern.matches(self.values[0], has)
+                return pattern.matches(self.values[0], actual)
             case ">" | "<":
-                return self._is_beyond(has)
+                return self._compare_number(actual)
             case _:
-                return self._is_one(has) is (self.operator not in NEGATED)
+                return self._equals_any(actual) is (self.operator not in NEGATED)
 
     def __str__(self) -> str:
-        return OR.join((self._written(), *map(str, self.others)))
+        return OR.join((self._format(), *map(str, self.alternatives)))
 
-    def _written(self) -> str:
+    def _format(self) -> str:
         if not self.values:
             return f"{self.key} {self.operator}"
         if self.operator in {"in", "not in"}:
             return f"{self.key} {self.operator} ({', '.join(self.values)})"
         return f"{self.key}{self.operator}{self.values[0]}"
 
-    def _is_beyond(self, has: str) -> bool:
-        number, bound = _number(has), float(self.values[0])
+    def _compare_number(self, actual: str) -> bool:
+        number, bound = _number(actual), float(self.values[0])
         if number is None:
             return False
         return number > bound if self.operator == ">" else number < bound
 
-    def _is_one(self, has: str) -> bool:
+    def _equals_any(self, actual: str) -> bool:
         if self.key == ADDRESS:
-            return any(_is_within(has, value) for value in self.values)
-        return has.casefold() in map(str.casefold, self.values)
+            return any(_is_within(actual, value) for value in self.values)
+        return actual.casefold() in map(str.casefold, self.values)
 
 
 @lru_cache(maxsize=4096)
@@ -149,11 +149,11 @@ def parse(expression: str) -> Constraint:
     """
     first, *others = expression.split(OR)
     if others:
-        return replace(parse(first), others=tuple(map(parse, others)))
+        return replace(parse(first), alternatives=tuple(map(parse, others)))
     key = _KEY.match(expression)
     if key is None:
         at = len(expression) - len(expression.lstrip())
-        raise _unread(expression, at, f"KEY==VALUE with a key of {', '.join(KEYS)}")
+        raise _syntax_error(expression, at, f"KEY==VALUE with a key of {', '.join(KEYS)}")
     if not is_key(key[1]):
         raise InvalidInput(
             f"constraint {expression!r} has the unknown key {key[1]!r}, "
@@ -167,7 +167,7 @@ def parse(expression: str) -> Constraint:
             constraint = Constraint(key[1], operator, values)
             _check(expression, constraint, found.end())
             return constraint
-    raise _unread(expression, key.end(), f"{OPERATORS}, with a value")
+    raise _syntax_error(expression, key.end(), f"{OPERATORS}, with a value")
 
 
 def matches(expressions: Sequence[str], node: Node) -> bool:
@@ -182,12 +182,12 @@ def _values(expression: str, operator: str, start: int) -> tuple[str, ...]:
     if operator not in {"in", "not in"}:
         return (rest,)
     if not rest.endswith(")"):
-        raise _unread(expression, start + len(rest), "a ')' after the last value")
+        raise _syntax_error(expression, start + len(rest), "a ')' after the last value")
     values = []
     at = start + 1
     for item in rest[1:-1].split(","):
         if not item.strip() or set("()") & set(item):
-            raise _unread(expression, at, "comma-separated values such as (a, b)")
+            raise _syntax_error(expression, at, "comma-separated values such as (a, b)")
         values.append(item.strip())
         at += len(item) + 1
     return tuple(values)
@@ -197,7 +197,7 @@ def _check(expression: str, constraint: Constraint, at: int) -> None:
     """Reject values that are invalid for the key or operator. `at` is their start position."""
     operator, values = constraint.operator, constraint.values
     if operator in {"<", ">"} and _number(values[0]) is None:
-        raise _unread(expression, at, f"a number after {operator}")
+        raise _syntax_error(expression, at, f"a number after {operator}")
     if operator == "=~":
         _check_pattern(expression, values[0], at)
     elif constraint.key == "node.role":
@@ -212,21 +212,21 @@ def _check(expression: str, constraint: Constraint, at: int) -> None:
         for value in values:
             if _network(value) is None:
                 expected = "addresses or subnets such as 10.1.0.7 or 10.1.0.0/16"
-                raise _unread(expression, expression.index(value, at), expected)
+                raise _syntax_error(expression, expression.index(value, at), expected)
 
 
 def _check_pattern(expression: str, text: str, at: int) -> None:
     try:
         pattern.compiled(text)
-    except InvalidInput as wrong:
+    except InvalidInput as error:
         raise InvalidInput(
-            f"invalid constraint {expression!r}: {wrong.message} "
+            f"invalid constraint {expression!r}: {error.message} "
             f"(the pattern starts at character {at + 1}), expected a simple pattern",
-            remedy=wrong.remedy,
+            remedy=error.remedy,
         ) from None
 
 
-def _unread(expression: str, at: int, expected: str) -> InvalidInput:
+def _syntax_error(expression: str, at: int, expected: str) -> InvalidInput:
     found = repr(expression[at : at + 12]) if at < len(expression) else "the end"
     return InvalidInput(
         f"invalid constraint {expression!r} at character {at + 1}: found {found}, "

@@ -10,7 +10,7 @@ from swarmpy.pb.types_pb2 import PLACEMENT_STRATEGY_SPREAD, PlacementStrategy
 
 
 @dataclass(frozen=True, slots=True)
-class Around:
+class SchedulingContext:
     """The services and cluster settings that a scheduling decision depends on."""
 
     strategy: PlacementStrategy.ValueType = PLACEMENT_STRATEGY_SPREAD
@@ -19,4 +19,4 @@ class Around:
     """Keyed by id. Affinity terms select services by name or labels."""
 
 
-NOTHING_AROUND = Around()
+EMPTY_CONTEXT = SchedulingContext()

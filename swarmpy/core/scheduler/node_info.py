@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import TypeAlias, TypeVar
 
 from swarmpy.core.model.requests import reservations_of
-from swarmpy.core.model.task import has_failed, has_node, is_ended, keeps_slot, since_ms
-from swarmpy.core.scheduler.affinity import Term, required_anti_terms
+from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot, since_ms
+from swarmpy.core.scheduler.affinity import AffinityTerm, required_anti_terms
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
 
@@ -17,7 +17,7 @@ HostPort: TypeAlias = tuple[int, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Load:
+class TaskFootprint:
     """What a task takes up on its node. It is the same for all tasks of a scheduling group.
 
     It is read from the task once, so that counting it only costs a few additions.
@@ -30,15 +30,15 @@ class Load:
     disk_bytes: int
     generic: tuple[tuple[str, int], ...]
     host_ports: frozenset[HostPort]
-    is_wanted: bool
+    occupies_slot: bool
     """Whether the task occupies its slot, and so also counts for spreading."""
-    repels: tuple[Term, ...]
+    anti_affinities: tuple[AffinityTerm, ...]
     """The task's required anti-affinity terms."""
 
 
-def load_of(task: Task) -> Load:
+def footprint_of(task: Task) -> TaskFootprint:
     reserved = reservations_of(task.spec)
-    return Load(
+    return TaskFootprint(
         service_id=task.service_id,
         service_name=task.service_name,
         nano_cpus=reserved.nano_cpus,
@@ -46,8 +46,8 @@ def load_of(task: Task) -> Load:
         disk_bytes=reserved.disk_bytes,
         generic=tuple(reserved.generic.items()),
         host_ports=host_ports(task.ports),
-        is_wanted=keeps_slot(task),
-        repels=tuple(required_anti_terms(task.spec.placement)),
+        occupies_slot=occupies_slot(task),
+        anti_affinities=tuple(required_anti_terms(task.spec.placement)),
     )
 
 
@@ -60,7 +60,7 @@ def host_ports(ports: Iterable[PortConfig]) -> frozenset[HostPort]:
     )
 
 
-FAILURES_COUNT_FOR_MS = 5 * 60 * 1000
+FAILURE_WINDOW_MS = 5 * 60 * 1000
 
 Version: TypeAlias = tuple[str, int]
 """Service id and spec version."""
@@ -68,7 +68,7 @@ Version: TypeAlias = tuple[str, int]
 K = TypeVar("K", bound=Hashable)
 
 
-class NodeTally:
+class NodeInfo:
     """A node and what its tasks use. Entries that drop to zero are removed.
 
     A task uses resources and host ports from its assignment until it is observed to have
@@ -97,7 +97,7 @@ class NodeTally:
     )
 
     def __init__(self, node: Node) -> None:
-        self.become(node)
+        self.set_node(node)
         self.disk_bytes = 0
         self.nano_cpus = 0
         self.memory_bytes = 0
@@ -109,7 +109,7 @@ class NodeTally:
         self.by_service: dict[str, int] = {}
         self.failures: dict[Version, int] = {}
         """Tasks that failed within the last five minutes."""
-        self.anti_affinities: dict[Term, dict[str, int]] = {}
+        self.anti_affinities: dict[AffinityTerm, dict[str, int]] = {}
         """Required anti-affinity term -> service name -> number of tasks here that have
         the term.
         """
@@ -117,7 +117,7 @@ class NodeTally:
         self.nominated: dict[str, tuple[int, str]] = {}
         """Task id -> (priority, service name) of the pending tasks nominated for this node."""
 
-    def become(self, node: Node) -> None:
+    def set_node(self, node: Node) -> None:
         """Update the node's attributes and capacity, keeping its task counts."""
         self.node = node
         self.id = node.id
@@ -134,68 +134,70 @@ class NodeTally:
 
     def add(self, task: Task) -> None:
         """Count a live task that is, or is about to be, assigned to this node."""
-        self.take(load_of(task))
+        self.add_footprint(footprint_of(task))
 
-    def take(self, load: Load) -> None:
+    def add_footprint(self, footprint: TaskFootprint) -> None:
         """Count a task from its precomputed footprint."""
-        for key in load.host_ports:
-            self.host_ports[key] = load.service_name
-        self._count(load, 1)
+        for key in footprint.host_ports:
+            self.host_ports[key] = footprint.service_name
+        self._count(footprint, 1)
 
     def remove(self, task: Task) -> None:
         """Stop counting a task. Pass it in the state in which it was added."""
-        load = load_of(task)
-        for key in load.host_ports:
+        footprint = footprint_of(task)
+        for key in footprint.host_ports:
             self.host_ports.pop(key, None)
-        self._count(load, -1)
+        self._count(footprint, -1)
 
-    def keep_for(self, task: Task) -> None:
+    def nominate(self, task: Task) -> None:
         """Record a task's nomination, which keeps lower-priority tasks off this node."""
         self.nominated[task.id] = (task.spec.priority, task.service_name)
 
-    def count_failure(self, version: Version, step: int = 1) -> None:
+    def count_failure(self, version: Version, delta: int = 1) -> None:
         """Count a recent task failure on this node. Pass -1 to remove one."""
-        _change(self.failures, version, step)
+        _adjust(self.failures, version, delta)
 
-    def _count(self, load: Load, step: int) -> None:
-        self.nano_cpus += step * load.nano_cpus
-        self.memory_bytes += step * load.memory_bytes
-        self.disk_bytes += step * load.disk_bytes
-        for kind, count in load.generic:
-            _change(self.generic, kind, step * count)
-        if load.is_wanted:
-            self.tasks += step
-            _change(self.by_service, load.service_id, step)
-            for term in load.repels:
-                _change(self.anti_affinities.setdefault(term, {}), load.service_name, step)
+    def _count(self, footprint: TaskFootprint, delta: int) -> None:
+        self.nano_cpus += delta * footprint.nano_cpus
+        self.memory_bytes += delta * footprint.memory_bytes
+        self.disk_bytes += delta * footprint.disk_bytes
+        for kind, count in footprint.generic:
+            _adjust(self.generic, kind, delta * count)
+        if footprint.occupies_slot:
+            self.tasks += delta
+            _adjust(self.by_service, footprint.service_id, delta)
+            for term in footprint.anti_affinities:
+                _adjust(self.anti_affinities.setdefault(term, {}), footprint.service_name, delta)
                 if not self.anti_affinities[term]:
                     del self.anti_affinities[term]
 
 
-def _change(counts: dict[K, int], key: K, step: int) -> None:
-    count = counts.get(key, 0) + step
+def _adjust(counts: dict[K, int], key: K, delta: int) -> None:
+    count = counts.get(key, 0) + delta
     if count:
         counts[key] = count
     else:
         counts.pop(key, None)
 
 
-def failed_lately(task: Task, now_ms: int) -> bool:
+def failed_recently(task: Task, now_ms: int) -> bool:
     """Return whether a task's failure still counts against its node."""
-    return has_failed(task) and since_ms(task) > now_ms - FAILURES_COUNT_FOR_MS
+    return has_failed(task) and since_ms(task) > now_ms - FAILURE_WINDOW_MS
 
 
-def tally(nodes: Iterable[Node], tasks: Iterable[Task], now_ms: int) -> dict[str, NodeTally]:
+def build_node_infos(
+    nodes: Iterable[Node], tasks: Iterable[Task], now_ms: int
+) -> dict[str, NodeInfo]:
     """Return a `NodeInfo` for each node, keyed by id and in the order of `nodes`."""
-    tallies = {node.id: NodeTally(node) for node in nodes}
+    node_infos = {node.id: NodeInfo(node) for node in nodes}
     for task in tasks:
-        if task.nominated_node_id in tallies and keeps_slot(task) and not has_node(task):
-            tallies[task.nominated_node_id].keep_for(task)
-        on = tallies.get(task.node_id)
-        if on is None or not has_node(task):
+        if task.nominated_node_id in node_infos and occupies_slot(task) and not has_node(task):
+            node_infos[task.nominated_node_id].nominate(task)
+        info = node_infos.get(task.node_id)
+        if info is None or not has_node(task):
             continue
-        if not is_ended(task):
-            on.add(task)
-        elif failed_lately(task, now_ms):
-            on.count_failure((task.service_id, task.spec_version))
-    return tallies
+        if not is_terminated(task):
+            info.add(task)
+        elif failed_recently(task, now_ms):
+            info.count_failure((task.service_id, task.spec_version))
+    return node_infos

@@ -32,7 +32,7 @@ from swarmpy.errors import InvalidInput
 PATTERN_MAX = 128
 TEXT_MAX = 128
 """Length limits in characters. Both are far above the length of a typical label."""
-WAYS_MAX = 1_000_000
+PATHS_MAX = 1_000_000
 """Allows two `*` or `+` in sequence plus some alternatives. Such a match takes milliseconds."""
 
 _CLASSES = "dDwWsS"
@@ -47,18 +47,20 @@ def compiled(pattern: str) -> re.Pattern[str]:
         InvalidInput: it is too long, too expensive or invalid; the message gives the position.
     """
     if len(pattern) > PATTERN_MAX:
-        raise _wrong(PATTERN_MAX, f"is longer than {PATTERN_MAX} characters")
-    reader = _Reader(pattern)
-    ways = reader.alternatives()
-    if reader.at < len(pattern):
-        raise _wrong(reader.at, "has an unmatched ')'")
-    if ways > WAYS_MAX:
-        raise _wrong(len(pattern), "needs too much backtracking")
+        raise _pattern_error(PATTERN_MAX, f"is longer than {PATTERN_MAX} characters")
+    estimator = _CostEstimator(pattern)
+    paths = estimator.alternatives()
+    if estimator.position < len(pattern):
+        raise _pattern_error(estimator.position, "has an unmatched ')'")
+    if paths > PATHS_MAX:
+        raise _pattern_error(len(pattern), "needs too much backtracking")
     try:
         return re.compile(pattern, re.IGNORECASE)
     except (re.error, OverflowError) as error:
-        at = getattr(error, "pos", None)
-        raise _wrong(at or 0, f"is invalid ({getattr(error, 'msg', error)})") from None
+        position = getattr(error, "pos", None)
+        raise _pattern_error(
+            position or 0, f"is invalid ({getattr(error, 'msg', error)})"
+        ) from None
 
 
 def matches(pattern: str, text: str) -> bool:
@@ -66,31 +68,31 @@ def matches(pattern: str, text: str) -> bool:
     return len(text) <= TEXT_MAX and compiled(pattern).fullmatch(text) is not None
 
 
-class _Reader:
+class _CostEstimator:
     """Computes an upper bound on a pattern's backtracking paths. `re` checks the syntax."""
 
     def __init__(self, pattern: str) -> None:
         self._pattern = pattern
-        self.at = 0
+        self.position = 0
 
     def alternatives(self) -> int:
-        ways = self._sequence()
-        while self._next() == "|":
-            self.at += 1
-            ways += self._sequence()
-        return ways
+        paths = self._sequence()
+        while self._peek() == "|":
+            self.position += 1
+            paths += self._sequence()
+        return paths
 
     def _sequence(self) -> int:
-        ways = 1
-        while self._next() not in {"", "|", ")"}:
+        paths = 1
+        while self._peek() not in {"", "|", ")"}:
             # An upper bound, capped just above the limit.
-            ways = min(ways * self._repeated(self._one()), WAYS_MAX + 1)
-        return ways
+            paths = min(paths * self._repeated(self._atom()), PATHS_MAX + 1)
+        return paths
 
-    def _one(self) -> int:
+    def _atom(self) -> int:
         """Parse one character, class or group, and return its number of paths."""
-        start, character = self.at, self._next()
-        self.at += 1
+        start, character = self.position, self._peek()
+        self.position += 1
         if character == "(":
             return self._group(start)
         if character == "[":
@@ -100,65 +102,71 @@ class _Reader:
         return 1
 
     def _group(self, start: int) -> int:
-        if self._pattern.startswith("?:", self.at):
-            self.at += 2
-        elif self._next() == "?":
-            raise _wrong(start, "has a lookaround, named group or inline flag")
-        ways = self.alternatives()
-        if self._next() != ")":
-            raise _wrong(start, "has an unclosed group")
-        self.at += 1
-        return ways
+        if self._pattern.startswith("?:", self.position):
+            self.position += 2
+        elif self._peek() == "?":
+            raise _pattern_error(start, "has a lookaround, named group or inline flag")
+        paths = self.alternatives()
+        if self._peek() != ")":
+            raise _pattern_error(start, "has an unclosed group")
+        self.position += 1
+        return paths
 
     def _class(self, start: int) -> None:
-        if self._next() == "^":
-            self.at += 1
-        first = self.at
-        while self._next() != "]" or self.at == first:
-            character = self._next()
+        if self._peek() == "^":
+            self.position += 1
+        first = self.position
+        while self._peek() != "]" or self.position == first:
+            character = self._peek()
             if not character:
-                raise _wrong(start, "has an unclosed character class")
-            self.at += 1
-            if character == "[" or (character in "-&|~" and self._next() == character):
-                raise _wrong(self.at - 1, "has a nested character class or set operation")
+                raise _pattern_error(start, "has an unclosed character class")
+            self.position += 1
+            if character == "[" or (character in "-&|~" and self._peek() == character):
+                raise _pattern_error(
+                    self.position - 1, "has a nested character class or set operation"
+                )
             if character == "\\":
-                self._escape(self.at - 1)
-        self.at += 1
+                self._escape(self.position - 1)
+        self.position += 1
 
     def _escape(self, start: int) -> None:
-        character = self._next()
-        self.at += 1
+        character = self._peek()
+        self.position += 1
         if not character or (character.isalnum() and character not in _CLASSES):
-            raise _wrong(start, "has an escape other than \\d, \\w, \\s or escaped punctuation")
+            raise _pattern_error(
+                start, "has an escape other than \\d, \\w, \\s or escaped punctuation"
+            )
 
-    def _repeated(self, ways: int) -> int:
+    def _repeated(self, paths: int) -> int:
         """Parse an optional quantifier, and return the number of paths of the repeated atom."""
-        least, most = self._times()
-        if self._next() in {"?", "+"} and (least, most) != (1, 1):
-            self.at += 1
-        if ways == 1:
+        least, most = self._quantifier()
+        if self._peek() in {"?", "+"} and (least, most) != (1, 1):
+            self.position += 1
+        if paths == 1:
             return most - least + 1
-        return min(int(ways ** min(most, 20)) * (most - least + 1), WAYS_MAX + 1)
+        return min(int(paths ** min(most, 20)) * (most - least + 1), PATHS_MAX + 1)
 
-    def _times(self) -> tuple[int, int]:
-        counted = _COUNT.match(self._pattern, self.at)
+    def _quantifier(self) -> tuple[int, int]:
+        counted = _COUNT.match(self._pattern, self.position)
         if counted is not None:
-            self.at = counted.end()
+            self.position = counted.end()
             least, comma, most = counted.groups()
             low = int(least or 0)
             high = int(most) if most else TEXT_MAX if comma else low
             return min(low, high), min(high, TEXT_MAX) if high > low else high
-        if self._next() in {"*", "+", "?"}:
-            self.at += 1
-            return {"*": (0, TEXT_MAX), "+": (1, TEXT_MAX), "?": (0, 1)}[self._pattern[self.at - 1]]
+        if self._peek() in {"*", "+", "?"}:
+            self.position += 1
+            return {"*": (0, TEXT_MAX), "+": (1, TEXT_MAX), "?": (0, 1)}[
+                self._pattern[self.position - 1]
+            ]
         return 1, 1
 
-    def _next(self) -> str:
-        return self._pattern[self.at : self.at + 1]
+    def _peek(self) -> str:
+        return self._pattern[self.position : self.position + 1]
 
 
-def _wrong(at: int, what: str) -> InvalidInput:
+def _pattern_error(position: int, problem: str) -> InvalidInput:
     return InvalidInput(
-        f"the pattern {what} at character {at + 1}",
+        f"the pattern {problem} at character {position + 1}",
         remedy="use a simpler pattern: letters, '.', [...], '|', '*', '+', '?' and (...)",
     )

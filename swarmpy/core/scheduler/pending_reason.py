@@ -14,20 +14,20 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import Action, SetPendingReason
-from swarmpy.core.model.events import Tell, of_task
+from swarmpy.core.model.events import RecordEvent, task_event
 from swarmpy.core.model.node import is_down
-from swarmpy.core.scheduler.filters.base import Filter, Need
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.node import Ready
-from swarmpy.core.scheduler.filters.pipeline import FILTERS, asked
-from swarmpy.core.scheduler.node_info import NodeTally
+from swarmpy.core.scheduler.filters.pipeline import FILTERS, applicable_filters
+from swarmpy.core.scheduler.node_info import NodeInfo
 from swarmpy.pb.objects_pb2 import Task
 
 
-def begin_to_wait(
+def unschedulable_events(
     actions: Iterable[Action],
     get: Callable[[str], Task],
     tasks_of: Callable[[str], Iterable[Task]],
-) -> Iterator[Tell]:
+) -> Iterator[RecordEvent]:
     """Yield an event for each service that had no task with a pending reason before these actions.
 
     `get` looks up a task by id, and `tasks_of` returns the tasks of a service id.
@@ -40,14 +40,14 @@ def begin_to_wait(
         if task.service_id in seen:
             continue
         seen.add(task.service_id)
-        if not any(one.pending_reason for one in tasks_of(task.service_id)):
-            yield of_task(task, "NoNode", action.reason, warning=True)
+        if not any(other.pending_reason for other in tasks_of(task.service_id)):
+            yield task_event(task, "NoNode", action.reason, warning=True)
 
 
 _READY = Ready()
 
 
-def bound_reason(need: Need, task: Task, on: NodeTally | None) -> str:
+def volume_bound_reason(requirements: TaskRequirements, task: Task, info: NodeInfo | None) -> str:
     """Return one line with the node that holds the task's volumes and why it cannot run
     the task.
     """
@@ -55,52 +55,71 @@ def bound_reason(need: Need, task: Task, on: NodeTally | None) -> str:
     volumes = f"volume {names[0]} is" if len(names) == 1 else f"volumes {task.bound_by} are"
     commands = " and ".join(f"`swarmpy volume reattach {name} NODE`" for name in names)
     reattach = f"{commands} (`swarmpy volume ls` shows which nodes hold the data)"
-    if on is None:
+    if info is None:
         return (
             f"{volumes} on node {task.node_id}, which is no longer in the swarm; join the "
             "host that has the data and stop its old containers; if this task stays pending, run "
             f"{reattach}"
         )
-    where = f"{volumes} on node {on.name}"
-    if not _READY.passes(need, on):
-        waits = f"{where}, which {_READY.sentence(need, on)}; {_READY.help(need, on)}"
-        may_have_left = is_down(on.node) and not on.node.status.engine_silence
+    where = f"{volumes} on node {info.name}"
+    if not _READY.passes(requirements, info):
+        message = f"{where}, which {_READY.explain(requirements, info)}; {_READY.remedy(requirements, info)}"
+        may_have_left = is_down(info.node) and not info.node.status.engine_silence
         return (
-            f"{waits}, or, if it rejoined as a new node, run {reattach}" if may_have_left else waits
+            f"{message}, or, if it rejoined as a new node, run {reattach}"
+            if may_have_left
+            else message
         )
-    lacking = [one.wish(need) for one in asked(FILTERS, need) if not one.passes(need, on)]
+    lacking = [
+        check.describe(requirements)
+        for check in applicable_filters(FILTERS, requirements)
+        if not check.passes(requirements, info)
+    ]
     return f"{where}, which cannot run the task; needs {', '.join(lacking) or 'a retry'}"
 
 
-Miss: TypeAlias = tuple[NodeTally, Sequence[Filter]]
+FilterFailures: TypeAlias = tuple[NodeInfo, Sequence[Filter]]
 """A node and the filters that it fails."""
 
 
-def pending_reason(need: Need, nodes: Iterable[NodeTally]) -> str:
+def pending_reason(requirements: TaskRequirements, nodes: Iterable[NodeInfo]) -> str:
     """Return one line with the unmet requirements and a fix for the closest node."""
-    misses = _misses(need, nodes)
-    if not misses:
+    failures = _filter_failures(requirements, nodes)
+    if not failures:
         return "the swarm has no nodes"
     missing = []
-    for one in asked(FILTERS, need):
-        count = sum(one in failed for _, failed in misses)
+    for check in applicable_filters(FILTERS, requirements):
+        count = sum(check in failed for _, failed in failures)
         if count:
-            missing.append((-count, f"{one.wish(need)} (missing on {count} of {len(misses)})"))
+            missing.append(
+                (-count, f"{check.describe(requirements)} (missing on {count} of {len(failures)})")
+            )
     needs = ", ".join(text for _, text in sorted(missing))
-    return f"no suitable node; needs {needs}; closest match is {_help(need, misses)}"
+    return f"no suitable node; needs {needs}; closest match is {_closest_node_remedy(requirements, failures)}"
 
 
-def nearest_miss(need: Need, nodes: Iterable[NodeTally]) -> str:
+def nearest_miss(requirements: TaskRequirements, nodes: Iterable[NodeInfo]) -> str:
     """Return the node that fails the fewest filters with a fix, or "" if a node passes all."""
-    misses = _misses(need, nodes)
-    return _help(need, misses) if misses and all(failed for _, failed in misses) else ""
+    failures = _filter_failures(requirements, nodes)
+    return (
+        _closest_node_remedy(requirements, failures)
+        if failures and all(failed for _, failed in failures)
+        else ""
+    )
 
 
-def _misses(need: Need, nodes: Iterable[NodeTally]) -> list[Miss]:
-    filters = asked(FILTERS, need)
-    return [(on, [one for one in filters if not one.passes(need, on)]) for on in nodes]
+def _filter_failures(
+    requirements: TaskRequirements, nodes: Iterable[NodeInfo]
+) -> list[FilterFailures]:
+    filters = applicable_filters(FILTERS, requirements)
+    return [
+        (info, [check for check in filters if not check.passes(requirements, info)])
+        for info in nodes
+    ]
 
 
-def _help(need: Need, misses: Iterable[Miss]) -> str:
-    on, failed = min(misses, key=lambda miss: (len(miss[1]), miss[0].name, miss[0].id))
-    return f"{on.name}: " + "; ".join(one.help(need, on) for one in failed)
+def _closest_node_remedy(requirements: TaskRequirements, failures: Iterable[FilterFailures]) -> str:
+    info, failed = min(
+        failures, key=lambda failure: (len(failure[1]), failure[0].name, failure[0].id)
+    )
+    return f"{info.name}: " + "; ".join(check.remedy(requirements, info) for check in failed)

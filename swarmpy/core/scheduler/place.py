@@ -15,21 +15,21 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
-from swarmpy.core.model.task import keeps_slot
-from swarmpy.core.scheduler.context import NOTHING_AROUND, Around
-from swarmpy.core.scheduler.filters.base import Need
+from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.scheduler.context import EMPTY_CONTEXT, SchedulingContext
+from swarmpy.core.scheduler.filters.base import TaskRequirements
 from swarmpy.core.scheduler.filters.pipeline import (
     FILTERS,
     NODE_FILTERS,
     USAGE_FILTERS,
-    asked,
+    applicable_filters,
     pass_all,
 )
-from swarmpy.core.scheduler.node_info import Load, NodeTally, host_ports, load_of
-from swarmpy.core.scheduler.pending_reason import bound_reason, pending_reason
+from swarmpy.core.scheduler.node_info import NodeInfo, TaskFootprint, footprint_of, host_ports
+from swarmpy.core.scheduler.pending_reason import pending_reason, volume_bound_reason
 from swarmpy.core.scheduler.score import Ranking
-from swarmpy.core.scheduler.spread import Branch, Layout, Rules
-from swarmpy.core.scheduler.topology import Domains
+from swarmpy.core.scheduler.spread import Branch, Layout, SelectionRules
+from swarmpy.core.scheduler.topology import TopologyIndex
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
@@ -40,9 +40,9 @@ Group: TypeAlias = deque[Task]
 
 def place(
     tasks: Iterable[Task],
-    tallies: Mapping[str, NodeTally],
-    around: Around = NOTHING_AROUND,
-    suited: Suited | None = None,
+    node_infos: Mapping[str, NodeInfo],
+    context: SchedulingContext = EMPTY_CONTEXT,
+    feasibility: FeasibilityCache | None = None,
 ) -> Iterator[Placement]:
     """Yield an action for each pending task, except where its pending reason is unchanged.
 
@@ -57,39 +57,41 @@ def place(
     """
     groups = _groups(tasks)
     del tasks
-    placing = _Placing(tallies, around, suited or Suited(tallies.values()))
-    following = []
+    scheduling = _SchedulingPass(
+        node_infos, context, feasibility or FeasibilityCache(node_infos.values())
+    )
+    with_affinity = []
     for group in sorted(groups.values(), key=lambda group: -group[0].spec.priority):
-        if must_be_near(group[0]):
-            following.append(group)
+        if has_required_affinity(group[0]):
+            with_affinity.append(group)
         else:
-            yield from placing.give(group)
-            yield from placing.explain(group)
-    while following:
-        before = sum(map(len, following))
-        for group in following:
-            yield from placing.give(group)
-        following = [group for group in following if group]
-        if sum(map(len, following)) == before:
+            yield from scheduling.assign(group)
+            yield from scheduling.explain(group)
+    while with_affinity:
+        before = sum(map(len, with_affinity))
+        for group in with_affinity:
+            yield from scheduling.assign(group)
+        with_affinity = [group for group in with_affinity if group]
+        if sum(map(len, with_affinity)) == before:
             break
-    for left in following:
-        yield from placing.explain(left)
+    for unplaced in with_affinity:
+        yield from scheduling.explain(unplaced)
 
 
 def is_pending(task: Task) -> bool:
     """Return whether a task is PENDING and still occupies its slot."""
-    return task.status.state == TASK_STATE_PENDING and keeps_slot(task)
+    return task.status.state == TASK_STATE_PENDING and occupies_slot(task)
 
 
 def _groups(tasks: Iterable[Task]) -> dict[tuple[object, ...], Group]:
     groups: dict[tuple[object, ...], Group] = {}
     for task in tasks:
         if is_pending(task):
-            groups.setdefault(_alike(task), deque()).append(task)
+            groups.setdefault(_group_key(task), deque()).append(task)
     return groups
 
 
-def _alike(task: Task) -> tuple[object, ...]:
+def _group_key(task: Task) -> tuple[object, ...]:
     """Return a key that is equal for tasks that can be placed as one group."""
     if not task.service_id:
         return (task.id,)
@@ -97,99 +99,124 @@ def _alike(task: Task) -> tuple[object, ...]:
     return (task.service_id, task.spec_version, task.node_id, task.bound_by, ports)
 
 
-class Suited:
+class FeasibilityCache:
     """Caches the nodes that pass the node filters, for each distinct set of requirements."""
 
-    def __init__(self, nodes: Iterable[NodeTally]) -> None:
+    def __init__(self, nodes: Iterable[NodeInfo]) -> None:
         self._nodes = list(nodes)
-        self._known: dict[tuple[object, ...], frozenset[str]] = {}
+        self._cache: dict[tuple[object, ...], frozenset[str]] = {}
 
-    def to(self, need: Need) -> frozenset[str]:
+    def feasible_nodes(self, requirements: TaskRequirements) -> frozenset[str]:
         """Return the ids of the nodes that pass every node filter."""
-        key = (need.constraints, need.tolerated, need.platforms, need.plugins, need.priority)
-        if key not in self._known:
-            filters = asked(NODE_FILTERS, need)
-            self._known[key] = frozenset(on.id for on in self._nodes if pass_all(filters, need, on))
-        return self._known[key]
+        key = (
+            requirements.constraints,
+            requirements.tolerated,
+            requirements.platforms,
+            requirements.plugins,
+            requirements.priority,
+        )
+        if key not in self._cache:
+            filters = applicable_filters(NODE_FILTERS, requirements)
+            self._cache[key] = frozenset(
+                info.id for info in self._nodes if pass_all(filters, requirements, info)
+            )
+        return self._cache[key]
 
 
-class _Placing:
+class _SchedulingPass:
     """The state of one scheduling decision."""
 
-    def __init__(self, tallies: Mapping[str, NodeTally], around: Around, suited: Suited) -> None:
-        self._tallies = tallies
-        self._strategy = around.strategy
-        self._suited = suited
-        self._domains = Domains(tallies.values(), around.services)
+    def __init__(
+        self,
+        node_infos: Mapping[str, NodeInfo],
+        context: SchedulingContext,
+        feasibility: FeasibilityCache,
+    ) -> None:
+        self._node_infos = node_infos
+        self._strategy = context.strategy
+        self._feasibility = feasibility
+        self._domains = TopologyIndex(node_infos.values(), context.services)
         self._layouts: dict[tuple[str, ...], Layout] = {}
 
-    def give(self, group: Group) -> Iterator[AssignTask]:
+    def assign(self, group: Group) -> Iterator[AssignTask]:
         """Yield assignments for as many tasks of the group as fit. The rest stay in the group."""
         if not group:
             return
-        need = self._need(group[0])
+        requirements = self._requirements(group[0])
         if group[0].node_id:
-            yield from self._give_its_own(group, need)
+            yield from self._assign_preselected(group, requirements)
             return
-        filters = asked(USAGE_FILTERS, need)
+        filters = applicable_filters(USAGE_FILTERS, requirements)
 
-        def takes_more(on: NodeTally) -> bool:
-            return pass_all(filters, need, on)
+        def has_capacity(info: NodeInfo) -> bool:
+            return pass_all(filters, requirements, info)
 
-        rank = Ranking(group[0], self._strategy, need.around)
-        rules = Rules(rank, self._suited.to(need), takes_more)
+        rank = Ranking(group[0], self._strategy, requirements.topology)
+        rules = SelectionRules(rank, self._feasibility.feasible_nodes(requirements), has_capacity)
         tree = Branch(rules, self._layout(group[0].spec.placement.spread))
-        load = load_of(group[0])
-        while group and (on := tree.take()) is not None:
-            yield _assign(group.popleft(), load, on, need)
+        footprint = footprint_of(group[0])
+        while group and (info := tree.take()) is not None:
+            yield _assign(group.popleft(), footprint, info, requirements)
 
-    def _give_its_own(self, group: Group, need: Need) -> Iterator[AssignTask]:
+    def _assign_preselected(
+        self, group: Group, requirements: TaskRequirements
+    ) -> Iterator[AssignTask]:
         for _ in range(len(group)):
             task = group.popleft()
-            on = self._tallies.get(task.node_id)
-            if on is not None and pass_all(asked(FILTERS, need), need, on):
-                yield _assign(task, load_of(task), on, need)
+            info = self._node_infos.get(task.node_id)
+            if info is not None and pass_all(
+                applicable_filters(FILTERS, requirements), requirements, info
+            ):
+                yield _assign(task, footprint_of(task), info, requirements)
             else:
                 group.append(task)
 
     def _layout(self, preferences: Sequence[str]) -> Layout:
         keys = tuple(preferences)
         if keys not in self._layouts:
-            self._layouts[keys] = Layout(keys, list(self._tallies.values()))
+            self._layouts[keys] = Layout(keys, list(self._node_infos.values()))
         return self._layouts[keys]
 
-    def explain(self, left: Sequence[Task]) -> Iterator[SetPendingReason]:
+    def explain(self, unplaced: Sequence[Task]) -> Iterator[SetPendingReason]:
         """Yield the pending reason for the unplaced tasks of a group."""
-        if not left:
+        if not unplaced:
             return
-        node_id = left[0].node_id
-        if left[0].bound_by:
-            reason = bound_reason(self._need(left[0]), left[0], self._tallies.get(node_id))
-        elif node_id and node_id not in self._tallies:
+        node_id = unplaced[0].node_id
+        if unplaced[0].bound_by:
+            reason = volume_bound_reason(
+                self._requirements(unplaced[0]), unplaced[0], self._node_infos.get(node_id)
+            )
+        elif node_id and node_id not in self._node_infos:
             reason = f"its node {node_id} is not in the swarm"
         else:
-            nodes = [self._tallies[node_id]] if node_id else self._tallies.values()
-            reason = pending_reason(self._need(left[0]), nodes)
-        for task in left:
+            nodes = [self._node_infos[node_id]] if node_id else self._node_infos.values()
+            reason = pending_reason(self._requirements(unplaced[0]), nodes)
+        for task in unplaced:
             if task.pending_reason != reason:
                 yield SetPendingReason(task.id, reason)
 
-    def _need(self, first: Task) -> Need:
-        need = Need.of(first)
+    def _requirements(self, first: Task) -> TaskRequirements:
+        requirements = TaskRequirements.of(first)
         # Only topology spread needs the feasible nodes. Skipping them otherwise avoids a scan of
         # all nodes for each global task.
-        known = {first.node_id} if first.node_id or not need.skews else self._suited.to(need)
-        return need.among(
-            self._domains, (on for node_id, on in self._tallies.items() if node_id in known)
+        known = (
+            {first.node_id}
+            if first.node_id or not requirements.skews
+            else self._feasibility.feasible_nodes(requirements)
+        )
+        return requirements.with_topology(
+            self._domains, (info for node_id, info in self._node_infos.items() if node_id in known)
         )
 
 
-def _assign(task: Task, load: Load, on: NodeTally, need: Need) -> AssignTask:
-    on.take(load)
-    need.around.add(on, load)
-    return AssignTask(task.id, on.id)
+def _assign(
+    task: Task, footprint: TaskFootprint, info: NodeInfo, requirements: TaskRequirements
+) -> AssignTask:
+    info.add_footprint(footprint)
+    requirements.topology.add(info, footprint)
+    return AssignTask(task.id, info.id)
 
 
-def must_be_near(task: Task) -> bool:
+def has_required_affinity(task: Task) -> bool:
     """Return whether a task has a required affinity, and so depends on where others are placed."""
-    return any(not one.weight for one in task.spec.placement.affinity)
+    return any(not term.weight for term in task.spec.placement.affinity)

@@ -27,10 +27,10 @@ EFFECTS = {
     "no-execute": TAINT_EFFECT_NO_EXECUTE,
 }
 _NAMES = {effect: name for name, effect in EFFECTS.items()}
-_REFUSES = frozenset({TAINT_EFFECT_NO_SCHEDULE, TAINT_EFFECT_NO_EXECUTE})
+_BLOCKING_EFFECTS = frozenset({TAINT_EFFECT_NO_SCHEDULE, TAINT_EFFECT_NO_EXECUTE})
 
 
-class Tolerance(NamedTuple):
+class TolerationRule(NamedTuple):
     """A toleration in hashable form."""
 
     key: str
@@ -48,60 +48,61 @@ class Tolerance(NamedTuple):
         )
 
 
-def tolerances(placement: Placement) -> tuple[Tolerance, ...]:
+def toleration_rules(placement: Placement) -> tuple[TolerationRule, ...]:
     return tuple(
-        Tolerance(
-            one.key,
-            one.operator == TOLERATION_OPERATOR_EXISTS,
-            one.value,
-            one.effect,
-            one.stay_s if one.HasField("stay_s") else None,
+        TolerationRule(
+            toleration.key,
+            toleration.operator == TOLERATION_OPERATOR_EXISTS,
+            toleration.value,
+            toleration.effect,
+            toleration.stay_s if toleration.HasField("stay_s") else None,
         )
-        for one in placement.tolerations
+        for toleration in placement.tolerations
     )
 
 
-def refusing(tolerated: Iterable[Tolerance], node: Node) -> list[Taint]:
+def blocking_taints(tolerated: Iterable[TolerationRule], node: Node) -> list[Taint]:
     """Return the taints that keep new tasks off a node."""
     if not node.spec.taints:
         return []
-    for_ever = [one for one in tolerated if one.stay_s is None]
+    unlimited = [toleration for toleration in tolerated if toleration.stay_s is None]
     return [
         taint
         for taint in node.spec.taints
-        if taint.effect in _REFUSES and not any(one.covers(taint) for one in for_ever)
+        if taint.effect in _BLOCKING_EFFECTS
+        and not any(toleration.covers(taint) for toleration in unlimited)
     ]
 
 
-def unwelcome(tolerated: Iterable[Tolerance], node: Node) -> int:
+def count_soft_taints(tolerated: Iterable[TolerationRule], node: Node) -> int:
     """Return the number of untolerated prefer-no-schedule taints on a node."""
     if not node.spec.taints:
         return 0
-    known = list(tolerated)
+    rules = list(tolerated)
     return sum(
         taint.effect == TAINT_EFFECT_PREFER_NO_SCHEDULE
-        and not any(one.covers(taint) for one in known)
+        and not any(toleration.covers(taint) for toleration in rules)
         for taint in node.spec.taints
     )
 
 
-def leave_at_ms(tolerated: Iterable[Tolerance], node: Node) -> tuple[int, Taint] | None:
+def taint_eviction(tolerated: Iterable[TolerationRule], node: Node) -> tuple[int, Taint] | None:
     """Return when a task must be evicted and the taint that causes it, or None for never."""
     if not node.spec.taints:
         return None
-    known = list(tolerated)
-    ends = []
+    rules = list(tolerated)
+    expiries = []
     for taint in node.spec.taints:
         if taint.effect != TAINT_EFFECT_NO_EXECUTE:
             continue
-        stays_s = [one.stay_s for one in known if one.covers(taint)]
+        stays_s = [toleration.stay_s for toleration in rules if toleration.covers(taint)]
         if None not in stays_s:
             longest_s = max((stay_s for stay_s in stays_s if stay_s is not None), default=0.0)
-            ends.append((taint.since_ms + round(longest_s * 1000), taint))
-    return min(ends, key=lambda end: end[0], default=None)
+            expiries.append((taint.since_ms + round(longest_s * 1000), taint))
+    return min(expiries, key=lambda expiry: expiry[0], default=None)
 
 
-def tainted(taints: Iterable[Taint], request: UpdateNodeRequest, now_ms: int) -> list[Taint]:
+def updated_taints(taints: Iterable[Taint], request: UpdateNodeRequest, now_ms: int) -> list[Taint]:
     """Return a node's taints after an update. An unchanged taint keeps its timestamp."""
     found = {
         (taint.key, taint.effect): taint
@@ -117,7 +118,7 @@ def tainted(taints: Iterable[Taint], request: UpdateNodeRequest, now_ms: int) ->
     return list(found.values())
 
 
-def shown(taint: Taint) -> str:
+def format_taint(taint: Taint) -> str:
     """Format a taint: "dedicated=db:no-schedule"."""
     value = f"={taint.value}" if taint.value else ""
     return f"{taint.key}{value}:{_NAMES.get(taint.effect, '?')}"

@@ -23,38 +23,38 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeAlias
 
-from swarmpy.core.scheduler.affinity import SkewRule, Term
+from swarmpy.core.scheduler.affinity import AffinityTerm, SkewRule
 from swarmpy.core.scheduler.constraint import find_value
-from swarmpy.core.scheduler.node_info import Load, NodeTally
+from swarmpy.core.scheduler.node_info import NodeInfo, TaskFootprint
 from swarmpy.pb.objects_pb2 import Service
 
 Counts: TypeAlias = dict[str, int]
 """Service id -> number of tasks. Zero counts are omitted."""
 
 
-class Domains:
+class TopologyIndex:
     """Task counts per topology domain, indexed lazily for each key."""
 
-    def __init__(self, nodes: Iterable[NodeTally], services: Mapping[str, Service]) -> None:
+    def __init__(self, nodes: Iterable[NodeInfo], services: Mapping[str, Service]) -> None:
         self._nodes = list(nodes)
         self._services = services
         self._by_key: dict[str, dict[str, Counts]] = {}
         self._local: set[str] = set()
-        self._selected: dict[Term, frozenset[str]] = {}
-        self._repellers: dict[Term, dict[str, set[str]]] = {}
-        for on in self._nodes:
-            for term, owners in on.anti_affinities.items():
-                self._repel(term, on, owners)
+        self._selected: dict[AffinityTerm, frozenset[str]] = {}
+        self._anti_affinities: dict[AffinityTerm, dict[str, set[str]]] = {}
+        for info in self._nodes:
+            for term, owners in info.anti_affinities.items():
+                self._add_anti_affinity(term, info, owners)
 
-    def add(self, on: NodeTally, load: Load) -> None:
+    def add(self, info: NodeInfo, footprint: TaskFootprint) -> None:
         """Count a task that was just assigned to a node."""
         for key, counts_by_value in self._by_key.items():
-            value = find_value(key, on.node)
+            value = find_value(key, info.node)
             if value is not None:
                 counts = counts_by_value[value]
-                counts[load.service_id] = counts.get(load.service_id, 0) + 1
-        for term in load.repels:
-            self._repel(term, on, {load.service_name})
+                counts[footprint.service_id] = counts.get(footprint.service_id, 0) + 1
+        for term in footprint.anti_affinities:
+            self._add_anti_affinity(term, info, {footprint.service_name})
 
     def of(self, key: str) -> Mapping[str, Counts]:
         """Return the task counts by service for each value of the key."""
@@ -66,7 +66,7 @@ class Domains:
         self.of(key)
         return key in self._local
 
-    def selected(self, term: Term) -> frozenset[str]:
+    def selected(self, term: AffinityTerm) -> frozenset[str]:
         """Return the ids of the services that a term selects."""
         if term not in self._selected:
             self._selected[term] = frozenset(
@@ -81,135 +81,135 @@ class Domains:
         service = self._services.get(service_id)
         return frozenset() if service is None else frozenset({service.spec.name})
 
-    def has(self, term: Term, on: NodeTally) -> bool:
+    def has_match(self, term: AffinityTerm, info: NodeInfo) -> bool:
         """Return whether a task that the term selects runs in this node's domain."""
-        value = find_value(term.key, on.node)
+        value = find_value(term.key, info.node)
         counts = None if value is None else self.of(term.key).get(value)
         return bool(counts) and not self.selected(term).isdisjoint(counts or ())
 
-    def has_anywhere(self, term: Term) -> bool:
+    def has_match_anywhere(self, term: AffinityTerm) -> bool:
         """Return whether a task that the term selects runs on any node that has the term's key."""
         selected = self.selected(term)
         return any(not selected.isdisjoint(counts) for counts in self.of(term.key).values())
 
-    def repellers(self, service_id: str) -> list[Term]:
+    def anti_affinities_against(self, service_id: str) -> list[AffinityTerm]:
         """Return the required anti-affinity terms of assigned tasks that select this service."""
         service = self._services.get(service_id)
         if service is None:
             return []
-        return [term for term in self._repellers if term.selects(service)]
+        return [term for term in self._anti_affinities if term.selects(service)]
 
-    def repelling(self, term: Term, on: NodeTally) -> set[str]:
+    def anti_affinity_owners(self, term: AffinityTerm, info: NodeInfo) -> set[str]:
         """Return the names of the services that have this anti-affinity in the node's domain."""
-        value = find_value(term.key, on.node)
-        return set() if value is None else self._repellers.get(term, {}).get(value, set())
+        value = find_value(term.key, info.node)
+        return set() if value is None else self._anti_affinities.get(term, {}).get(value, set())
 
     def _index(self, key: str) -> dict[str, Counts]:
         index: dict[str, Counts] = {}
         nodes_count = 0
-        for on in self._nodes:
-            value = find_value(key, on.node)
+        for info in self._nodes:
+            value = find_value(key, info.node)
             if value is None:
                 continue
             nodes_count += 1
             counts = index.setdefault(value, {})
-            for service_id, count in on.by_service.items():
+            for service_id, count in info.by_service.items():
                 counts[service_id] = counts.get(service_id, 0) + count
         if len(index) == nodes_count:
             self._local.add(key)
         self._by_key[key] = index
         return index
 
-    def _repel(self, term: Term, on: NodeTally, owners: Iterable[str]) -> None:
-        value = find_value(term.key, on.node)
+    def _add_anti_affinity(self, term: AffinityTerm, info: NodeInfo, owners: Iterable[str]) -> None:
+        value = find_value(term.key, info.node)
         if value is not None:
-            self._repellers.setdefault(term, {}).setdefault(value, set()).update(owners)
+            self._anti_affinities.setdefault(term, {}).setdefault(value, set()).update(owners)
 
 
 NEVER = sys.maxsize
-LAST = 1 << 20
+RANK_LAST = 1 << 20
 """Higher than any task count, so that nodes without a value for the key rank last."""
 
 
-class Neighbours:
+class GroupTopology:
     """The topology as one group sees it, updated while the group's tasks are placed."""
 
     def __init__(
         self,
         service_id: str,
-        terms: Sequence[Term],
+        terms: Sequence[AffinityTerm],
         rules: Sequence[SkewRule],
-        suited: Iterable[NodeTally],
-        domains: Domains,
+        feasible: Iterable[NodeInfo],
+        domains: TopologyIndex,
     ) -> None:
         """Skews are computed over the domains of the feasible nodes only."""
         self._domains = domains
         self._own = {term for term in terms if service_id in domains.selected(term)}
-        self._first = {
+        self._unseeded = {
             term
             for term in self._own
-            if not term.weight and not term.is_anti and not domains.has_anywhere(term)
+            if not term.weight and not term.is_anti and not domains.has_match_anywhere(term)
         }
         """Required affinities to the group's own service that no task satisfies yet."""
-        self.is_quiet = not terms and not rules
+        self.is_unconstrained = not terms and not rules
         """Whether the group has no terms or rules, so a placement affects only the chosen node."""
         self._name = domains.name(service_id)
-        self.repellers = domains.repellers(service_id)
-        nodes = list(suited) if rules else []
+        self.anti_affinities = domains.anti_affinities_against(service_id)
+        nodes = list(feasible) if rules else []
         self.skews = [Skew(rule, service_id, nodes, domains) for rule in rules]
         preferred = [term for term in terms if term.weight]
         shared = {term for term in preferred if term in self._own and not self.is_local(term.key)}
-        self.of_node = [term for term in preferred if term not in shared]
+        self.node_preferences = [term for term in preferred if term not in shared]
         """Preferences that can be scored for each node independently."""
-        self.of_value = [term for term in preferred if term in shared]
+        self.domain_preferences = [term for term in preferred if term in shared]
         """Preferences whose score a placement changes for a whole domain."""
         self.keys = sorted(
-            {term.key for term in self.of_value}
+            {term.key for term in self.domain_preferences}
             | {skew.key for skew in self.skews if not skew.is_local}
         )
         """Nodes with the same values of these keys change their score together."""
 
-    def add(self, on: NodeTally, load: Load) -> None:
+    def add(self, info: NodeInfo, footprint: TaskFootprint) -> None:
         """Count a task of the group that was just assigned to a node."""
-        self._domains.add(on, load)
-        if self._first:
-            self._first = {term for term in self._first if not self.has(term, on)}
+        self._domains.add(info, footprint)
+        if self._unseeded:
+            self._unseeded = {term for term in self._unseeded if not self.has_match(term, info)}
         for skew in self.skews:
-            skew.add(on)
+            skew.add(info)
 
     def is_local(self, key: str) -> bool:
         return self._domains.is_local(key)
 
-    def has(self, term: Term, on: NodeTally) -> bool:
+    def has_match(self, term: AffinityTerm, info: NodeInfo) -> bool:
         """Return whether a task that the term selects runs in this node's domain."""
-        return self._domains.has(term, on)
+        return self._domains.has_match(term, info)
 
-    def may_run(self, term: Term, on: NodeTally) -> bool:
+    def satisfies_affinity(self, term: AffinityTerm, info: NodeInfo) -> bool:
         """Return whether this node satisfies a required affinity."""
-        if term in self._first:
-            return find_value(term.key, on.node) is not None
-        return self.has(term, on)
+        if term in self._unseeded:
+            return find_value(term.key, info.node) is not None
+        return self.has_match(term, info)
 
-    def repelling(self, on: NodeTally) -> dict[Term, set[str]]:
+    def excluding_terms(self, info: NodeInfo) -> dict[AffinityTerm, set[str]]:
         """Return the anti-affinity terms that exclude the group from this node, with
         their owners.
         """
-        found = {term: self._others(term, on) for term in self.repellers}
+        found = {term: self._others(term, info) for term in self.anti_affinities}
         return {term: owners for term, owners in found.items() if owners}
 
-    def repels(self, on: NodeTally) -> bool:
-        return any(self._others(term, on) for term in self.repellers)
+    def is_excluded(self, info: NodeInfo) -> bool:
+        return any(self._others(term, info) for term in self.anti_affinities)
 
-    def _others(self, term: Term, on: NodeTally) -> set[str]:
+    def _others(self, term: AffinityTerm, info: NodeInfo) -> set[str]:
         """Exclude the service itself: the terms of its older versions no longer apply."""
-        return self._domains.repelling(term, on) - self._name
+        return self._domains.anti_affinity_owners(term, info) - self._name
 
 
 class Skew:
     """A service's task count in each domain of a key, and the minimum of those counts."""
 
     def __init__(
-        self, rule: SkewRule, service_id: str, suited: Iterable[NodeTally], domains: Domains
+        self, rule: SkewRule, service_id: str, feasible: Iterable[NodeInfo], domains: TopologyIndex
     ) -> None:
         self.rule = rule
         self.key = rule.key
@@ -217,41 +217,41 @@ class Skew:
         self.counts = {
             value: counts.get(service_id, 0) for value, counts in domains.of(rule.key).items()
         }
-        values = {find_value(rule.key, on.node) for on in suited}
+        values = {find_value(rule.key, info.node) for info in feasible}
         self._eligible = {value for value in values if value is not None}
-        self._having = Counter(self.counts[value] for value in self._eligible)
-        self.least = min(self._having, default=0)
+        self._histogram = Counter(self.counts[value] for value in self._eligible)
+        self.minimum = min(self._histogram, default=0)
         """The minimum over domains with a feasible node. Other domains cannot be balanced."""
 
-    def add(self, on: NodeTally) -> None:
-        value = find_value(self.key, on.node)
+    def add(self, info: NodeInfo) -> None:
+        value = find_value(self.key, info.node)
         if value is None:
             return
         count = self.counts[value]
         self.counts[value] = count + 1
         if value in self._eligible:
-            self._having[count] -= 1
-            self._having[count + 1] += 1
+            self._histogram[count] -= 1
+            self._histogram[count + 1] += 1
             # If no domain has the minimum any more, the new minimum is exactly one higher.
-            self.least += self._having[self.least] == 0
+            self.minimum += self._histogram[self.minimum] == 0
 
-    def needs(self, on: NodeTally) -> int:
+    def required_minimum(self, info: NodeInfo) -> int:
         """Return the minimum count at which this node may receive another task."""
-        value = find_value(self.key, on.node)
-        return NEVER if value is None else self.counts[value] + 1 - self.rule.most
+        value = find_value(self.key, info.node)
+        return NEVER if value is None else self.counts[value] + 1 - self.rule.max_skew
 
-    def allows(self, on: NodeTally) -> bool:
-        return self.needs(on) <= self.least
+    def allows(self, info: NodeInfo) -> bool:
+        return self.required_minimum(info) <= self.minimum
 
-    def excess(self, on: NodeTally) -> int:
+    def excess(self, info: NodeInfo) -> int:
         """Return by how much another task on this node would exceed the maximum skew."""
-        needs = self.needs(on)
-        return LAST if needs == NEVER else max(0, needs - self.least)
+        required = self.required_minimum(info)
+        return RANK_LAST if required == NEVER else max(0, required - self.minimum)
 
-    def rounds(self, on: NodeTally) -> int:
+    def rounds(self, info: NodeInfo) -> int:
         """Return how many multiples of the maximum skew this node has, for single-node domains.
 
         Unlike `excess`, this does not change for other nodes when one node receives a task.
         """
-        value = find_value(self.key, on.node)
-        return LAST if value is None else self.counts[value] // self.rule.most
+        value = find_value(self.key, info.node)
+        return RANK_LAST if value is None else self.counts[value] // self.rule.max_skew

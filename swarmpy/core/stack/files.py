@@ -29,17 +29,17 @@ class FilePlan(Generic[R]):
     create: tuple[R, ...]
     actions: dict[str, str]
     """Name in the manifest -> "created", "updated" or "unchanged"."""
-    unwanted: tuple[R, ...]
+    obsolete: tuple[R, ...]
     """Versions that the manifest no longer uses. Some may still be referenced."""
 
 
 def plan_files(
-    row_type: type[R],
-    wanted: Iterable[ConfigSpec | SecretSpec],
-    present: Sequence[R],
+    file_type: type[R],
+    desired: Iterable[ConfigSpec | SecretSpec],
+    existing: Sequence[R],
     stack_id: str,
     new_id: Callable[[], str],
-    leaves: Callable[[str], bool],
+    should_prune: Callable[[str], bool],
 ) -> FilePlan[R]:
     """Return the versions to create and those that the manifest no longer uses.
 
@@ -48,40 +48,40 @@ def plan_files(
     Raises:
         AlreadyExists: an object outside the stack has one of the names.
     """
-    names = {row.spec.name for row in present}
+    names = {file.spec.name for file in existing}
     foreign: set[str] = set()
     revisions: dict[str, list[R]] = {}
-    for row in present:
-        if row.stack_id == stack_id:
-            revisions.setdefault(family_of(row), []).append(row)
+    for file in existing:
+        if file.stack_id == stack_id:
+            revisions.setdefault(family_of(file), []).append(file)
         else:
-            foreign.update((row.spec.name, family_of(row)))
+            foreign.update((file.spec.name, family_of(file)))
     ids: dict[str, str] = {}
     create: list[R] = []
     actions: dict[str, str] = {}
-    for spec in wanted:
+    for spec in desired:
         name = spec.name
         if name in foreign:
-            raise _of_others(row_type.__name__.lower(), name)
+            raise _name_conflict(file_type.__name__.lower(), name)
         newest = newest_of(revisions[name]) if name in revisions else None
         if newest is not None and same_content(newest.spec, spec):
             ids[name], actions[name] = newest.id, "unchanged"
             continue
         ids[name], actions[name] = new_id(), "created" if newest is None else "updated"
         number = next_number(name, newest, names.__contains__)
-        create.append(new_version(row_type, ids[name], spec, number, stack_id))
-    meant = set(ids.values())
-    unwanted = [
-        row
-        for name, rows in revisions.items()
-        if name in ids or leaves(name)
-        for row in rows
-        if row.id not in meant
+        create.append(new_version(file_type, ids[name], spec, number, stack_id))
+    desired_ids = set(ids.values())
+    obsolete = [
+        file
+        for name, versions in revisions.items()
+        if name in ids or should_prune(name)
+        for file in versions
+        if file.id not in desired_ids
     ]
-    return FilePlan(ids, tuple(create), actions, tuple(unwanted))
+    return FilePlan(ids, tuple(create), actions, tuple(obsolete))
 
 
-def _of_others(kind: str, name: str) -> AlreadyExists:
+def _name_conflict(kind: str, name: str) -> AlreadyExists:
     return AlreadyExists(
         f"{kind} {name!r} already exists outside this stack",
         remedy=f"rename it in the stack, or remove it: swarmpy {kind} rm {name}",

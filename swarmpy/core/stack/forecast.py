@@ -10,17 +10,17 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count, islice
 
-from swarmpy.core.allocator.volume_affinity import Homes
+from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import mode_of, size_of, wanted_slots
-from swarmpy.core.model.slots import SlotKey, key_of
-from swarmpy.core.model.task import keeps_slot
-from swarmpy.core.model.volumes import Find, Home, uses
-from swarmpy.core.orchestrator.eviction import takes_tasks
+from swarmpy.core.model.service import desired_replicas, desired_slots, mode_of
+from swarmpy.core.model.slots import SlotKey, slot_key
+from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.model.volumes import VolumeAffinity, VolumeLookup, volume_uses
+from swarmpy.core.orchestrator.eviction import is_eligible_node
 from swarmpy.core.orchestrator.task_factory import is_current, new_task
-from swarmpy.core.scheduler.context import Around
-from swarmpy.core.scheduler.node_info import NodeTally, tally
+from swarmpy.core.scheduler.context import SchedulingContext
+from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
 from swarmpy.pb.control_pb2 import TaskForecast
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
@@ -28,43 +28,46 @@ from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
 
 @dataclass(frozen=True, slots=True)
-class Swarm:
+class ClusterSnapshot:
     """The cluster state that a forecast starts from."""
 
     nodes: Sequence[Node]
     tasks: Sequence[Task]
-    around: Around
+    context: SchedulingContext
     now_ms: int
-    find_volume: Find = lambda _name: None
+    find_volume: VolumeLookup = lambda _name: None
     """Looks up a volume as it will be after the change."""
 
 
-def forecast(services: Iterable[Service], swarm: Swarm) -> list[TaskForecast]:
+def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[TaskForecast]:
     """Return a forecast for each of these new, updated or removed services whose tasks change."""
     own: dict[str, list[Task]] = {}
-    for task in swarm.tasks:
-        if keeps_slot(task):
+    for task in cluster.tasks:
+        if occupies_slot(task):
             own.setdefault(task.service_id, []).append(task)
-    changes = [_Change.of(row, own.get(row.id, []), swarm) for row in services]
-    changes = [one for one in changes if one.made or one.ended]
-    gone = {task.id for one in changes for task in one.ended}
-    staying = [task for task in swarm.tasks if task.id not in gone]
-    tallies = tally(swarm.nodes, staying, swarm.now_ms)
-    names = {node.id: node.description.hostname or node.id for node in swarm.nodes}
-    given: dict[str, str] = {}
+    changes = [_Change.of(service, own.get(service.id, []), cluster) for service in services]
+    changes = [change for change in changes if change.created or change.stopped]
+    gone = {task.id for change in changes for task in change.stopped}
+    staying = [task for task in cluster.tasks if task.id not in gone]
+    node_infos = build_node_infos(cluster.nodes, staying, cluster.now_ms)
+    names = {node.id: node.description.hostname or node.id for node in cluster.nodes}
+    assigned: dict[str, str] = {}
     reasons: dict[str, str] = {}
-    made = [task for one in changes for task in one.made]
-    for placed in _placed(made, staying, tallies, swarm):
+    created = [task for change in changes for task in change.created]
+    for placed in _placements(created, staying, node_infos, cluster):
         match placed:
             case AssignTask(task_id, node_id):
-                given[task_id] = names[node_id]
+                assigned[task_id] = names[node_id]
             case SetPendingReason(task_id, reason):
                 reasons[task_id] = reason
-    return [one.told(given, reasons) for one in changes]
+    return [change.to_forecast(assigned, reasons) for change in changes]
 
 
-def _placed(
-    made: Iterable[Task], staying: Sequence[Task], tallies: Mapping[str, NodeTally], swarm: Swarm
+def _placements(
+    created: Iterable[Task],
+    staying: Sequence[Task],
+    node_infos: Mapping[str, NodeInfo],
+    cluster: ClusterSnapshot,
 ) -> Iterator[Placement]:
     """Yield the placements of the new tasks.
 
@@ -74,34 +77,38 @@ def _placed(
     pinned: dict[str, Volume] = {}
 
     def find(name: str) -> Volume | None:
-        return pinned.get(name) or swarm.find_volume(name)
+        return pinned.get(name) or cluster.find_volume(name)
 
-    waiting = {task.id: task for task in made}
-    found: dict[str, Home] = {}
+    waiting = {task.id: task for task in created}
+    found: dict[str, VolumeAffinity] = {}
     while waiting:
-        homes = Homes(staying, find)
-        found = {task_id: homes.of(task) for task_id, task in waiting.items()}
-        ready = {task_id: waiting[task_id] for task_id, home in found.items() if not home.conflict}
+        resolver = VolumeAffinityResolver(staying, find)
+        found = {task_id: resolver.resolve(task) for task_id, task in waiting.items()}
+        ready = {
+            task_id: waiting[task_id]
+            for task_id, affinity in found.items()
+            if not affinity.conflict
+        }
         for task_id, task in ready.items():
-            found[task_id].ask_in(task)
+            found[task_id].apply_to(task)
             del waiting[task_id]
         before = len(pinned)
-        for placed in place(ready.values(), tallies, swarm.around):
+        for placed in place(ready.values(), node_infos, cluster.context):
             yield placed
             if isinstance(placed, AssignTask):
-                for use in uses(ready[placed.task_id], find):
-                    if use.waits_for_a_node:
-                        pinned[use.name] = _on(use.declared, placed.node_id)
+                for use in volume_uses(ready[placed.task_id], find):
+                    if use.is_unbound_pinned:
+                        pinned[use.name] = _bound_to(use.declared, placed.node_id)
         if len(pinned) == before:
             break
     for task_id in waiting:
         yield SetPendingReason(task_id, found[task_id].conflict)
 
 
-def _on(volume: Volume, node_id: str) -> Volume:
-    there = Volume(node_ids=[node_id])
-    there.MergeFrom(volume)
-    return there
+def _bound_to(volume: Volume, node_id: str) -> Volume:
+    bound = Volume(node_ids=[node_id])
+    bound.MergeFrom(volume)
+    return bound
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,51 +116,53 @@ class _Change:
     """The tasks of one service that stop, and those that are created."""
 
     service: str
-    ended: Sequence[Task]
-    made: Sequence[Task]
+    stopped: Sequence[Task]
+    created: Sequence[Task]
 
     @classmethod
-    def of(cls, row: Service, present: Sequence[Task], swarm: Swarm) -> _Change:
-        name = row.spec.name
-        if row.removing:
-            return cls(name, present, ())
-        slots = set(_slots(row, present, swarm.nodes))
-        right = {key_of(task) for task in present if is_current(row, task)} & slots
-        waiting = {(0, node.id) for node in swarm.nodes if is_down(node)}
-        ended = [task for task in present if key_of(task) not in right | waiting]
-        return cls(name, ended, [_made(row, slot) for slot in sorted(slots - right)])
+    def of(cls, service: Service, existing: Sequence[Task], cluster: ClusterSnapshot) -> _Change:
+        name = service.spec.name
+        if service.removing:
+            return cls(name, existing, ())
+        slots = set(_slots(service, existing, cluster.nodes))
+        up_to_date = {slot_key(task) for task in existing if is_current(service, task)} & slots
+        waiting = {(0, node.id) for node in cluster.nodes if is_down(node)}
+        stopped = [task for task in existing if slot_key(task) not in up_to_date | waiting]
+        return cls(
+            name, stopped, [_pending_task(service, slot) for slot in sorted(slots - up_to_date)]
+        )
 
-    def told(self, given: Mapping[str, str], reasons: Mapping[str, str]) -> TaskForecast:
-        replaced = min(len(self.ended), len(self.made))
+    def to_forecast(self, assigned: Mapping[str, str], reasons: Mapping[str, str]) -> TaskForecast:
+        replaced = min(len(self.stopped), len(self.created))
         return TaskForecast(
             service=self.service,
-            started=len(self.made) - replaced,
+            started=len(self.created) - replaced,
             replaced=replaced,
-            stopped=len(self.ended) - replaced,
-            nodes=Counter(given[task.id] for task in self.made if task.id in given),
-            reason=next((reasons[task.id] for task in self.made if task.id in reasons), ""),
+            stopped=len(self.stopped) - replaced,
+            nodes=Counter(assigned[task.id] for task in self.created if task.id in assigned),
+            reason=next((reasons[task.id] for task in self.created if task.id in reasons), ""),
         )
 
 
-def _slots(service: Service, present: Iterable[Task], nodes: Iterable[Node]) -> Iterable[SlotKey]:
+def _slots(service: Service, existing: Iterable[Task], nodes: Iterable[Node]) -> Iterable[SlotKey]:
     """Return the slots that a service will fill. A replicated service keeps its existing ones."""
     match mode_of(service):
         case "global" | "global_job":
-            return [(0, node.id) for node in nodes if takes_tasks(service.spec.task, node)]
+            return [(0, node.id) for node in nodes if is_eligible_node(service.spec.task, node)]
         case "stateful":
-            return [(slot, "") for slot in wanted_slots(service)]
+            return [(slot, "") for slot in desired_slots(service)]
         case "replicated_job":
             job = service.spec.replicated_job
             size = min(job.completions, job.parallelism or job.completions)
             return [(slot, "") for slot in range(1, size + 1)]
         case _:
-            size = size_of(service) or 0
-            held = sorted({key_of(task) for task in present})[:size]
+            size = desired_replicas(service) or 0
+            held = sorted({slot_key(task) for task in existing})[:size]
             free = ((slot, "") for slot in count(1) if (slot, "") not in held)
             return [*held, *islice(free, size - len(held))]
 
 
-def _made(service: Service, key: SlotKey) -> Task:
+def _pending_task(service: Service, key: SlotKey) -> Task:
     """Return the task that the orchestrator would create, in the PENDING state."""
     slot, node_id = key
     task = new_task(service, slot=slot, node_id=node_id)

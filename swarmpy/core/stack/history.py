@@ -24,24 +24,24 @@ REVISIONS_KEPT = 10
 """Per stack. Each one retains a spec and the versions of its files."""
 
 
-def remember(
+def new_stack_revision(
     spec: StackSpec, config_ids: Mapping[str, str], secret_ids: Mapping[str, str]
 ) -> StackRevision:
     """Return the revision for a spec. The mappings give the id of each file by name."""
     revision = StackRevision(spec=spec)
     kept = revision.spec
-    for files, ids, rows in (
+    for files, ids, stored_ids in (
         (kept.configs, config_ids, revision.config_ids),
         (kept.secrets, secret_ids, revision.secret_ids),
     ):
-        for one in files:
-            one.ClearField("data")
-            one.ClearField("entries")
-            rows.append(ids[one.name])
+        for file_spec in files:
+            file_spec.ClearField("data")
+            file_spec.ClearField("entries")
+            stored_ids.append(ids[file_spec.name])
     return revision
 
 
-def recall(
+def restore_stack_spec(
     revision: StackRevision,
     config: Callable[[str], Config | None],
     secret: Callable[[str], Secret | None],
@@ -53,25 +53,25 @@ def recall(
     """
     spec = StackSpec()
     spec.CopyFrom(revision.spec)
-    _fill(spec.configs, revision.config_ids, config)
-    _fill(spec.secrets, revision.secret_ids, secret)
+    _restore_contents(spec.configs, revision.config_ids, config)
+    _restore_contents(spec.secrets, revision.secret_ids, secret)
     return spec
 
 
-def _fill(
+def _restore_contents(
     files: Iterable[ConfigSpec | SecretSpec],
     ids: Iterable[str],
     find: Callable[[str], Config | Secret | None],
 ) -> None:
-    for one, row_id in zip(files, ids, strict=True):
-        row = find(row_id)
-        if row is None:
+    for file_spec, file_id in zip(files, ids, strict=True):
+        stored = find(file_id)
+        if stored is None:
             raise NotFound(
-                f"the version of {one.name} that this revision used has been removed",
+                f"the version of {file_spec.name} that this revision used has been removed",
                 remedy="deploy that revision's manifest instead",
             )
-        one.data = row.spec.data
-        one.entries.update(row.spec.entries)
+        file_spec.data = stored.spec.data
+        file_spec.entries.update(stored.spec.entries)
 
 
 def has_same_manifest(a: StackRevision, b: StackRevision) -> bool:
@@ -83,21 +83,25 @@ def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
     """Return the newest good revision that differs from the current one. `revisions` are a
     stack's, the oldest first.
     """
-    for row in reversed(revisions[:-1]):
+    for revision in reversed(revisions[:-1]):
         current = revisions[-1]
-        is_same = has_same_manifest(row, current) and row.image_digests == current.image_digests
-        if _is_good(row) and not is_same:
-            return row
+        is_same = (
+            has_same_manifest(revision, current) and revision.image_digests == current.image_digests
+        )
+        if _is_good(revision) and not is_same:
+            return revision
     return None
 
 
 def expired(revisions: Sequence[StackRevision]) -> list[StackRevision]:
     """Return the revisions to delete: the old ones, except those that a rollback may need."""
     needed = [rollback_target(revisions), next(filter(_is_good, reversed(revisions)), None)]
-    kept = {row.number for row in needed if row is not None}
+    kept = {revision.number for revision in needed if revision is not None}
     newest = revisions[-1].number
     return [
-        row for row in revisions if row.number <= newest - REVISIONS_KEPT and row.number not in kept
+        revision
+        for revision in revisions
+        if revision.number <= newest - REVISIONS_KEPT and revision.number not in kept
     ]
 
 
@@ -106,20 +110,22 @@ def _is_good(revision: StackRevision) -> bool:
     return revision.outcome in {REVISION_OUTCOME_SUCCEEDED, REVISION_OUTCOME_UNKNOWN}
 
 
-def index_of(services: Iterable[Service], cron_jobs: Iterable[CronJob], revision: int) -> int:
+def stack_fingerprint(
+    services: Iterable[Service], cron_jobs: Iterable[CronJob], revision: int
+) -> int:
     """Return a fingerprint that changes when the stack's services, cron jobs or revision change.
 
     The replica count of an autoscaled service does not affect it.
     """
-    seen = hashlib.sha256(str(revision).encode())
-    for service in sorted(services, key=lambda row: row.spec.name):
+    digest = hashlib.sha256(str(revision).encode())
+    for service in sorted(services, key=lambda obj: obj.spec.name):
         spec = ServiceSpec()
         spec.CopyFrom(service.spec)
         if spec.HasField("autoscale"):
             spec.ClearField("replicated")
             if spec.HasField("stateful"):
                 spec.stateful.ClearField("replicas")
-        seen.update(spec.SerializeToString(deterministic=True))
-    for cron_job in sorted(cron_jobs, key=lambda row: row.spec.name):
-        seen.update(cron_job.spec.SerializeToString(deterministic=True))
-    return int.from_bytes(seen.digest()[:4]) or 1
+        digest.update(spec.SerializeToString(deterministic=True))
+    for cron_job in sorted(cron_jobs, key=lambda obj: obj.spec.name):
+        digest.update(cron_job.spec.SerializeToString(deterministic=True))
+    return int.from_bytes(digest.digest()[:4]) or 1

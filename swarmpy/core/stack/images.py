@@ -23,7 +23,7 @@ def with_digests(
     """
     if not resolved:
         return planned
-    by_name = {row.spec.name: row for row in services}
+    by_name = {service.spec.name: service for service in services}
     updates = dict(planned.update_services)
     changes = []
     for planned_change in planned.changes:
@@ -32,10 +32,12 @@ def with_digests(
         changes.append(change)
         if change.kind != "service" or change.action not in {"updated", "unchanged"}:
             continue
-        row = by_name[change.name]
-        spec = updates.get(row.id, row.spec)
-        for image, (old, new) in changed_digests(row, spec, resolved, tasks_of(row.id)).items():
-            updates[row.id] = spec
+        service = by_name[change.name]
+        spec = updates.get(service.id, service.spec)
+        for image, (old, new) in changed_digests(
+            service, spec, resolved, tasks_of(service.id)
+        ).items():
+            updates[service.id] = spec
             change.action = "updated"
             change.fields.append(FieldChange(field=f"digest[{image}]", before=old, after=new))
     return replace(planned, update_services=tuple(updates.items()), changes=tuple(changes))

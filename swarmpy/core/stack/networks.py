@@ -7,33 +7,33 @@ from dataclasses import dataclass
 
 from swarmpy.core.allocator.subnets import clashing_network, overlap_of
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.network.host_subnets import hidden_by
+from swarmpy.core.network.host_subnets import describe_overlaps
 from swarmpy.core.network.overlay import is_encrypted
 from swarmpy.errors import AlreadyExists, Clash, InUse
 from swarmpy.pb.objects_pb2 import CronJob, Network, Node, Service
 from swarmpy.pb.specs_pb2 import NetworkSpec
 
-FIXED = ("driver", "internal", "subnet", "mtu_bytes", "ipv6", "ipv6_subnet")
+IMMUTABLE_FIELDS = ("driver", "internal", "subnet", "mtu_bytes", "ipv6", "ipv6_subnet")
 """Fields that containers depend on, and that cannot change while the network exists."""
-FREE_ONE = "choose another subnet, or omit it to have one allocated"
+SUBNET_REMEDY = "choose another subnet, or omit it to have one allocated"
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkPlan:
     create: tuple[Network, ...]
     update: tuple[tuple[str, NetworkSpec], ...]
-    leaving: tuple[Network, ...]
+    remove: tuple[Network, ...]
     actions: dict[str, str]
     """Name -> "created", "updated" or "unchanged"."""
 
 
 def plan_networks(
-    wanted: Sequence[NetworkSpec],
-    present: Sequence[Network],
+    desired: Sequence[NetworkSpec],
+    existing: Sequence[Network],
     nodes: Sequence[Node],
     stack_id: str,
     new_id: Callable[[], str],
-    leaves: Callable[[str], bool],
+    should_prune: Callable[[str], bool],
 ) -> NetworkPlan:
     """Return the changes to a stack's networks.
 
@@ -43,50 +43,64 @@ def plan_networks(
         AlreadyExists: a network outside the stack has one of the names.
         Clash: an immutable field would change, or subnets overlap.
     """
-    by_name = {row.spec.name: row for row in present}
+    by_name = {network.spec.name: network for network in existing}
     create: list[Network] = []
     update: list[tuple[str, NetworkSpec]] = []
     actions: dict[str, str] = {}
-    for spec in wanted:
-        row = by_name.get(spec.name)
-        if row is None:
-            refuse_overlap(spec, (*present, *create), nodes)
+    for spec in desired:
+        network = by_name.get(spec.name)
+        if network is None:
+            reject_subnet_overlap(spec, (*existing, *create), nodes)
             create.append(Network(id=new_id(), stack_id=stack_id, spec=spec))
             actions[spec.name] = "created"
-        elif row.stack_id != stack_id:
+        elif network.stack_id != stack_id:
             raise AlreadyExists(
                 f"network {spec.name!r} already exists outside this stack",
                 remedy="rename it in the stack, or declare it external",
             )
-        elif row.spec == spec:
+        elif network.spec == spec:
             actions[spec.name] = "unchanged"
         else:
-            _refuse_change(row.spec, spec)
-            update.append((row.id, spec))
+            _reject_immutable_change(network.spec, spec)
+            update.append((network.id, spec))
             actions[spec.name] = "updated"
-    others = [row for row in present if row.stack_id == stack_id and row.spec.name not in actions]
-    leaving = [row for row in others if leaves(row.spec.name)]
-    return NetworkPlan(tuple(create), tuple(update), tuple(leaving), actions)
+    others = [
+        network
+        for network in existing
+        if network.stack_id == stack_id and network.spec.name not in actions
+    ]
+    removed = [network for network in others if should_prune(network.spec.name)]
+    return NetworkPlan(tuple(create), tuple(update), tuple(removed), actions)
 
 
-def refuse_overlap(spec: NetworkSpec, others: Iterable[Network], nodes: Iterable[Node]) -> None:
+def reject_subnet_overlap(
+    spec: NetworkSpec, others: Iterable[Network], nodes: Iterable[Node]
+) -> None:
     """Raise Clash if a new network's subnet overlaps with another network or a node's subnet."""
     other = clashing_network(spec, others)
     if other is not None and (both := overlap_of(spec, other)):
         raise Clash(
             f"network {spec.name!r} requests {both[0]}, which overlaps with "
             f"{both[1]} of network {other.spec.name!r}",
-            remedy=FREE_ONE,
+            remedy=SUBNET_REMEDY,
         )
     for subnet in filter(None, (spec.subnet, spec.ipv6_subnet)):
-        for hidden in hidden_by(subnet, nodes):
-            raise Clash(f"network {spec.name!r} requests {subnet}, but {hidden}", remedy=FREE_ONE)
+        for hidden in describe_overlaps(subnet, nodes):
+            raise Clash(
+                f"network {spec.name!r} requests {subnet}, but {hidden}", remedy=SUBNET_REMEDY
+            )
 
 
-def refuse_if_used(leaving: Iterable[Network], staying: Iterable[Service | CronJob]) -> None:
+def reject_removal_if_used(
+    removed: Iterable[Network], remaining: Iterable[Service | CronJob]
+) -> None:
     """Raise InUse if a remaining service or cron job uses a network that would be removed."""
-    names = {reference: row.spec.name for row in leaving for reference in (row.id, row.spec.name)}
-    for user in staying if names else ():
+    names = {
+        reference: network.spec.name
+        for network in removed
+        for reference in (network.id, network.spec.name)
+    }
+    for user in remaining if names else ():
         is_service = isinstance(user, Service)
         kind, noun = ("service", "service") if is_service else ("cron job", "cronjob")
         for attachment in task_spec(user).networks:
@@ -98,8 +112,8 @@ def refuse_if_used(leaving: Iterable[Network], staying: Iterable[Service | CronJ
                 )
 
 
-def _refuse_change(old: NetworkSpec, new: NetworkSpec) -> None:
-    changed = [field for field in FIXED if getattr(old, field) != getattr(new, field)]
+def _reject_immutable_change(old: NetworkSpec, new: NetworkSpec) -> None:
+    changed = [field for field in IMMUTABLE_FIELDS if getattr(old, field) != getattr(new, field)]
     if is_encrypted(old) != is_encrypted(new):
         changed.append("encrypted")
     if changed:

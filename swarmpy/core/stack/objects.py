@@ -22,8 +22,8 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import StackSpec
 
-Rule: TypeAlias = LoadBalancer | Route | NetworkPolicy | Account | Role | RoleBinding
-KINDS: Mapping[str, type[Rule]] = {
+StackObject: TypeAlias = LoadBalancer | Route | NetworkPolicy | Account | Role | RoleBinding
+KINDS: Mapping[str, type[StackObject]] = {
     "load_balancers": LoadBalancer,
     "routes": Route,
     "network_policies": NetworkPolicy,
@@ -43,23 +43,23 @@ NOUNS = {
 
 
 @dataclass(slots=True)
-class RulePlan:
+class ObjectPlan:
     """The writes to make, with the table of each."""
 
-    create: list[tuple[str, Rule]] = field(default_factory=list)
+    create: list[tuple[str, StackObject]] = field(default_factory=list)
     update: list[tuple[str, str, Any]] = field(default_factory=list)
     """Table, id and new spec."""
     delete: list[DeleteRow] = field(default_factory=list)
     changes: list[StackChange] = field(default_factory=list)
 
 
-def plan_rules(
+def plan_objects(
     spec: StackSpec,
-    present: Mapping[str, Sequence[Rule]],
+    existing: Mapping[str, Sequence[StackObject]],
     stack_id: str,
     new_id: Callable[[], str],
-    leaves: Callable[[str, str], bool],
-) -> RulePlan:
+    should_prune: Callable[[str, str], bool],
+) -> ObjectPlan:
     """Return the changes to these objects. The mapping holds all existing objects by table.
 
     An object that is missing from `spec` is only deleted if `should_prune` accepts its kind and
@@ -68,36 +68,38 @@ def plan_rules(
     Raises:
         AlreadyExists: an object outside the stack has one of the names.
     """
-    plan = RulePlan()
+    plan = ObjectPlan()
     for table, kind in KINDS.items():
-        by_name = {row.spec.name: row for row in present.get(table, ())}
-        for wanted in getattr(spec, table):
-            row = by_name.get(wanted.name)
-            if row is not None and row.stack_id != stack_id:
+        by_name = {obj.spec.name: obj for obj in existing.get(table, ())}
+        for desired in getattr(spec, table):
+            obj = by_name.get(desired.name)
+            if obj is not None and obj.stack_id != stack_id:
                 raise AlreadyExists(
-                    f"{NOUNS[table]} {wanted.name!r} already exists outside this stack",
+                    f"{NOUNS[table]} {desired.name!r} already exists outside this stack",
                     remedy="rename it in the stack",
                 )
-            if row is None:
-                plan.create.append((table, kind(id=new_id(), stack_id=stack_id, spec=wanted)))
-            elif row.spec != wanted:
-                plan.update.append((table, row.id, wanted))
-            plan.changes.append(_change(table, wanted.name, row, wanted))
-        named = {wanted.name for wanted in getattr(spec, table)}
-        for row in _others(by_name, named, stack_id):
-            if not leaves(NOUNS[table], row.spec.name):
+            if obj is None:
+                plan.create.append((table, kind(id=new_id(), stack_id=stack_id, spec=desired)))
+            elif obj.spec != desired:
+                plan.update.append((table, obj.id, desired))
+            plan.changes.append(_change(table, desired.name, obj, desired))
+        named = {desired.name for desired in getattr(spec, table)}
+        for obj in _not_in_manifest(by_name, named, stack_id):
+            if not should_prune(NOUNS[table], obj.spec.name):
                 continue
-            plan.delete.append(DeleteRow(table, row.id))
+            plan.delete.append(DeleteRow(table, obj.id))
             plan.changes.append(
-                StackChange(kind=NOUNS[table], name=row.spec.name, action="removed")
+                StackChange(kind=NOUNS[table], name=obj.spec.name, action="removed")
             )
     return plan
 
 
-def _others(by_name: Mapping[str, Rule], named: set[str], stack_id: str) -> Iterator[Rule]:
-    return (row for name, row in by_name.items() if row.stack_id == stack_id and name not in named)
+def _not_in_manifest(
+    by_name: Mapping[str, StackObject], named: set[str], stack_id: str
+) -> Iterator[StackObject]:
+    return (obj for name, obj in by_name.items() if obj.stack_id == stack_id and name not in named)
 
 
-def _change(table: str, name: str, row: Rule | None, wanted: Any) -> StackChange:
-    action = "created" if row is None else "unchanged" if row.spec == wanted else "updated"
+def _change(table: str, name: str, obj: StackObject | None, desired: Any) -> StackChange:
+    action = "created" if obj is None else "unchanged" if obj.spec == desired else "updated"
     return StackChange(kind=NOUNS[table], name=name, action=action)

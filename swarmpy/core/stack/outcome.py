@@ -16,15 +16,20 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from swarmpy.core.model.events import seconds, task_name, why_ended
+from swarmpy.core.model.events import format_ms_as_seconds, task_name, termination_reason
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.pod import crash_loop
-from swarmpy.core.model.service import is_held_back, is_job, recorded, size_of
-from swarmpy.core.model.slots import Slot, held_slots
+from swarmpy.core.model.pod import crash_loop_message
+from swarmpy.core.model.service import (
+    desired_replicas,
+    is_below_partition,
+    is_job,
+    recorded_job_status,
+)
+from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import has_completed, has_failed, is_ready, readiness_since_ms
-from swarmpy.core.orchestrator.restart import may_end
+from swarmpy.core.orchestrator.restart import may_complete
 from swarmpy.core.orchestrator.task_factory import is_current
-from swarmpy.core.update.update import SETTLED, deadline_ms
+from swarmpy.core.update.update import SETTLED_ROLLOUT_STATES, deadline_ms
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
@@ -60,7 +65,7 @@ PROBATION_MS = 60_000
 class Verdict:
     outcome: RevisionOutcome.ValueType
     message: str = ""
-    look_again_ms: int | None = None
+    requeue_at_ms: int | None = None
     """When the outcome may change through time alone."""
     has_crashes: bool = False
     """The cause is terminated tasks, and not a later change or an outage."""
@@ -87,7 +92,7 @@ def is_open(revision: StackRevision, now_ms: int) -> bool:
     return revision.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
 
 
-def judge(
+def evaluate_outcome(
     revision: StackRevision, state: StackState, now_ms: int, *, is_final: bool = False
 ) -> Verdict:
     """Return the outcome of an open revision now.
@@ -95,24 +100,24 @@ def judge(
     With `is_final` the next revision is replacing it, so there is no time left to wait.
     """
     verdicts = [
-        _Judge(service, revision, state, now_ms, is_final).verdict(version)
+        _ServiceEvaluator(service, revision, state, now_ms, is_final).verdict(version)
         if (service := state.services.get(name)) is not None and not service.removing
         else Verdict(REVISION_OUTCOME_SUPERSEDED, f"{name} was removed")
         for name, version in sorted(revision.spec_versions.items())
     ]
     if revision.outcome == REVISION_OUTCOME_SUCCEEDED:
-        verdicts = [one for one in verdicts if one.has_crashes]
+        verdicts = [verdict for verdict in verdicts if verdict.has_crashes]
     worst = _worst(verdicts)
     if revision.outcome == REVISION_OUTCOME_FAILED and worst != SUCCEEDED:
-        return Verdict(revision.outcome, revision.outcome_message, worst.look_again_ms)
+        return Verdict(revision.outcome, revision.outcome_message, worst.requeue_at_ms)
     if is_final and worst.outcome == REVISION_OUTCOME_IN_PROGRESS:
         return Verdict(REVISION_OUTCOME_SUPERSEDED, worst.message)
     if worst.outcome == REVISION_OUTCOME_IN_PROGRESS:
-        return Verdict(worst.outcome, look_again_ms=worst.look_again_ms)
+        return Verdict(worst.outcome, requeue_at_ms=worst.requeue_at_ms)
     return worst
 
 
-def infer(
+def infer_outcome(
     revision: StackRevision, services: Iterable[tuple[Service, Sequence[Revision]]]
 ) -> Verdict:
     """Return what the histories of its services show about a revision with no recorded outcome.
@@ -121,20 +126,20 @@ def infer(
     the same transaction created it, which gives both the same creation time.
     """
     for service, history in services:
-        name, reasons = service.spec.name, {row.number: row.reason for row in history}
-        for row in history:
-            if row.created_at_ms != revision.created_at_ms:
+        name, reasons = service.spec.name, {entry.number: entry.reason for entry in history}
+        for entry in history:
+            if entry.created_at_ms != revision.created_at_ms:
                 continue
-            following = reasons.get(row.number + 1, "")
+            following = reasons.get(entry.number + 1, "")
             if following.startswith("rolled back: "):
                 return Verdict(REVISION_OUTCOME_FAILED, f"{name} was {following}")
-            if row.number == service.revision and service.rollout.state == ROLLOUT_STATE_PAUSED:
+            if entry.number == service.revision and service.rollout.state == ROLLOUT_STATE_PAUSED:
                 return _paused(service)
     return Verdict(REVISION_OUTCOME_UNKNOWN)
 
 
 @dataclass(frozen=True, slots=True)
-class _Judge:
+class _ServiceEvaluator:
     """Evaluates one service of a revision."""
 
     service: Service
@@ -154,12 +159,12 @@ class _Judge:
             return self._job()
         if rollout.state == ROLLOUT_STATE_PAUSED:
             return _paused(service)
-        if rollout.state not in SETTLED:
+        if rollout.state not in SETTLED_ROLLOUT_STATES:
             return Verdict(REVISION_OUTCOME_IN_PROGRESS, f"{name} was still being updated")
         return self._tasks()
 
     def _job(self) -> Verdict:
-        job, name = recorded(self.service), self.service.spec.name
+        job, name = recorded_job_status(self.service), self.service.spec.name
         if job.state == JOB_STATE_FAILED:
             return Verdict(REVISION_OUTCOME_FAILED, f"job {name} failed: {job.message}")
         if job.state == JOB_STATE_COMPLETE:
@@ -169,22 +174,22 @@ class _Judge:
     def _tasks(self) -> Verdict:
         slots = [
             slot
-            for slot in held_slots(self.state.tasks[self.service.id]).values()
+            for slot in occupied_slots(self.state.tasks[self.service.id]).values()
             if not is_down(self.state.nodes.get(slot.node_id))
         ]
         verdicts = [self._slot(slot) for slot in slots]
-        wanted = size_of(self.service)
-        if len(slots) < (1 if wanted is None else wanted):
+        desired = desired_replicas(self.service)
+        if len(slots) < (1 if desired is None else desired):
             verdicts.append(self._waiting(self.service.allocation_error or "tasks are missing"))
         return _worst(verdicts)
 
     def _slot(self, slot: Slot) -> Verdict:
         service, task = self.service, slot.holders[-1]
-        failures = [one for one in slot.tasks if self._has_crashed(one)]
-        is_exempt = is_held_back(service, slot.number) or self._was_rolled_out()
+        failures = [other for other in slot.tasks if self._has_crashed(other)]
+        is_exempt = is_below_partition(service, slot.number) or self._was_rolled_out()
         if not is_current(service, task) and not is_exempt:
             return self._waiting(f"{task_name(task)} is not updated")
-        if has_completed(task) and may_end(service, task):
+        if has_completed(task) and may_complete(service, task):
             return SUCCEEDED
         return self._task(task, failures)
 
@@ -195,17 +200,17 @@ class _Judge:
             steady_at_ms = readiness_since_ms(task) + (RECOVERY_MS if failures else STEADY_MS)
             if self.is_final or steady_at_ms <= self.now_ms:
                 return SUCCEEDED
-        if looping := crash_loop(task.status.containers):
+        if looping := crash_loop_message(task.status.containers):
             return Verdict(REVISION_OUTCOME_FAILED, f"{task_name(task)}: {looping}", None, True)
-        is_given_up = task.desired_state == TASK_STATE_COMPLETE
-        if is_given_up or len(failures) >= FAILURES_ALLOWED:
+        is_abandoned = task.desired_state == TASK_STATE_COMPLETE
+        if is_abandoned or len(failures) >= FAILURES_ALLOWED:
             last = failures[-1] if failures else task
-            message = f"{task_name(last)} does not stay running: {why_ended(last)}"
+            message = f"{task_name(last)} does not stay running: {termination_reason(last)}"
             return Verdict(REVISION_OUTCOME_FAILED, message, steady_at_ms, bool(failures))
-        why = task.pending_reason or f"{task_name(task)} is not ready"
+        reason = task.pending_reason or f"{task_name(task)} is not ready"
         if steady_at_ms is not None:
-            return Verdict(REVISION_OUTCOME_IN_PROGRESS, why, steady_at_ms, bool(failures))
-        return self._waiting(why, has_crashes=bool(failures))
+            return Verdict(REVISION_OUTCOME_IN_PROGRESS, reason, steady_at_ms, bool(failures))
+        return self._waiting(reason, has_crashes=bool(failures))
 
     def _was_rolled_out(self) -> bool:
         """Return whether the update has completed. It skips paused nodes."""
@@ -217,18 +222,18 @@ class _Judge:
         """Return whether a task of this revision terminated although it should run."""
         if task.spec_version != self.service.spec_version:
             return False
-        ended = has_failed(task) or (has_completed(task) and not may_end(self.service, task))
+        ended = has_failed(task) or (has_completed(task) and not may_complete(self.service, task))
         return ended and task.updated_at_ms >= self.revision.created_at_ms
 
-    def _waiting(self, why: str, *, has_crashes: bool = False) -> Verdict:
+    def _waiting(self, reason: str, *, has_crashes: bool = False) -> Verdict:
         """Return "in progress" until the service's progress deadline, and "failed" after it."""
         name, limit_ms = self.service.spec.name, deadline_ms(self.service.spec.update)
         at_ms = max(self.revision.created_at_ms, self.service.rollout.completed_at_ms) + limit_ms
         if self.now_ms < at_ms or self.service.paused:
-            look_again_ms = None if self.service.paused else at_ms
-            message = f"{name} was not ready yet: {why}"
-            return Verdict(REVISION_OUTCOME_IN_PROGRESS, message, look_again_ms, has_crashes)
-        message = f"{name} did not become ready within {seconds(limit_ms)}: {why}"
+            requeue_at_ms = None if self.service.paused else at_ms
+            message = f"{name} was not ready yet: {reason}"
+            return Verdict(REVISION_OUTCOME_IN_PROGRESS, message, requeue_at_ms, has_crashes)
+        message = f"{name} did not become ready within {format_ms_as_seconds(limit_ms)}: {reason}"
         return Verdict(REVISION_OUTCOME_FAILED, message)
 
 
@@ -239,10 +244,10 @@ def _paused(service: Service) -> Verdict:
 
 def _worst(verdicts: Sequence[Verdict]) -> Verdict:
     """Return the worst of the verdicts, with the earliest time at which any of them may change."""
-    times = [one.look_again_ms for one in verdicts if one.look_again_ms is not None]
-    has_crashes = any(one.has_crashes for one in verdicts)
+    times = [verdict.requeue_at_ms for verdict in verdicts if verdict.requeue_at_ms is not None]
+    has_crashes = any(verdict.has_crashes for verdict in verdicts)
     for outcome in _WORST_FIRST:
-        for one in verdicts:
-            if one.outcome == outcome:
-                return Verdict(outcome, one.message, min(times, default=None), has_crashes)
+        for verdict in verdicts:
+            if verdict.outcome == outcome:
+                return Verdict(outcome, verdict.message, min(times, default=None), has_crashes)
     return SUCCEEDED

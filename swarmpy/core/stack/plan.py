@@ -14,18 +14,18 @@ from typing import Any, TypeAlias, TypeVar
 
 from swarmpy.core.model.actions import DeleteRow
 from swarmpy.core.model.file_versions import File, family_of
-from swarmpy.core.model.references import Names, files_of, networks_of, resolve_references
+from swarmpy.core.model.references import NameIndex, files_of, networks_of, resolve_references
 from swarmpy.core.stack.files import FilePlan, plan_files
-from swarmpy.core.stack.networks import plan_networks, refuse_if_used
-from swarmpy.core.stack.objects import Rule, RulePlan, plan_rules
+from swarmpy.core.stack.networks import plan_networks, reject_removal_if_used
+from swarmpy.core.stack.objects import ObjectPlan, StackObject, plan_objects
 from swarmpy.core.stack.services import (
     files_of_tasks,
     plan_cron_jobs,
     plan_services,
-    refuse_unknown_dependencies,
+    reject_unknown_dependencies,
 )
 from swarmpy.core.stack.spec_diff import differences
-from swarmpy.core.stack.volumes import plan_volumes, refuse_misused
+from swarmpy.core.stack.volumes import plan_volumes, reject_invalid_slot_mounts
 from swarmpy.pb.control_pb2 import FieldChange, StackChange
 from swarmpy.pb.objects_pb2 import (
     Config,
@@ -40,23 +40,23 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import CronJobSpec, NetworkSpec, ServiceSpec, StackSpec, VolumeSpec
 
-__all__ = ["Names", "Present", "StackPlan", "plan", "resolve_references"]
+__all__ = ["CurrentState", "NameIndex", "StackPlan", "plan", "resolve_references"]
 
 R = TypeVar("R", Network, Config, Secret)
 
 NO_FIELDS: Mapping[str, Sequence[FieldChange]] = {}
 
-Leaves: TypeAlias = Callable[[str, str], bool]
+PrunePredicate: TypeAlias = Callable[[str, str], bool]
 """Given the kind and name of a stack object that is not in the manifest, whether to remove it."""
 
 
-def all_leave(_kind: str, _name: str) -> bool:
+def prune_all(_kind: str, _name: str) -> bool:
     """Prune every object that is not in the manifest."""
     return True
 
 
 @dataclass(frozen=True, slots=True)
-class Present:
+class CurrentState:
     """The current cluster state, across all stacks.
 
     It must hold all services, cron jobs, networks and tasks. Of the configs and secrets it needs at
@@ -77,9 +77,9 @@ class Present:
     secrets: Sequence[Secret] = ()
     tasks: Iterable[Task] = ()
     revisions: Iterable[Revision] = ()
-    rules: Mapping[str, Sequence[Rule]] = field(default_factory=dict)
+    objects: Mapping[str, Sequence[StackObject]] = field(default_factory=dict)
     """All load balancers, routes, network policies and RBAC objects, by table."""
-    remembered: Collection[str] = ()
+    retained_file_ids: Collection[str] = ()
     """Ids of the configs and secrets that the stack's earlier revisions use."""
 
 
@@ -104,7 +104,7 @@ class StackPlan:
     config_ids: Mapping[str, str]
     """Name in the manifest -> id of the version that holds the contents."""
     secret_ids: Mapping[str, str]
-    rules: RulePlan
+    objects: ObjectPlan
     delete: tuple[DeleteRow, ...]
     """Networks, configs and secrets that nothing in the plan refers to."""
     changes: tuple[StackChange, ...]
@@ -116,9 +116,9 @@ class StackPlan:
 def plan(
     spec: StackSpec,
     stack_id: str,
-    present: Present,
+    current: CurrentState,
     new_id: Callable[[], str],
-    leaves: Leaves = all_leave,
+    should_prune: PrunePredicate = prune_all,
 ) -> StackPlan:
     """Return the writes that make the stack match its validated manifest.
 
@@ -129,43 +129,47 @@ def plan(
         Clash: an immutable field of a network would change.
         InvalidInput: a service's mode would change.
     """
-    goes = partial(partial, leaves)
-    configs = plan_files(Config, spec.configs, present.configs, stack_id, new_id, goes("config"))
-    secrets = plan_files(Secret, spec.secrets, present.secrets, stack_id, new_id, goes("secret"))
-    networks = plan_networks(
-        spec.networks, present.networks, present.nodes, stack_id, new_id, goes("network")
+    prune_kind = partial(partial, should_prune)
+    configs = plan_files(
+        Config, spec.configs, current.configs, stack_id, new_id, prune_kind("config")
     )
-    names = Names.of(
-        networks=(*_without(present.networks, networks.leaving), *networks.create),
-        configs=_without(present.configs, configs.unwanted),
-        secrets=_without(present.secrets, secrets.unwanted),
+    secrets = plan_files(
+        Secret, spec.secrets, current.secrets, stack_id, new_id, prune_kind("secret")
+    )
+    networks = plan_networks(
+        spec.networks, current.networks, current.nodes, stack_id, new_id, prune_kind("network")
+    )
+    names = NameIndex.of(
+        networks=(*_without(current.networks, networks.remove), *networks.create),
+        configs=_without(current.configs, configs.obsolete),
+        secrets=_without(current.secrets, secrets.obsolete),
     ).with_files(
         configs.ids,
         secrets.ids,
-        (*present.configs, *configs.create, *present.secrets, *secrets.create),
+        (*current.configs, *configs.create, *current.secrets, *secrets.create),
     )
-    volumes = plan_volumes(spec.volumes, present.volumes, present.stacks, stack_id, new_id)
-    asking = [(one.name, one) for one in spec.services]
-    asking += [(one.name, one.job) for one in spec.cron_jobs]
-    refuse_misused(asking, volumes.find)
+    volumes = plan_volumes(spec.volumes, current.volumes, current.stacks, stack_id, new_id)
+    workloads = [(item.name, item) for item in spec.services]
+    workloads += [(item.name, item.job) for item in spec.cron_jobs]
+    reject_invalid_slot_mounts(workloads, volumes.find)
     services = plan_services(
-        spec.services, present.services, stack_id, names, new_id, goes("service")
+        spec.services, current.services, stack_id, names, new_id, prune_kind("service")
     )
-    staying = {one.name for one in spec.services} | {row.spec.name for row in services.others}
-    refuse_unknown_dependencies(asking, staying)
+    remaining = {item.name for item in spec.services} | {obj.spec.name for obj in services.others}
+    reject_unknown_dependencies(workloads, remaining)
     cron_jobs = plan_cron_jobs(
-        spec.cron_jobs, present.cron_jobs, stack_id, names, new_id, goes("cron job")
+        spec.cron_jobs, current.cron_jobs, stack_id, names, new_id, prune_kind("cron job")
     )
-    others = (row for row in services.others if not row.cron_job_id)
-    refuse_if_used(networks.leaving, (*others, *cron_jobs.others))
-    rules = plan_rules(spec, present.rules, stack_id, new_id, leaves)
+    others = (obj for obj in services.others if not obj.cron_job_id)
+    reject_removal_if_used(networks.remove, (*others, *cron_jobs.others))
+    rules = plan_objects(spec, current.objects, stack_id, new_id, should_prune)
     specs = (*services.specs, *cron_jobs.jobs)
-    unused = _unused_networks(networks.leaving, specs)
-    unwanted: list[tuple[str, File]] = [
-        *(("configs", row) for row in configs.unwanted),
-        *(("secrets", row) for row in secrets.unwanted),
+    unused = _unused_networks(networks.remove, specs)
+    obsolete: list[tuple[str, File]] = [
+        *(("configs", obj) for obj in configs.obsolete),
+        *(("secrets", obj) for obj in secrets.obsolete),
     ]
-    deleted = _unused_files(unwanted, specs, services.leaving, present) if unwanted else ()
+    deleted = _unused_files(obsolete, specs, services.remove, current) if obsolete else ()
     updates = partial(_fields, names)
     return StackPlan(
         create_networks=networks.create,
@@ -176,55 +180,55 @@ def plan(
         create_secrets=secrets.create,
         create_services=services.create,
         update_services=services.update,
-        remove_services=tuple(row.id for row in services.leaving if not row.removing),
+        remove_services=tuple(obj.id for obj in services.remove if not obj.removing),
         create_cron_jobs=cron_jobs.create,
         update_cron_jobs=cron_jobs.update,
-        remove_cron_jobs=tuple(row.id for row in cron_jobs.leaving if not row.removing),
+        remove_cron_jobs=tuple(obj.id for obj in cron_jobs.remove if not obj.removing),
         config_ids=configs.ids,
         secret_ids=secrets.ids,
-        rules=rules,
-        delete=(*rules.delete, *(DeleteRow("networks", row.id) for row in unused), *deleted),
+        objects=rules,
+        delete=(*rules.delete, *(DeleteRow("networks", obj.id) for obj in unused), *deleted),
         changes=(
-            *_changes("network", networks.actions, updates(present.networks, networks.update)),
-            *_changes("network", {row.spec.name: "removed" for row in unused}),
-            *_changes("volume", volumes.actions, updates(present.volumes, volumes.update)),
-            *_changes("config", _file_actions(configs, {row.row_id for row in deleted})),
-            *_changes("secret", _file_actions(secrets, {row.row_id for row in deleted})),
-            *_changes("service", services.actions, updates(present.services, services.update)),
-            *_changes("cron job", cron_jobs.actions, updates(present.cron_jobs, cron_jobs.update)),
+            *_changes("network", networks.actions, updates(current.networks, networks.update)),
+            *_changes("network", {obj.spec.name: "removed" for obj in unused}),
+            *_changes("volume", volumes.actions, updates(current.volumes, volumes.update)),
+            *_changes("config", _file_actions(configs, {obj.row_id for obj in deleted})),
+            *_changes("secret", _file_actions(secrets, {obj.row_id for obj in deleted})),
+            *_changes("service", services.actions, updates(current.services, services.update)),
+            *_changes("cron job", cron_jobs.actions, updates(current.cron_jobs, cron_jobs.update)),
             *rules.changes,
         ),
     )
 
 
-def _without(rows: Sequence[R], others: Sequence[R]) -> list[R]:
-    gone = {row.id for row in others}
-    return [row for row in rows if row.id not in gone]
+def _without(objects: Sequence[R], others: Sequence[R]) -> list[R]:
+    gone = {obj.id for obj in others}
+    return [obj for obj in objects if obj.id not in gone]
 
 
 def _unused_networks(
-    leaving: Sequence[Network], specs: Iterable[ServiceSpec]
+    removed: Sequence[Network], specs: Iterable[ServiceSpec]
 ) -> tuple[Network, ...]:
-    used = networks_of(specs) if leaving else frozenset()
-    return tuple(row for row in leaving if used.isdisjoint((row.id, row.spec.name)))
+    used = networks_of(specs) if removed else frozenset()
+    return tuple(obj for obj in removed if used.isdisjoint((obj.id, obj.spec.name)))
 
 
 def _unused_files(
-    unwanted: Iterable[tuple[str, File]],
+    obsolete: Iterable[tuple[str, File]],
     specs: Iterable[ServiceSpec],
-    leaving: Iterable[Service],
-    present: Present,
+    removed: Iterable[Service],
+    current: CurrentState,
 ) -> tuple[DeleteRow, ...]:
     """Return deletions for the obsolete files that no spec, revision or live task still uses."""
-    gone = {row.id for row in leaving}
-    past = [row.spec for row in present.revisions if row.service_id not in gone]
+    gone = {obj.id for obj in removed}
+    past = [obj.spec for obj in current.revisions if obj.service_id not in gone]
     used = files_of([*specs, *past]).union(
-        files_of_tasks(leaving, present.tasks), present.remembered
+        files_of_tasks(removed, current.tasks), current.retained_file_ids
     )
     return tuple(
-        DeleteRow(table, row.id)
-        for table, row in unwanted
-        if used.isdisjoint((row.id, family_of(row)))
+        DeleteRow(table, obj.id)
+        for table, obj in obsolete
+        if used.isdisjoint((obj.id, family_of(obj)))
     )
 
 
@@ -232,7 +236,7 @@ def _file_actions(
     files: FilePlan[Config] | FilePlan[Secret], deleted: Collection[str]
 ) -> dict[str, str]:
     """Return the plan's actions, plus "removed" for dropped files with a version deleted now."""
-    removed = {family_of(row) for row in files.unwanted if row.id in deleted}
+    removed = {family_of(obj) for obj in files.obsolete if obj.id in deleted}
     return {**dict.fromkeys(sorted(removed), "removed"), **files.actions}
 
 
@@ -244,10 +248,13 @@ def _changes(
 
 
 def _fields(
-    names: Names, rows: Iterable[Any], updates: Collection[tuple[str, Any]]
+    names: NameIndex, objects: Iterable[Any], updates: Collection[tuple[str, Any]]
 ) -> Mapping[str, Sequence[FieldChange]]:
     """Return the changed fields of each updated object, by name."""
     if not updates:
         return NO_FIELDS
-    by_id, shown = {row.id: row.spec for row in rows}, names.by_id()
-    return {spec.name: list(differences(by_id[row_id], spec, shown)) for row_id, spec in updates}
+    by_id, display_names = {obj.id: obj.spec for obj in objects}, names.by_id()
+    return {
+        spec.name: list(differences(by_id[object_id], spec, display_names))
+        for object_id, spec in updates
+    }

@@ -7,12 +7,12 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from swarmpy.core.model.enums import word
+from swarmpy.core.model.enums import enum_value_name
 from swarmpy.pb.control_pb2 import FieldChange
 
 TEXT_MAX = 200
 """Maximum number of characters shown for one value."""
-NAMES = ("name", "target", "network", "service", "key", "path")
+ITEM_KEY_FIELDS = ("name", "target", "network", "service", "key", "path")
 """Fields that identify a list item. The first one that is set is used."""
 
 
@@ -22,60 +22,70 @@ def differences(
     """Yield the differing fields of two messages of one type. `names` maps ids to display names."""
     for field in after.DESCRIPTOR.fields:
         old, new = getattr(before, field.name), getattr(after, field.name)
-        if old == new and _is_there(before, field) == _is_there(after, field):
+        if old == new and _is_set(before, field) == _is_set(after, field):
             continue
-        at = f"{path}.{field.name}" if path else field.name
+        field_path = f"{path}.{field.name}" if path else field.name
         if _is_map(field):
-            yield from _of_maps(old, new, names, at)
+            yield from _diff_maps(old, new, names, field_path)
         elif field.is_repeated and field.message_type is not None:
-            yield from _of_lists(old, new, names, at)
+            yield from _diff_lists(old, new, names, field_path)
         elif field.message_type is not None:
             yield from (
-                differences(old, new, names, at)
+                differences(old, new, names, field_path)
                 if new.ListFields()
-                else [FieldChange(field=at, before=_text(old, names), after=_text(new, names))]
+                else [
+                    FieldChange(
+                        field=field_path,
+                        before=_format_value(old, names),
+                        after=_format_value(new, names),
+                    )
+                ]
             )
         else:
             texts = [
-                _scalar(field, value, names) if _is_there(one, field) else ""
-                for one, value in ((before, old), (after, new))
+                _format_field(field, value, names) if _is_set(message, field) else ""
+                for message, value in ((before, old), (after, new))
             ]
-            yield FieldChange(field=at, before=texts[0], after=texts[1])
+            yield FieldChange(field=field_path, before=texts[0], after=texts[1])
 
 
-def _of_maps(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iterator[FieldChange]:
+def _diff_maps(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iterator[FieldChange]:
     for key in sorted({*old, *new}):
-        texts = [_text(one[key], names) if key in one else "" for one in (old, new)]
+        texts = [_format_value(side[key], names) if key in side else "" for side in (old, new)]
         if (key in old) != (key in new) or old[key] != new[key]:
             yield FieldChange(field=f"{path}[{key}]", before=texts[0], after=texts[1])
 
 
-def _of_lists(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iterator[FieldChange]:
+def _diff_lists(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iterator[FieldChange]:
     before, after = _by_name(old, names), _by_name(new, names)
     for key in {**before, **after}:
         if key in before and key in after:
             if before[key] != after[key]:
                 yield from differences(before[key], after[key], names, f"{path}[{key}]")
             continue
-        texts = [_text(one[key], names) if key in one else "" for one in (before, after)]
+        texts = [_format_value(side[key], names) if key in side else "" for side in (before, after)]
         yield FieldChange(field=f"{path}[{key}]", before=texts[0], after=texts[1])
 
 
 def _by_name(items: Any, names: Mapping[str, str]) -> dict[str, Message]:
     """Return the items by name, or by index if their names are missing or not unique."""
-    called = [next((str(v) for n in NAMES if (v := getattr(one, n, None))), "") for one in items]
-    if "" in called or len({*called}) < len(called):
-        called = [str(number) for number in range(len(called))]
-    return {names.get(name, name): one for name, one in zip(called, items, strict=True)}
+    keys = [
+        next((str(v) for n in ITEM_KEY_FIELDS if (v := getattr(item, n, None))), "")
+        for item in items
+    ]
+    if "" in keys or len({*keys}) < len(keys):
+        keys = [str(number) for number in range(len(keys))]
+    return {names.get(name, name): item for name, item in zip(keys, items, strict=True)}
 
 
-def _text(value: Any, names: Mapping[str, str]) -> str:
+def _format_value(value: Any, names: Mapping[str, str]) -> str:
     """Format a value on one line, truncated to `TEXT_MAX`."""
     if isinstance(value, bytes):
         return f"{len(value)} bytes"
     if isinstance(value, Message):
         fields = (
-            f"{field.name}: {_scalar(field, one, names)}" for field, one in value.ListFields()
+            f"{field.name}: {_format_field(field, field_value, names)}"
+            for field, field_value in value.ListFields()
         )
         text = "{" + ", ".join(fields) + "}"
     else:
@@ -84,17 +94,17 @@ def _text(value: Any, names: Mapping[str, str]) -> str:
     return text if len(text) <= TEXT_MAX else f"{text[:TEXT_MAX]}..."
 
 
-def _scalar(field: Any, value: Any, names: Mapping[str, str]) -> str:
+def _format_field(field: Any, value: Any, names: Mapping[str, str]) -> str:
     if field.is_repeated and not _is_map(field):
-        return f"[{', '.join(_text(item, names) for item in value)}]"
+        return f"[{', '.join(_format_value(item, names) for item in value)}]"
     if field.enum_type is not None:
-        return word(field.enum_type, value)
+        return enum_value_name(field.enum_type, value)
     if isinstance(value, bool):
         return str(value).lower()
-    return _text(value, names)
+    return _format_value(value, names)
 
 
-def _is_there(message: Message, field: Any) -> bool:
+def _is_set(message: Message, field: Any) -> bool:
     if field.has_presence:
         return message.HasField(field.name)
     return bool(getattr(message, field.name))

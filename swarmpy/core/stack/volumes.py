@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
 
-from swarmpy.core.model.volumes import Find, misused
+from swarmpy.core.model.volumes import VolumeLookup, invalid_slot_mounts
 from swarmpy.errors import AlreadyExists, Clash, InvalidInput
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import ServiceSpec, VolumeSpec
 
-FIXED = ("driver", "options", "scope")
+IMMUTABLE_FIELDS = ("driver", "options", "scope")
 """Fields that determine where the data is stored, and cannot change while the volume exists."""
 
 
@@ -21,13 +21,13 @@ class VolumePlan:
     """Includes volumes adopted from a removed stack of the same name."""
     actions: dict[str, str]
     """Name -> "created", "updated" or "unchanged"."""
-    find: Find
+    find: VolumeLookup
     """Looks up a volume as it will be after the deployment."""
 
 
 def plan_volumes(
-    wanted: Sequence[VolumeSpec],
-    present: Sequence[Volume],
+    desired: Sequence[VolumeSpec],
+    existing: Sequence[Volume],
     stacks: Container[str],
     stack_id: str,
     new_id: Callable[[], str],
@@ -38,39 +38,41 @@ def plan_volumes(
         AlreadyExists: a volume outside the stack has one of the names.
         Clash: an immutable field would change.
     """
-    by_name = {row.spec.name: row for row in present}
+    by_name = {volume.spec.name: volume for volume in existing}
     create: list[Volume] = []
     update: list[tuple[str, VolumeSpec]] = []
     actions: dict[str, str] = {}
-    for spec in wanted:
-        row = by_name.get(spec.name)
-        if row is None:
+    for spec in desired:
+        volume = by_name.get(spec.name)
+        if volume is None:
             by_name[spec.name] = Volume(id=new_id(), stack_id=stack_id, spec=spec)
             create.append(by_name[spec.name])
             actions[spec.name] = "created"
             continue
-        is_left_behind = bool(row.stack_id) and row.stack_id not in stacks
-        if row.stack_id != stack_id and not is_left_behind:
+        is_orphaned = bool(volume.stack_id) and volume.stack_id not in stacks
+        if volume.stack_id != stack_id and not is_orphaned:
             raise AlreadyExists(
                 f"volume {spec.name!r} already exists outside this stack",
                 remedy="rename it in the stack, or declare it external",
             )
-        _refuse_change(row.spec, spec)
-        if row.spec == spec and not is_left_behind:
+        _reject_immutable_change(volume.spec, spec)
+        if volume.spec == spec and not is_orphaned:
             actions[spec.name] = "unchanged"
         else:
-            update.append((row.id, spec))
+            update.append((volume.id, spec))
             actions[spec.name] = "updated"
     return VolumePlan(tuple(create), tuple(update), actions, by_name.get)
 
 
-def refuse_misused(specs: Iterable[tuple[str, ServiceSpec]], find: Find) -> None:
+def reject_invalid_slot_mounts(
+    specs: Iterable[tuple[str, ServiceSpec]], find: VolumeLookup
+) -> None:
     """Raise InvalidInput if a cron job or a service that is not stateful mounts a slot volume.
 
     `specs` holds pairs of (service or cron job name, service spec).
     """
     for owner, spec in specs:
-        for name in misused(spec, find):
+        for name in invalid_slot_mounts(spec, find):
             raise InvalidInput(
                 f"{owner}: task.containers.mounts: volume {name!r} has scope slot, "
                 f"which needs a stateful service, but {owner!r} is not stateful",
@@ -78,8 +80,8 @@ def refuse_misused(specs: Iterable[tuple[str, ServiceSpec]], find: Find) -> None
             )
 
 
-def _refuse_change(old: VolumeSpec, new: VolumeSpec) -> None:
-    for field in FIXED:
+def _reject_immutable_change(old: VolumeSpec, new: VolumeSpec) -> None:
+    for field in IMMUTABLE_FIELDS:
         if getattr(old, field) != getattr(new, field):
             raise Clash(
                 f"volume {new.name!r} cannot change its {field} while it exists",

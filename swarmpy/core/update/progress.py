@@ -15,29 +15,29 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from swarmpy.core.model.pod import crash_loop
-from swarmpy.core.model.slots import Slot, held_slots
+from swarmpy.core.model.pod import crash_loop_message
+from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import (
     has_completed,
     has_failed,
-    is_ended,
     is_ready,
     is_running,
+    is_terminated,
     ran_ms,
     readiness_since_ms,
     since_ms,
 )
-from swarmpy.core.orchestrator.restart import may_end
-from swarmpy.core.orchestrator.stop_first import waits_until_told
+from swarmpy.core.orchestrator.restart import may_complete
+from swarmpy.core.orchestrator.stop_first import is_held_indefinitely
 from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 
 
-class Stage(StrEnum):
+class UpdateStage(StrEnum):
     """The stage of one slot in an update."""
 
-    TO_DO = "outdated"
-    UNDER_WAY = "in progress"
+    OUTDATED = "outdated"
+    IN_PROGRESS = "in progress"
     DONE = "done"
     FAILED = "failed"
 
@@ -47,30 +47,30 @@ class SlotProgress:
     """The progress of one slot."""
 
     slot: Slot
-    stage: Stage
-    leaving: tuple[Task, ...] = ()
+    stage: UpdateStage
+    superseded: tuple[Task, ...] = ()
     """The tasks that occupy the slot besides the newest up-to-date one."""
-    taken_over: bool = False
+    is_stable: bool = False
     """Whether the newest task is stable, possibly after a retry, so that the others can stop."""
-    proven_ms: int = 0
+    stable_at_ms: int = 0
     """When the new task's monitor period ended or will end, or 0 if unknown."""
     next_ms: int | None = None
     """When the stage will change through time alone."""
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class UpdateProgress:
     """The progress of all occupied slots of a service."""
 
     slots: tuple[SlotProgress, ...]
 
-    def at(self, stage: Stage) -> list[Slot]:
+    def at(self, stage: UpdateStage) -> list[Slot]:
         return [entry.slot for entry in self.slots if entry.stage == stage]
 
     @property
-    def proven_ms(self) -> int:
+    def stable_at_ms(self) -> int:
         """The latest end of a running new task's monitor period, or 0 if there is none."""
-        return max((entry.proven_ms for entry in self.slots), default=0)
+        return max((entry.stable_at_ms for entry in self.slots), default=0)
 
     @property
     def next_ms(self) -> int | None:
@@ -78,7 +78,7 @@ class Progress:
 
 
 @dataclass(frozen=True, slots=True)
-class Yardstick:
+class ProgressCriteria:
     """The criteria that progress is measured against."""
 
     service: Service
@@ -87,49 +87,61 @@ class Yardstick:
     """How long a new task may take to become ready. An unschedulable task fails by this."""
     started_ms: int
     """When the update started or was resumed."""
-    forgiven_ms: int
+    ignore_failures_before_ms: int
     """Failures of tasks created before this time are ignored."""
     now_ms: int
     nodes: Mapping[str, Node]
     """Must include the nodes of the tasks."""
 
 
-def progress_of(tasks: Iterable[Task], yardstick: Yardstick) -> Progress:
+def progress_of(tasks: Iterable[Task], criteria: ProgressCriteria) -> UpdateProgress:
     """Return the progress of each occupied slot. `tasks` are all tasks of the service."""
-    return Progress(tuple(_progress(slot, yardstick) for slot in held_slots(tasks).values()))
+    return UpdateProgress(
+        tuple(_progress(slot, criteria) for slot in occupied_slots(tasks).values())
+    )
 
 
-def _progress(slot: Slot, by: Yardstick) -> SlotProgress:
+def _progress(slot: Slot, criteria: ProgressCriteria) -> SlotProgress:
     current = [
-        task for task in slot.holders if is_current(by.service, task) and not _is_forgiven(by, task)
+        task
+        for task in slot.holders
+        if is_current(criteria.service, task) and not _is_ignored_failure(criteria, task)
     ]
     if not current:
-        return SlotProgress(slot, Stage.TO_DO)
+        return SlotProgress(slot, UpdateStage.OUTDATED)
     newest = current[-1]
-    leaving = tuple(holder for holder in slot.holders if holder is not newest)
-    progress = _by_newest(SlotProgress(slot, Stage.UNDER_WAY, leaving), newest, by)
-    if any(_failed_early(by, task) for task in slot.tasks):
-        return replace(progress, stage=Stage.FAILED)
+    superseded = tuple(holder for holder in slot.holders if holder is not newest)
+    progress = _progress_of_newest(
+        SlotProgress(slot, UpdateStage.IN_PROGRESS, superseded), newest, criteria
+    )
+    if any(_failed_early(criteria, task) for task in slot.tasks):
+        return replace(progress, stage=UpdateStage.FAILED)
     return progress
 
 
-def _by_newest(progress: SlotProgress, task: Task, by: Yardstick) -> SlotProgress:
+def _progress_of_newest(
+    progress: SlotProgress, task: Task, criteria: ProgressCriteria
+) -> SlotProgress:
     """Return the slot's progress based only on its newest task."""
     if is_ready(task):
-        proven_ms = readiness_since_ms(task) + by.monitor_ms
-        if proven_ms > by.now_ms:
-            return replace(progress, proven_ms=proven_ms, next_ms=proven_ms)
-        return replace(progress, stage=Stage.DONE, taken_over=True, proven_ms=proven_ms)
-    if is_ended(task):
-        return replace(progress, stage=Stage.DONE, taken_over=not _failed_early(by, task))
-    if waits_until_told(task):
+        stable_at_ms = readiness_since_ms(task) + criteria.monitor_ms
+        if stable_at_ms > criteria.now_ms:
+            return replace(progress, stable_at_ms=stable_at_ms, next_ms=stable_at_ms)
+        return replace(progress, stage=UpdateStage.DONE, is_stable=True, stable_at_ms=stable_at_ms)
+    if is_terminated(task):
+        return replace(
+            progress, stage=UpdateStage.DONE, is_stable=not _failed_early(criteria, task)
+        )
+    if is_held_indefinitely(task):
         return progress
-    begun_ms = max(task.created_at_ms, task.start_after_ms, by.started_ms)
+    start_ms = max(task.created_at_ms, task.start_after_ms, criteria.started_ms)
     if is_running(task):
-        begun_ms = max(begun_ms, _last_ready_ms(task), _back_since_ms(by.nodes.get(task.node_id)))
-    limit_ms = begun_ms + by.deadline_ms
-    if limit_ms <= by.now_ms or crash_loop(task.status.containers):
-        return replace(progress, stage=Stage.FAILED)
+        start_ms = max(
+            start_ms, _last_ready_ms(task), _node_up_since_ms(criteria.nodes.get(task.node_id))
+        )
+    limit_ms = start_ms + criteria.deadline_ms
+    if limit_ms <= criteria.now_ms or crash_loop_message(task.status.containers):
+        return replace(progress, stage=UpdateStage.FAILED)
     return replace(progress, next_ms=limit_ms)
 
 
@@ -139,22 +151,26 @@ def _last_ready_ms(task: Task) -> int:
     return lost_ms if lost_ms > since_ms(task) else 0
 
 
-def _back_since_ms(node: Node | None) -> int:
+def _node_up_since_ms(node: Node | None) -> int:
     """Return when the node came up. Readiness could not be observed while it was down."""
     return 0 if node is None else node.status.since_ms
 
 
-def _is_forgiven(by: Yardstick, task: Task) -> bool:
-    return task.created_at_ms < by.forgiven_ms and _did_not_stay_up(by, task)
+def _is_ignored_failure(criteria: ProgressCriteria, task: Task) -> bool:
+    return task.created_at_ms < criteria.ignore_failures_before_ms and _did_not_stay_up(
+        criteria, task
+    )
 
 
-def _failed_early(by: Yardstick, task: Task) -> bool:
-    return task.created_at_ms >= by.forgiven_ms and _did_not_stay_up(by, task)
+def _failed_early(criteria: ProgressCriteria, task: Task) -> bool:
+    return task.created_at_ms >= criteria.ignore_failures_before_ms and _did_not_stay_up(
+        criteria, task
+    )
 
 
-def _did_not_stay_up(by: Yardstick, task: Task) -> bool:
+def _did_not_stay_up(criteria: ProgressCriteria, task: Task) -> bool:
     """Return whether a task of this update terminated before the end of its monitor period."""
-    if task.spec_version != by.service.spec_version or not is_current(by.service, task):
+    if task.spec_version != criteria.service.spec_version or not is_current(criteria.service, task):
         return False
-    ended = has_failed(task) or (has_completed(task) and not may_end(by.service, task))
-    return ended and (not task.status.started_at_ms or ran_ms(task) < by.monitor_ms)
+    ended = has_failed(task) or (has_completed(task) and not may_complete(criteria.service, task))
+    return ended and (not task.status.started_at_ms or ran_ms(task) < criteria.monitor_ms)

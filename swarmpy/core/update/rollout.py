@@ -31,16 +31,16 @@ from swarmpy.core.model.actions import (
     Decision,
     SetDesiredState,
     SetRollout,
-    take,
+    batch_steps,
 )
-from swarmpy.core.model.slots import key_of
-from swarmpy.core.model.task import keeps_slot
-from swarmpy.core.orchestrator.stop_first import starts
-from swarmpy.core.orchestrator.task_factory import is_current, may_make_tasks
-from swarmpy.core.update.progress import Progress
-from swarmpy.core.update.status import complete, fail
+from swarmpy.core.model.slots import slot_key
+from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.orchestrator.stop_first import start_steps
+from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current
+from swarmpy.core.update.progress import UpdateProgress
+from swarmpy.core.update.status import complete_update, fail_update
 from swarmpy.core.update.strategies import has_budgets, next_batch, within_budgets
-from swarmpy.core.update.update import SETTLED, Update, look
+from swarmpy.core.update.update import SETTLED_ROLLOUT_STATES, Update, current_update
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
@@ -53,50 +53,50 @@ def roll_out(
     `nodes` must include the nodes of the tasks. Tasks that wait for a predecessor in their slot are
     started even if no update is in progress.
     """
-    rows = list(tasks)
-    if not may_make_tasks(service):
-        return take(starts(rows, nodes, now_ms))
-    update = look(service, rows, nodes, now_ms)
-    finishing = (
-        *starts(rows, nodes, now_ms),
-        *_adopt(service, rows),
+    all_tasks = list(tasks)
+    if not can_create_tasks(service):
+        return batch_steps(start_steps(all_tasks, nodes, now_ms))
+    update = current_update(service, all_tasks, nodes, now_ms)
+    cleanup = (
+        *start_steps(all_tasks, nodes, now_ms),
+        *_adopt(service, all_tasks),
         *_retire(update.progress),
     )
     if not update.is_active:
-        hands_over = any(entry.leaving for entry in update.progress.slots)
-        return take(finishing, update.progress.next_ms if hands_over else None)
+        has_superseded = any(entry.superseded for entry in update.progress.slots)
+        return batch_steps(cleanup, update.progress.next_ms if has_superseded else None)
     if update.has_failed:
-        return take((*finishing, fail(update)))
-    if update.is_over:
-        return take((*finishing, complete(update)))
-    return _go_on(update, finishing)
+        return batch_steps((*cleanup, fail_update(update)))
+    if update.is_finished:
+        return batch_steps((*cleanup, complete_update(update)))
+    return _advance(update, cleanup)
 
 
-def is_at_rest(service: Service, tasks: Iterable[Task]) -> bool:
+def is_rollout_idle(service: Service, tasks: Iterable[Task]) -> bool:
     """Return whether no update is in progress and no task is waiting for a predecessor."""
-    holders = [task for task in tasks if keeps_slot(task)]
-    one_each = len({key_of(task) for task in holders}) == len(holders)
+    holders = [task for task in tasks if occupies_slot(task)]
+    one_each = len({slot_key(task) for task in holders}) == len(holders)
     return (
         one_each
-        and service.rollout.state in SETTLED
+        and service.rollout.state in SETTLED_ROLLOUT_STATES
         and all(task.spec_version == service.spec_version for task in holders)
         and not any(task.stop_first and task.status.state <= TASK_STATE_READY for task in holders)
     )
 
 
-def _go_on(update: Update, finishing: Iterable[tuple[Action, ...]]) -> Decision:
-    steps = (*finishing, *_begin(update))
+def _advance(update: Update, cleanup: Iterable[tuple[Action, ...]]) -> Decision:
+    steps = (*cleanup, *_record_status(update))
     if has_budgets(update.config):
-        return take((*steps, *within_budgets(update)), update.progress.next_ms)
+        return batch_steps((*steps, *within_budgets(update)), update.progress.next_ms)
     batch_ms = update.next_batch_ms
     if batch_ms is None:
-        return take(steps, update.progress.next_ms)
+        return batch_steps(steps, update.progress.next_ms)
     if batch_ms > update.now_ms:
-        return take(steps, batch_ms)
-    return take((*steps, *next_batch(update)))
+        return batch_steps(steps, batch_ms)
+    return batch_steps((*steps, *next_batch(update)))
 
 
-def _begin(update: Update) -> Iterator[tuple[Action, ...]]:
+def _record_status(update: Update) -> Iterator[tuple[Action, ...]]:
     if update.service.rollout != update.status:
         yield (SetRollout(update.service.id, update.status),)
 
@@ -105,13 +105,13 @@ def _adopt(service: Service, tasks: Iterable[Task]) -> Iterator[tuple[Action, ..
     """Yield a step for each task of an older version that already matches the current spec."""
     for task in tasks:
         older = task.spec_version < service.spec_version
-        if older and keeps_slot(task) and is_current(service, task):
+        if older and occupies_slot(task) and is_current(service, task):
             yield (AdoptTask(task.id, service.spec_version),)
 
 
-def _retire(progress: Progress) -> Iterator[tuple[Action, ...]]:
+def _retire(progress: UpdateProgress) -> Iterator[tuple[Action, ...]]:
     """Yield the steps that stop old tasks whose replacement is stable."""
     for entry in progress.slots:
-        if entry.taken_over:
-            for task in entry.leaving:
+        if entry.is_stable:
+            for task in entry.superseded:
                 yield (SetDesiredState(task.id, TASK_STATE_SHUTDOWN),)

@@ -9,12 +9,12 @@ from collections.abc import Iterable, Sequence
 
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, SetRollout
-from swarmpy.core.model.pod import crash_loop
-from swarmpy.core.model.service import recorded
-from swarmpy.core.model.task import has_completed, has_failed, is_ready, keeps_slot
+from swarmpy.core.model.pod import crash_loop_message
+from swarmpy.core.model.service import recorded_job_status
+from swarmpy.core.model.task import has_completed, has_failed, is_ready, occupies_slot
 from swarmpy.core.orchestrator.task_factory import is_current
-from swarmpy.core.update.progress import Progress, Stage
-from swarmpy.core.update.update import SETTLED, Update
+from swarmpy.core.update.progress import UpdateProgress, UpdateStage
+from swarmpy.core.update.update import SETTLED_ROLLOUT_STATES, Update
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
     ROLLOUT_STATE_COMPLETED,
@@ -30,14 +30,14 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 
 
-def why_halted(service: Service) -> str:
+def update_pause_reason(service: Service) -> str:
     """Return why the service's updates are paused, or "" if they are not."""
     if service.paused:
         return "paused by a user"
     return service.rollout.message if service.rollout.state == ROLLOUT_STATE_PAUSED else ""
 
 
-def has_come_up(service: Service, tasks: Iterable[Task]) -> bool:
+def is_known_good(service: Service, tasks: Iterable[Task]) -> bool:
     """Return whether the current revision is known to be good. `tasks` are all the service's.
 
     The rollout state decides. Without a rollout, as for the first version, one working task is
@@ -47,27 +47,29 @@ def has_come_up(service: Service, tasks: Iterable[Task]) -> bool:
     if service.proven_revision == service.revision:
         return True
     if service.rollout.state != ROLLOUT_STATE_NONE:
-        return service.rollout.state in SETTLED
-    holders = [task for task in tasks if keeps_slot(task)]
+        return service.rollout.state in SETTLED_ROLLOUT_STATES
+    holders = [task for task in tasks if occupies_slot(task)]
     return not holders or has_working_task(service, holders)
 
 
 def has_working_task(service: Service, tasks: Iterable[Task]) -> bool:
     """Return whether a task of the current version is ready or has completed."""
     return any(
-        keeps_slot(task) and is_current(service, task) and (is_ready(task) or has_completed(task))
+        occupies_slot(task)
+        and is_current(service, task)
+        and (is_ready(task) or has_completed(task))
         for task in tasks
     )
 
 
-def has_failed_to_come_up(service: Service, tasks: Sequence[Task]) -> bool:
+def is_known_bad(service: Service, tasks: Sequence[Task]) -> bool:
     """Return whether the current version is known to be bad, and not only unproven.
 
     That includes a first version that crashes, and an update that completed only because its
     failure action is `continue`.
     """
     rollout = service.rollout
-    if recorded(service).state == JOB_STATE_FAILED:
+    if recorded_job_status(service).state == JOB_STATE_FAILED:
         return True
     if rollout.state == ROLLOUT_STATE_PAUSED:
         return bool(tasks)
@@ -76,47 +78,51 @@ def has_failed_to_come_up(service: Service, tasks: Sequence[Task]) -> bool:
         return False
     return not has_working_task(service, tasks) and any(
         task.spec_version == service.spec_version
-        and (has_failed(task) or crash_loop(task.status.containers))
+        and (has_failed(task) or crash_loop_message(task.status.containers))
         for task in tasks
     )
 
 
-def fail(update: Update) -> tuple[Action, ...]:
+def fail_update(update: Update) -> tuple[Action, ...]:
     """Roll back if that is the failure action and a good revision exists; otherwise pause.
 
     A rollback's target is itself the last good revision, so rollbacks cannot alternate.
     """
-    service, why = update.service, _why(update.progress)
-    asked = update.config.failure_action == FAILURE_ACTION_ROLLBACK
-    if not asked or service.proven_revision in {0, service.revision}:
-        status = _changed(update, ROLLOUT_STATE_PAUSED, why)
-        told = events.of_service(service, "RolloutPaused", f"update paused: {why}", warning=True)
-        return (SetRollout(service.id, status), told)
+    service, message = update.service, _failure_message(update.progress)
+    wants_rollback = update.config.failure_action == FAILURE_ACTION_ROLLBACK
+    if not wants_rollback or service.proven_revision in {0, service.revision}:
+        status = _with_state(update, ROLLOUT_STATE_PAUSED, message)
+        event = events.service_event(
+            service, "RolloutPaused", f"update paused: {message}", warning=True
+        )
+        return (SetRollout(service.id, status), event)
     status = RolloutStatus(
         state=ROLLOUT_STATE_ROLLING_BACK,
-        message=why,
+        message=message,
         started_at_ms=update.now_ms,
         spec_version=service.spec_version + 1,
     )
-    told = events.of_service(service, "RollingBack", f"rolling back: {why}", warning=True)
-    return (SetRollout(service.id, status, service.proven_revision), told)
+    event = events.service_event(service, "RollingBack", f"rolling back: {message}", warning=True)
+    return (SetRollout(service.id, status, service.proven_revision), event)
 
 
-def complete(update: Update) -> tuple[Action, ...]:
+def complete_update(update: Update) -> tuple[Action, ...]:
     """Mark the update or rollback as finished, and report any tolerated failures."""
-    failed = len(update.progress.at(Stage.FAILED))
+    failed = len(update.progress.at(UpdateStage.FAILED))
     if update.status.state == ROLLOUT_STATE_ROLLING_BACK:
-        status = _changed(update, ROLLOUT_STATE_ROLLED_BACK, update.status.message)
+        status = _with_state(update, ROLLOUT_STATE_ROLLED_BACK, update.status.message)
         reason, message = "RolledBack", f"rollback completed: {status.message}"
     else:
-        status = _changed(update, ROLLOUT_STATE_COMPLETED, _why(update.progress) if failed else "")
+        status = _with_state(
+            update, ROLLOUT_STATE_COMPLETED, _failure_message(update.progress) if failed else ""
+        )
         reason, message = "RolloutCompleted", f"update completed; {status.message}".rstrip("; ")
     status.completed_at_ms = update.now_ms
-    told = events.of_service(update.service, reason, message, warning=bool(failed))
-    return (SetRollout(update.service.id, status), told)
+    event = events.service_event(update.service, reason, message, warning=bool(failed))
+    return (SetRollout(update.service.id, status), event)
 
 
-def _changed(update: Update, state: RolloutState.ValueType, message: str) -> RolloutStatus:
+def _with_state(update: Update, state: RolloutState.ValueType, message: str) -> RolloutStatus:
     status = RolloutStatus()
     status.CopyFrom(update.status)
     status.state = state
@@ -124,8 +130,10 @@ def _changed(update: Update, state: RolloutState.ValueType, message: str) -> Rol
     return status
 
 
-def _why(progress: Progress) -> str:
-    failed = progress.at(Stage.FAILED)
+def _failure_message(progress: UpdateProgress) -> str:
+    failed = progress.at(UpdateStage.FAILED)
     ended = [task for slot in failed for task in slot.tasks if has_failed(task)]
-    last = f"; {events.task_name(ended[-1])}: {events.why_ended(ended[-1])}" if ended else ""
+    last = (
+        f"; {events.task_name(ended[-1])}: {events.termination_reason(ended[-1])}" if ended else ""
+    )
     return f"{len(failed)} of {len(progress.slots)} tasks failed to start or stay running{last}"

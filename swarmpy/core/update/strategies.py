@@ -21,18 +21,18 @@ from math import ceil, floor
 
 from swarmpy.core.model.actions import Action, CreateTask, SetDesiredState
 from swarmpy.core.model.slots import Slot
-from swarmpy.core.model.task import counts_for_service, has_node, is_live
-from swarmpy.core.orchestrator.stop_first import limit_ms, waiting
+from swarmpy.core.model.task import has_node, is_live, is_serving
+from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, stop_deadline_ms
 from swarmpy.core.orchestrator.task_factory import new_task
-from swarmpy.core.update.progress import SlotProgress, Stage
+from swarmpy.core.update.progress import SlotProgress, UpdateStage
 from swarmpy.core.update.update import Update
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, UPDATE_ORDER_START_FIRST, Budget, UpdateConfig
 
 
 def next_batch(update: Update) -> Iterator[tuple[Action, ...]]:
     """Yield a step for each slot of the next batch."""
-    following = update.in_order
-    for slot in following[: batch_size(update.config)]:
+    remaining = update.ordered_slots
+    for slot in remaining[: batch_size(update.config)]:
         if update.config.order == UPDATE_ORDER_START_FIRST:
             yield start_first(update, slot)
         else:
@@ -47,7 +47,7 @@ def batch_size(config: UpdateConfig) -> int:
 def start_first(update: Update, slot: Slot) -> tuple[Action, ...]:
     """Create the new task. The old one keeps running until the new one is stable."""
     new = new_task(update.service, slot=slot.number, node_id=slot.node_id)
-    return (CreateTask(waiting(new, slot.tasks)),)
+    return (CreateTask(hold_for_predecessors(new, slot.tasks)),)
 
 
 def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
@@ -57,14 +57,14 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
         update.service,
         slot=slot.number,
         node_id=slot.node_id,
-        start_after_ms=limit_ms(stopping, update.now_ms) if stopping else 0,
+        start_after_ms=stop_deadline_ms(stopping, update.now_ms) if stopping else 0,
         stop_first=bool(stopping),
     )
     stops = (SetDesiredState(task.id, TASK_STATE_SHUTDOWN) for task in slot.holders)
-    return (*stops, CreateTask(waiting(new, slot.tasks)))
+    return (*stops, CreateTask(hold_for_predecessors(new, slot.tasks)))
 
 
-_ROUNDED_OFF = 1e-9
+_EPSILON = 1e-9
 """Absorbs floating-point error, so that a ratio of 0.3 of 10 slots is exactly 3."""
 
 
@@ -73,33 +73,33 @@ def has_budgets(config: UpdateConfig) -> bool:
     return config.HasField("max_surge") or config.HasField("max_unavailable")
 
 
-def forget_batches(config: UpdateConfig) -> None:
+def clear_batch_settings(config: UpdateConfig) -> None:
     """Clear the batch settings, which conflict with budgets."""
     config.ClearField("parallelism")
     config.ClearField("delay_s")
 
 
-def move_all_at_once(config: UpdateConfig) -> None:
+def set_update_all_at_once(config: UpdateConfig) -> None:
     """Configure an update to replace every slot at the same time. Its order must be set."""
-    forget_batches(config)
+    clear_batch_settings(config)
     starts_first = config.order == UPDATE_ORDER_START_FIRST
     (config.max_surge if starts_first else config.max_unavailable).ratio = 1.0
 
 
 def within_budgets(update: Update) -> Iterator[tuple[Action, ...]]:
     """Yield a step for each slot that the budgets allow now. Unavailable slots need no budget."""
-    every = update.progress.slots
-    surge, missing_most = budgets(update.config, len(every))
-    surging = sum(_is_double(one) for one in every)
-    missing = sum(not _serves(one) for one in every)
-    for slot in update.in_order:
-        if not slot.runs:
+    entries = update.progress.slots
+    surge, max_unavailable = budgets(update.config, len(entries))
+    surging = sum(_is_surging(entry) for entry in entries)
+    unavailable = sum(not _is_available(entry) for entry in entries)
+    for slot in update.ordered_slots:
+        if not slot.is_available:
             yield stop_first(update, slot)
         elif surging < surge:
             surging += 1
             yield start_first(update, slot)
-        elif missing < missing_most:
-            missing += 1
+        elif unavailable < max_unavailable:
+            unavailable += 1
             yield stop_first(update, slot)
 
 
@@ -108,26 +108,26 @@ def budgets(config: UpdateConfig, size: int) -> tuple[int, int]:
 
     They are never both 0, even if the ratios of a small service round down to that.
     """
-    surge = resolved(config.max_surge, size, rounds_up=True)
-    missing = resolved(config.max_unavailable, size, rounds_up=False)
-    return surge, missing or (0 if surge else 1)
+    surge = resolve_budget(config.max_surge, size, rounds_up=True)
+    unavailable = resolve_budget(config.max_unavailable, size, rounds_up=False)
+    return surge, unavailable or (0 if surge else 1)
 
 
-def resolved(budget: Budget, size: int, *, rounds_up: bool) -> int:
+def resolve_budget(budget: Budget, size: int, *, rounds_up: bool) -> int:
     """Convert a budget, which is a count or a ratio of `size`, to a count."""
     if budget.WhichOneof("budget") != "ratio":
         return budget.count
     share = budget.ratio * size
-    return ceil(share - _ROUNDED_OFF) if rounds_up else floor(share + _ROUNDED_OFF)
+    return ceil(share - _EPSILON) if rounds_up else floor(share + _EPSILON)
 
 
-def _is_double(one: SlotProgress) -> bool:
+def _is_surging(entry: SlotProgress) -> bool:
     """Return whether an old task is still live next to the new one."""
-    return one.stage != Stage.TO_DO and any(is_live(task) for task in one.leaving)
+    return entry.stage != UpdateStage.OUTDATED and any(is_live(task) for task in entry.superseded)
 
 
-def _serves(one: SlotProgress) -> bool:
+def _is_available(entry: SlotProgress) -> bool:
     """Return whether the slot has a serving old task or a stable new one."""
-    if one.stage == Stage.TO_DO:
-        return one.slot.runs
-    return one.taken_over or any(counts_for_service(task) for task in one.leaving)
+    if entry.stage == UpdateStage.OUTDATED:
+        return entry.slot.is_available
+    return entry.is_stable or any(is_serving(task) for task in entry.superseded)

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import is_held_back, is_stateful
-from swarmpy.core.model.slots import Slot, key_of
-from swarmpy.core.update.progress import Progress, Stage, Yardstick, progress_of
+from swarmpy.core.model.service import is_below_partition, is_stateful
+from swarmpy.core.model.slots import Slot, slot_key
+from swarmpy.core.update.progress import ProgressCriteria, UpdateProgress, UpdateStage, progress_of
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_COMPLETED,
     ROLLOUT_STATE_NONE,
@@ -33,7 +33,9 @@ DEFAULT_PROGRESS_DEADLINE_S = 600.0
 
 A longer deadline allows large images on slow links, but detects unschedulable tasks later.
 """
-SETTLED = frozenset({ROLLOUT_STATE_NONE, ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK})
+SETTLED_ROLLOUT_STATES = frozenset(
+    {ROLLOUT_STATE_NONE, ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK}
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,16 +46,16 @@ class Update:
     status: RolloutStatus
     """The stored status, or a new one if the update starts now."""
     config: UpdateConfig
-    progress: Progress
-    to_do: tuple[Slot, ...]
+    progress: UpdateProgress
+    outdated: tuple[Slot, ...]
     now_ms: int
 
     @property
-    def in_order(self) -> list[Slot]:
+    def ordered_slots(self) -> list[Slot]:
         """The slots to update, in order: unavailable ones first, or highest first if stateful."""
         if is_stateful(self.service):
-            return sorted(self.to_do, key=lambda slot: -slot.number)
-        return sorted(self.to_do, key=lambda slot: slot.runs)
+            return sorted(self.outdated, key=lambda slot: -slot.number)
+        return sorted(self.outdated, key=lambda slot: slot.is_available)
 
     @property
     def is_active(self) -> bool:
@@ -63,47 +65,47 @@ class Update:
         """
         if self.service.paused or self.status.state == ROLLOUT_STATE_PAUSED:
             return False
-        return bool(self.to_do) or self.service.rollout.state not in SETTLED
+        return bool(self.outdated) or self.service.rollout.state not in SETTLED_ROLLOUT_STATES
 
     @property
     def has_failed(self) -> bool:
         """Whether more slots have failed than the configuration tolerates."""
-        failed = len(self.progress.at(Stage.FAILED))
+        failed = len(self.progress.at(UpdateStage.FAILED))
         allowed = self.config.max_failure_ratio * len(self.progress.slots)
         return failed > allowed and self.config.failure_action != FAILURE_ACTION_CONTINUE
 
     @property
-    def is_over(self) -> bool:
-        return not self.to_do and not self.progress.at(Stage.UNDER_WAY)
+    def is_finished(self) -> bool:
+        return not self.outdated and not self.progress.at(UpdateStage.IN_PROGRESS)
 
     @property
     def next_batch_ms(self) -> int | None:
         """When the next batch may start, or None if a batch is in progress or none is left."""
-        if self.progress.at(Stage.UNDER_WAY) or not self.to_do:
+        if self.progress.at(UpdateStage.IN_PROGRESS) or not self.outdated:
             return None
-        proven_ms = self.progress.proven_ms
-        return proven_ms + int(self.config.delay_s * 1000) if proven_ms else 0
+        stable_at_ms = self.progress.stable_at_ms
+        return stable_at_ms + int(self.config.delay_s * 1000) if stable_at_ms else 0
 
 
-def look(service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node], now_ms: int) -> Update:
+def current_update(
+    service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node], now_ms: int
+) -> Update:
     """Return the current state of the service's update. `tasks` are all its tasks."""
     status = _status(service, now_ms)
     config = _config(service, status)
     monitor_ms = int((config.monitor_s or DEFAULT_MONITOR_S) * 1000)
     resumed_ms = status.resumed_at_ms
     started_ms = max(status.started_at_ms, resumed_ms)
-    yardstick = Yardstick(
+    criteria = ProgressCriteria(
         service, monitor_ms, deadline_ms(config), started_ms, resumed_ms, now_ms, nodes
     )
-    progress = progress_of(
-        (task for task in tasks if not _waits_for_its_node(task, nodes)), yardstick
-    )
-    to_do = tuple(
+    progress = progress_of((task for task in tasks if not _is_on_down_node(task, nodes)), criteria)
+    outdated = tuple(
         slot
-        for slot in progress.at(Stage.TO_DO)
-        if not _is_paused(slot, nodes) and not is_held_back(service, slot.number)
+        for slot in progress.at(UpdateStage.OUTDATED)
+        if not _is_paused(slot, nodes) and not is_below_partition(service, slot.number)
     )
-    return Update(service, status, config, progress, to_do, now_ms)
+    return Update(service, status, config, progress, outdated, now_ms)
 
 
 def deadline_ms(config: UpdateConfig) -> int:
@@ -114,7 +116,7 @@ def deadline_ms(config: UpdateConfig) -> int:
 def _status(service: Service, now_ms: int) -> RolloutStatus:
     """Return the stored status if it is unfinished and for this version, or else a new one."""
     stored = service.rollout
-    if stored.spec_version == service.spec_version and stored.state not in SETTLED:
+    if stored.spec_version == service.spec_version and stored.state not in SETTLED_ROLLOUT_STATES:
         return stored
     return RolloutStatus(
         state=ROLLOUT_STATE_UPDATING, started_at_ms=now_ms, spec_version=service.spec_version
@@ -122,15 +124,15 @@ def _status(service: Service, now_ms: int) -> RolloutStatus:
 
 
 def _config(service: Service, status: RolloutStatus) -> UpdateConfig:
-    turns_back = status.state == ROLLOUT_STATE_ROLLING_BACK
-    if not service.spec.HasField("rollback" if turns_back else "update"):
+    is_rollback = status.state == ROLLOUT_STATE_ROLLING_BACK
+    if not service.spec.HasField("rollback" if is_rollback else "update"):
         return UpdateConfig()
-    return service.spec.rollback if turns_back else service.spec.update
+    return service.spec.rollback if is_rollback else service.spec.update
 
 
-def _waits_for_its_node(task: Task, nodes: Mapping[str, Node]) -> bool:
+def _is_on_down_node(task: Task, nodes: Mapping[str, Node]) -> bool:
     """Return whether this is a global task on a down node. It is updated when the node returns."""
-    _, node_id = key_of(task)
+    _, node_id = slot_key(task)
     return is_down(nodes.get(node_id))
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from swarmpy.core.container.images import registry_name
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.pb.access_pb2 import AccountSpec, RoleBindingSpec, RoleSpec
 from swarmpy.pb.control_pb2 import LoginRegistryRequest
 
@@ -18,47 +18,47 @@ _HOST = re.compile(
 
 def validate_login(request: LoginRegistryRequest) -> None:
     """Raise InvalidInput if the registry or the credentials are malformed."""
-    faults = Faults()
+    errors = ErrorList()
     if not _HOST.fullmatch(registry_name(request.registry)):
-        faults.add("registry", f"is {request.registry!r}", "HOST or HOST:PORT", "correct it")
+        errors.add("registry", f"is {request.registry!r}", "HOST or HOST:PORT", "correct it")
     if not request.username or len(request.username) > TEXT_MAX_BYTES:
-        faults.add("username", "is empty or too long", "a user name", "set it")
+        errors.add("username", "is empty or too long", "a user name", "set it")
     if not request.password or len(request.password) > TEXT_MAX_BYTES:
-        faults.add("password", "is empty or too long", "a password or token", "set it")
+        errors.add("password", "is empty or too long", "a password or token", "set it")
     try:
         request.password.decode()
     except UnicodeDecodeError:
-        faults.add("password", "is not valid text", "UTF-8", "correct it")
-    faults.raise_any()
+        errors.add("password", "is not valid text", "UTF-8", "correct it")
+    errors.raise_any()
 
 
 NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.:-]{0,127}")
 """Kubernetes allows colons here: "system:metrics-server"."""
 
 
-def check_account(spec: AccountSpec, faults: Faults) -> None:
+def check_account(spec: AccountSpec, errors: ErrorList) -> None:
     """Validate an account spec."""
-    faults.check_name("name", spec.name)
+    errors.check_name("name", spec.name)
 
 
-def check_role(spec: RoleSpec, faults: Faults) -> None:
+def check_role(spec: RoleSpec, errors: ErrorList) -> None:
     """Validate a role spec."""
-    _check_name(spec.name, faults)
+    _check_name(spec.name, errors)
     for i, rule in enumerate(spec.rules):
         for field in ("verbs", "groups", "resources"):
             if not getattr(rule, field):
-                at = faults.under(f"rules[{i}]")
+                at = errors.under(f"rules[{i}]")
                 at.add(field, "is empty and allows nothing", "at least one entry or '*'", "add one")
 
 
-def check_role_binding(spec: RoleBindingSpec, faults: Faults) -> None:
+def check_role_binding(spec: RoleBindingSpec, errors: ErrorList) -> None:
     """Validate a role binding spec."""
-    _check_name(spec.name, faults)
+    _check_name(spec.name, errors)
     if not spec.role:
-        faults.add("role", "is missing", "the name of a role", "add it")
+        errors.add("role", "is missing", "the name of a role", "add it")
 
 
-def _check_name(name: str, faults: Faults) -> None:
+def _check_name(name: str, errors: ErrorList) -> None:
     if not NAME.fullmatch(name):
         expected = "a letter or digit, then up to 127 letters, digits, '_', '.', ':' or '-'"
-        faults.add("name", f"{name!r} is not a valid name", expected, "choose another name")
+        errors.add("name", f"{name!r} is not a valid name", expected, "choose another name")

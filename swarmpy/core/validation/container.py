@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.container.devices import parse_device
 from swarmpy.core.container.template import check_template, is_template
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.files import check_environment_from, check_files
 from swarmpy.pb.specs_pb2 import BlockIo, ContainerSpec, HostOptions, Ulimit
 from swarmpy.pb.types_pb2 import (
@@ -22,16 +22,16 @@ from swarmpy.pb.types_pb2 import (
     PullPolicy,
 )
 
-REQUESTED_MAX = 1000
+DEVICE_COUNT_MAX = 1000
 
 
-def check_devices(container: ContainerSpec, faults: Faults) -> None:
+def check_devices(container: ContainerSpec, errors: ErrorList) -> None:
     """Validate a container's devices and log driver."""
     for i, text in enumerate(container.devices):
-        faults.check_read(f"devices[{i}]", functools.partial(parse_device, text))
+        errors.check_parses(f"devices[{i}]", functools.partial(parse_device, text))
     for i, request in enumerate(container.device_requests):
-        at = faults.under(f"device_requests[{i}]")
-        at.check_number("count", request.count, -1, REQUESTED_MAX)
+        at = errors.under(f"device_requests[{i}]")
+        at.check_number("count", request.count, -1, DEVICE_COUNT_MAX)
         if bool(request.count) == bool(request.device_ids):
             at.reject("count", "or device_ids must be set, but not both", "set exactly one")
         if not request.capabilities:
@@ -42,7 +42,7 @@ def check_devices(container: ContainerSpec, faults: Faults) -> None:
                 "set it, for example to [gpu]",
             )
     if container.log_driver:
-        faults.check_name("log_driver", container.log_driver)
+        errors.check_name("log_driver", container.log_driver)
 
 
 NAMESPACES = {
@@ -57,61 +57,61 @@ _CPUS = re.compile(r"\d+(-\d+)?(,\d+(-\d+)?)*")
 _RULE = re.compile(r"[acb] (\d+|\*):(\d+|\*) [rwm]{1,3}")
 
 
-def check_host(container: ContainerSpec, faults: Faults) -> None:
+def check_host(container: ContainerSpec, errors: ErrorList) -> None:
     """Validate a container's host options and DNS servers."""
     if container.HasField("host"):
-        _check_options(container.host, faults.under("host"))
+        _check_options(container.host, errors.under("host"))
     for server in container.dns.servers:
         try:
             ipaddress.ip_address(server)
         except ValueError:
-            faults.add("dns.servers", f"has {server!r}", "an IP address", "correct it")
+            errors.add("dns.servers", f"has {server!r}", "an IP address", "correct it")
 
 
-def _check_options(host: HostOptions, faults: Faults) -> None:
-    for field, words in NAMESPACES.items():
+def _check_options(host: HostOptions, errors: ErrorList) -> None:
+    for field, allowed in NAMESPACES.items():
         value = getattr(host, field)
-        if value and value not in words:
-            faults.add(field, f"is {value!r}", " or ".join(sorted(words)), "correct or remove it")
+        if value and value not in allowed:
+            errors.add(field, f"is {value!r}", " or ".join(sorted(allowed)), "correct or remove it")
     for key in host.sysctls:
         if not _SYSCTL.fullmatch(key):
-            faults.add("sysctls", f"has {key!r}", "a name like net.core.somaxconn", "correct it")
+            errors.add("sysctls", f"has {key!r}", "a name like net.core.somaxconn", "correct it")
     for limit in host.ulimits:
-        _check_ulimit(limit, faults)
+        _check_ulimit(limit, errors)
     if host.cpus and not _CPUS.fullmatch(host.cpus):
-        faults.add("cpus", f"is {host.cpus!r}", "a CPU list like 0-3,8", "correct it")
+        errors.add("cpus", f"is {host.cpus!r}", "a CPU list like 0-3,8", "correct it")
     for rule in host.device_rules:
         if not _RULE.fullmatch(rule):
-            faults.add("device_rules", f"has {rule!r}", "a rule like 'c 13:* rmw'", "correct it")
-    faults.check_number("oom_score", host.oom_score, -1000, 1000)
-    faults.check_number("swappiness", host.swappiness, 0, 100)
+            errors.add("device_rules", f"has {rule!r}", "a rule like 'c 13:* rmw'", "correct it")
+    errors.check_number("oom_score", host.oom_score, -1000, 1000)
+    errors.check_number("swappiness", host.swappiness, 0, 100)
     for field in ("shm_bytes", "cpu_shares", "realtime_us", "realtime_period_us"):
-        faults.check_number(field, getattr(host, field), 0, 1 << 62)
-    faults.check_number("swap_bytes", host.swap_bytes, -1, 1 << 62)
-    _check_block_io(host.block_io, faults.under("block_io"))
+        errors.check_number(field, getattr(host, field), 0, 1 << 62)
+    errors.check_number("swap_bytes", host.swap_bytes, -1, 1 << 62)
+    _check_block_io(host.block_io, errors.under("block_io"))
 
 
-def _check_ulimit(limit: Ulimit, faults: Faults) -> None:
+def _check_ulimit(limit: Ulimit, errors: ErrorList) -> None:
     if not re.fullmatch("[a-z]+", limit.name):
-        faults.add("ulimits", f"has {limit.name!r}", "a name like nofile", "correct it")
-    fits = limit.soft >= -1 if limit.hard == -1 else 0 <= limit.soft <= limit.hard
-    if not fits:
-        what = f"has {limit.name} with soft {limit.soft} and hard {limit.hard}"
-        faults.add("ulimits", what, "soft <= hard (-1 is unlimited)", "correct it")
+        errors.add("ulimits", f"has {limit.name!r}", "a name like nofile", "correct it")
+    is_valid = limit.soft >= -1 if limit.hard == -1 else 0 <= limit.soft <= limit.hard
+    if not is_valid:
+        problem = f"has {limit.name} with soft {limit.soft} and hard {limit.hard}"
+        errors.add("ulimits", problem, "soft <= hard (-1 is unlimited)", "correct it")
 
 
-def _check_block_io(block_io: BlockIo, faults: Faults) -> None:
+def _check_block_io(block_io: BlockIo, errors: ErrorList) -> None:
     weights = [block_io.weight] if block_io.weight else []
-    for weight in (*weights, *(one.rate for one in block_io.weights)):
-        faults.check_number("weight", weight, 10, 1000)
+    for weight in (*weights, *(device.rate for device in block_io.weights)):
+        errors.check_number("weight", weight, 10, 1000)
     for _, rates in block_io.ListFields():
-        for one in () if isinstance(rates, int) else rates:
-            if not one.path.startswith("/dev/"):
-                faults.add("path", f"is {one.path!r}", "a device like /dev/sda", "correct it")
+        for device in () if isinstance(rates, int) else rates:
+            if not device.path.startswith("/dev/"):
+                errors.add("path", f"is {device.path!r}", "a device like /dev/sda", "correct it")
 
 
 PROPAGATIONS = ("", "private", "rprivate", "shared", "rshared", "slave", "rslave")
-PROPAGATION_WORDS = "one of " + ", ".join(PROPAGATIONS[1:])
+PROPAGATION_CHOICES = "one of " + ", ".join(PROPAGATIONS[1:])
 _SIGNAL = re.compile(
     r"(SIG)?(HUP|INT|QUIT|ILL|TRAP|ABRT|BUS|FPE|KILL|USR1|SEGV|USR2|PIPE|ALRM|TERM|STKFLT|CHLD"
     r"|CONT|STOP|TSTP|TTIN|TTOU|URG|XCPU|XFSZ|VTALRM|PROF|WINCH|IO|PWR|SYS)"
@@ -122,63 +122,63 @@ _HOSTNAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9._-]{0,61}[a-zA-Z0-9])?")
 _CAPABILITY = re.compile(r"[A-Z][A-Z_]+")
 
 
-def check_container(container: ContainerSpec, faults: Faults) -> None:
+def check_container(container: ContainerSpec, errors: ErrorList) -> None:
     """Validate a container spec."""
     if not container.image:
-        faults.add("image", "is empty", "an image", "set one, such as nginx:1.27")
+        errors.add("image", "is empty", "an image", "set one, such as nginx:1.27")
     elif not _IMAGE.fullmatch(container.image):
-        faults.add("image", f"is {container.image!r}", "NAME:TAG or NAME@sha256:...", "correct it")
+        errors.add("image", f"is {container.image!r}", "NAME:TAG or NAME@sha256:...", "correct it")
     if container.pull_policy not in PullPolicy.values():
-        what = f"is {container.pull_policy}"
-        faults.add("pull_policy", what, "if-not-present, always or never", "correct it")
+        problem = f"is {container.pull_policy}"
+        errors.add("pull_policy", problem, "if-not-present, always or never", "correct it")
     if container.name:
-        faults.check_name("name", container.name)
-    _check_process(container, faults)
-    _check_mounts(container.mounts, faults)
-    check_files("configs", container.configs, faults)
-    check_files("secrets", container.secrets, faults)
-    check_environment_from(container, faults)
-    check_devices(container, faults)
-    check_host(container, faults)
+        errors.check_name("name", container.name)
+    _check_process(container, errors)
+    _check_mounts(container.mounts, errors)
+    check_files("configs", container.configs, errors)
+    check_files("secrets", container.secrets, errors)
+    check_environment_from(container, errors)
+    check_devices(container, errors)
+    check_host(container, errors)
     if container.HasField("health_check"):
-        _check_health(container.health_check, faults.under("health_check"))
+        _check_health(container.health_check, errors.under("health_check"))
     for field, names in (("cap_add", container.cap_add), ("cap_drop", container.cap_drop)):
         for name in names:
             if not _CAPABILITY.fullmatch(name):
-                faults.add(field, f"has {name!r}", "a capability like NET_ADMIN", "correct it")
+                errors.add(field, f"has {name!r}", "a capability like NET_ADMIN", "correct it")
     for entry in container.extra_hosts:
-        _check_host(entry, faults)
+        _check_extra_host(entry, errors)
 
 
-def _check_process(container: ContainerSpec, faults: Faults) -> None:
+def _check_process(container: ContainerSpec, errors: ErrorList) -> None:
     hostname, directory = container.hostname, container.working_dir
     if is_template(hostname):
-        faults.check_read("hostname", lambda: check_template(hostname))
+        errors.check_parses("hostname", lambda: check_template(hostname))
     elif hostname and not _HOSTNAME.fullmatch(hostname):
-        faults.add("hostname", f"is {hostname!r}", "a valid hostname", "correct it")
+        errors.add("hostname", f"is {hostname!r}", "a valid hostname", "correct it")
     if directory and not directory.startswith("/"):
-        faults.add("working_dir", f"is {directory!r}", "an absolute path", "start it with /")
+        errors.add("working_dir", f"is {directory!r}", "an absolute path", "start it with /")
     for name in container.environment:
         if not name or "=" in name or "\0" in name:
-            faults.add("environment", f"has the name {name!r}", "one without '='", "rename it")
+            errors.add("environment", f"has the name {name!r}", "one without '='", "rename it")
     for name, value in sorted(container.environment.items()):
         if is_template(value):
-            _check_template(f"environment[{name}]", value, faults)
+            _check_template(f"environment[{name}]", value, errors)
     if container.stop_signal and not _SIGNAL.fullmatch(container.stop_signal):
-        faults.add(
+        errors.add(
             "stop_signal", f"is {container.stop_signal!r}", "a signal", "use a name such as SIGTERM"
         )
-    faults.check_duration("stop_grace_s", container.stop_grace_s)
+    errors.check_duration("stop_grace_s", container.stop_grace_s)
 
 
-def _check_mounts(mounts: Iterable[Mount], faults: Faults) -> None:
+def _check_mounts(mounts: Iterable[Mount], errors: ErrorList) -> None:
     targets: list[str] = []
     for i, mount in enumerate(mounts):
-        at = faults.under(f"mounts[{i}]")
+        at = errors.under(f"mounts[{i}]")
         targets.append(mount.target)
         for field in ("source", "target"):
             if is_template(getattr(mount, field)):
-                _check_template(f"mounts[{i}].{field}", getattr(mount, field), faults)
+                _check_template(f"mounts[{i}].{field}", getattr(mount, field), errors)
         at.check_target("target", mount.target)
         _check_source(mount, at)
         in_memory = mount.type == MOUNT_TYPE_TMPFS or (_is_ephemeral(mount) and mount.in_memory)
@@ -195,11 +195,11 @@ def _check_mounts(mounts: Iterable[Mount], faults: Faults) -> None:
             problem = "is only allowed on bind mounts whose paths contain no colon"
             at.reject("create", problem, "create the directory on each node instead")
         if mount.propagation not in PROPAGATIONS:
-            at.add("propagation", f"is {mount.propagation!r}", PROPAGATION_WORDS, "correct it")
-    faults.check_unique("mounts", targets)
+            at.add("propagation", f"is {mount.propagation!r}", PROPAGATION_CHOICES, "correct it")
+    errors.check_unique("mounts", targets)
 
 
-def _check_source(mount: Mount, at: Faults) -> None:
+def _check_source(mount: Mount, at: ErrorList) -> None:
     if mount.type == MOUNT_TYPE_BIND and not mount.source.startswith("/"):
         at.add("source", f"is {mount.source!r}", "an absolute host path", "start it with /")
     elif mount.type == MOUNT_TYPE_TMPFS and mount.source:
@@ -214,38 +214,38 @@ def _is_ephemeral(mount: Mount) -> bool:
     return mount.type == MOUNT_TYPE_EPHEMERAL
 
 
-def _check_template(path: str, text: str, faults: Faults) -> None:
-    faults.check_read(path, lambda: check_template(text))
+def _check_template(path: str, text: str, errors: ErrorList) -> None:
+    errors.check_parses(path, lambda: check_template(text))
 
 
-def _check_health(check: HealthCheck, faults: Faults) -> None:
+def _check_health(check: HealthCheck, errors: ErrorList) -> None:
     kind, *rest = check.test or ("",)
-    fits = (
+    is_valid = (
         (kind == "NONE" and not rest)
         or (kind == "CMD" and rest and rest[0])
         or (kind == "CMD-SHELL" and rest and rest[0])
         or (not check.test and check.ListFields())  # the image's test with custom timings
     )
-    if not fits:
-        faults.add(
+    if not is_valid:
+        errors.add(
             "test",
             f"is {list(check.test)}",
             "[CMD, PROGRAM, ARG...], [CMD-SHELL, LINE] or [NONE]",
             "use one of these forms",
         )
     for field in ("interval_s", "timeout_s", "start_period_s", "start_interval_s"):
-        faults.check_duration(field, getattr(check, field))
+        errors.check_duration(field, getattr(check, field))
 
 
-def _check_host(entry: str, faults: Faults) -> None:
+def _check_extra_host(entry: str, errors: ErrorList) -> None:
     name, _, address = entry.partition(":")
     try:
         ipaddress.ip_address(address)
     except ValueError:
-        fits = address == "host-gateway"
+        is_valid = address == "host-gateway"
     else:
-        fits = True
-    if not fits or not _HOSTNAME.fullmatch(name):
-        faults.add(
+        is_valid = True
+    if not is_valid or not _HOSTNAME.fullmatch(name):
+        errors.add(
             "extra_hosts", f"has {entry!r}", "NAME:ADDRESS", "use a value such as db:10.0.0.5"
         )

@@ -10,14 +10,14 @@ from typing import NoReturn
 from swarmpy.errors import InvalidInput
 
 NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}")
-FAULTS_SHOWN = 20
+ERRORS_SHOWN_MAX = 20
 """Maximum number of errors listed in one message; the rest are only counted."""
 
 REPLICAS_MAX = 10_000
 DURATION_MAX_S = 7 * 86400.0
 
 
-class Faults:
+class ErrorList:
     """Validation errors, one line each: `PATH: PROBLEM, expected VALUE; REMEDY`.
 
     PROBLEM is a predicate whose subject is the field ("is empty"), because manifest loaders print
@@ -29,9 +29,9 @@ class Faults:
         self._path = path
         self._lines: list[tuple[str, str]] = [] if lines is None else lines
 
-    def under(self, path: str) -> Faults:
+    def under(self, path: str) -> ErrorList:
         """Return a view of the same list whose paths are relative to `path`."""
-        return Faults(self._join(path), self._lines)
+        return ErrorList(self._join(path), self._lines)
 
     def add(self, path: str, problem: str, expected: str, remedy: str) -> None:
         """Record that the field at `path` does not have the expected value."""
@@ -65,8 +65,8 @@ class Faults:
 
     def check_target(self, path: str, target: str) -> None:
         """Check that `target` is a valid mount point in a container."""
-        steps = [step for step in target.split("/") if step not in {"", "."}]
-        if not target.startswith("/") or not steps or ".." in steps:
+        parts = [part for part in target.split("/") if part not in {"", "."}]
+        if not target.startswith("/") or not parts or ".." in parts:
             self.add(path, f"is {target!r}", "an absolute path without '..'", "start it with /")
 
     def check_number(self, path: str, value: float, low: float, high: float) -> None:
@@ -78,13 +78,13 @@ class Faults:
         if not 0 <= seconds <= DURATION_MAX_S:
             self.add(path, f"is {seconds:g} s", "0 to 604800 s (7 days)", "change it")
 
-    def check_read(self, path: str, read: Callable[[], object]) -> None:
+    def check_parses(self, path: str, parse: Callable[[], object]) -> None:
         """Call a parser and record its InvalidInput, which must read "PROBLEM, expected VALUE"."""
         try:
-            read()
-        except InvalidInput as wrong:
-            what, _, expected = wrong.message.partition(", expected ")
-            self.add(path, what, expected, wrong.remedy)
+            parse()
+        except InvalidInput as error:
+            what, _, expected = error.message.partition(", expected ")
+            self.add(path, what, expected, error.remedy)
 
     def check_address(self, path: str, text: str) -> None:
         """Check that `text` is a unicast IP address in canonical form."""
@@ -101,10 +101,10 @@ class Faults:
     def check_unique(self, path: str, values: Iterable[str]) -> None:
         """Record one error for each value that occurs more than once."""
         seen: set[str] = set()
-        told: set[str] = set()
+        reported: set[str] = set()
         for value in values:
-            if value in seen and value not in told:
-                told.add(value)
+            if value in seen and value not in reported:
+                reported.add(value)
                 self.reject(path, f"has a duplicate {value!r}", "remove one of them")
             seen.add(value)
 
@@ -114,14 +114,14 @@ class Faults:
         return f"{self._path}.{path}"
 
     def _raise(self) -> NoReturn:
-        lines = self.lines[:FAULTS_SHOWN]
-        if len(self._lines) > FAULTS_SHOWN:
-            lines.append(f"... and {len(self._lines) - FAULTS_SHOWN} more")
+        lines = self.lines[:ERRORS_SHOWN_MAX]
+        if len(self._lines) > ERRORS_SHOWN_MAX:
+            lines.append(f"... and {len(self._lines) - ERRORS_SHOWN_MAX} more")
         count = len(self._lines)
         raise InvalidInput(
             "\n".join(lines),
             remedy="correct this field and try again"
             if count == 1
             else f"correct these {count} fields and try again",
-            fields={"paths": " ".join(path for path, _ in self._lines[:FAULTS_SHOWN])},
+            fields={"paths": " ".join(path for path, _ in self._lines[:ERRORS_SHOWN_MAX])},
         )

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from functools import partial
 
 from swarmpy.core.container.template import FUNCTIONS, check_template
-from swarmpy.core.validation.errors import NAME, Faults
+from swarmpy.core.validation.errors import NAME, ErrorList
 from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_SLOT,
     ConfigSpec,
@@ -25,34 +25,34 @@ OPTIONS_MAX_BYTES = 16 * 1024
 
 def validate_volume(spec: VolumeSpec) -> None:
     """Raise InvalidInput if a volume spec is invalid."""
-    faults = Faults()
-    check_volume(spec, faults)
-    faults.raise_any()
+    errors = ErrorList()
+    check_volume(spec, errors)
+    errors.raise_any()
 
 
-def check_volume(spec: VolumeSpec, faults: Faults) -> None:
+def check_volume(spec: VolumeSpec, errors: ErrorList) -> None:
     """Validate a volume spec."""
-    faults.check_name("name", spec.name)
+    errors.check_name("name", spec.name)
     if spec.scope not in VolumeScope.values():
-        faults.add("scope", f"is {spec.scope}", "node, pinned or slot", "correct it")
+        errors.add("scope", f"is {spec.scope}", "node, pinned or slot", "correct it")
     if spec.driver:
-        faults.check_name("driver", spec.driver.replace("/", "_").replace(":", "_"))
+        errors.check_name("driver", spec.driver.replace("/", "_").replace(":", "_"))
     for field in ("options", "labels"):
         pairs = getattr(spec, field)
         if "" in pairs:
-            faults.reject(field, "has an empty key", "remove it")
+            errors.reject(field, "has an empty key", "remove it")
         for key, value in sorted(pairs.items()):
-            faults.check_read(f"{field}[{key}]", partial(check_template, value))
+            errors.check_parses(f"{field}[{key}]", partial(check_template, value))
         size = sum(len(key) + len(value) for key, value in pairs.items())
         if size > OPTIONS_MAX_BYTES:
-            faults.add(field, f"has {size} bytes", f"at most {OPTIONS_MAX_BYTES}", "shorten it")
+            errors.add(field, f"has {size} bytes", f"at most {OPTIONS_MAX_BYTES}", "shorten it")
     for field in ("when_deleted", "when_scaled"):
-        what = getattr(spec, field)
-        if what not in VolumeRetention.values():
-            faults.add(field, f"is {what}", "retain or delete", "correct it")
-        elif what and spec.scope != VOLUME_SCOPE_SLOT:
+        retention = getattr(spec, field)
+        if retention not in VolumeRetention.values():
+            errors.add(field, f"is {retention}", "retain or delete", "correct it")
+        elif retention and spec.scope != VOLUME_SCOPE_SLOT:
             problem = "is delete, which is only allowed for volumes with scope slot"
-            faults.reject(field, problem, "remove it or change the scope")
+            errors.reject(field, problem, "remove it or change the scope")
 
 
 DATA_MAX_BYTES = 1024 * 1024
@@ -63,37 +63,37 @@ KEYS_MAX = 1000
 _KEY = re.compile(r"(?!\.\.)[A-Za-z0-9._-]{1,253}")
 
 
-def check_data(spec: ConfigSpec | SecretSpec, faults: Faults) -> None:
+def check_data(spec: ConfigSpec | SecretSpec, errors: ErrorList) -> None:
     """Validate a config or secret spec."""
-    faults.check_name("name", spec.name)
+    errors.check_name("name", spec.name)
     size = len(spec.data)
     if spec.entries:
-        _check_keys(spec, faults)
+        _check_keys(spec, errors)
         size += sum(map(len, spec.entries.values()))
     if size > DATA_MAX_BYTES:
-        faults.add("data", f"has {size} bytes", f"at most {DATA_MAX_BYTES}", "use a volume")
+        errors.add("data", f"has {size} bytes", f"at most {DATA_MAX_BYTES}", "use a volume")
     if spec.template:
         for key, data in {"data": spec.data, **spec.entries}.items():
             path = "data" if key == "data" else f"entries[{key}]"
-            _check_template(path, data, faults)
+            _check_template(path, data, errors)
 
 
-def _check_keys(spec: ConfigSpec | SecretSpec, faults: Faults) -> None:
+def _check_keys(spec: ConfigSpec | SecretSpec, errors: ErrorList) -> None:
     if spec.data:
-        faults.reject("data", "cannot be combined with entries", "remove one of them")
+        errors.reject("data", "cannot be combined with entries", "remove one of them")
     for key in sorted(spec.entries):
         if not _KEY.fullmatch(key) or key == ".":
             expected = "letters, digits, '-', '_' and '.', without a leading '..'"
-            faults.add("entries", f"has the key {key!r}", expected, "rename it")
+            errors.add("entries", f"has the key {key!r}", expected, "rename it")
     if len(spec.entries) > KEYS_MAX:
-        faults.add("entries", f"has {len(spec.entries)} keys", f"at most {KEYS_MAX}", "split it")
+        errors.add("entries", f"has {len(spec.entries)} keys", f"at most {KEYS_MAX}", "split it")
 
 
-def check_files(field: str, files: Iterable[FileReference], faults: Faults) -> None:
+def check_files(field: str, files: Iterable[FileReference], errors: ErrorList) -> None:
     """Validate the file references in `field`, which is "configs" or "secrets"."""
     targets: list[str] = []
     for i, file in enumerate(files):
-        at = faults.under(f"{field}[{i}]")
+        at = errors.under(f"{field}[{i}]")
         targets.append(file.target)
         check_reference(field, file, at)
         at.check_target("target", file.target)
@@ -103,21 +103,21 @@ def check_files(field: str, files: Iterable[FileReference], faults: Faults) -> N
             at.add("on_change", f"is {file.on_change}", "roll or live", "correct it")
         if file.on_change == FILE_CHANGE_LIVE:
             _check_live(file, at)
-    faults.check_unique(field, targets)
+    errors.check_unique(field, targets)
 
 
-def check_reference(field: str, file: FileReference, faults: Faults) -> None:
+def check_reference(field: str, file: FileReference, errors: ErrorList) -> None:
     """Validate the name and key of a config or secret reference."""
     if not NAME.match(file.name):
-        faults.add("name", f"is {file.name!r}", f"the name of one of the {field}", "set it")
+        errors.add("name", f"is {file.name!r}", f"the name of one of the {field}", "set it")
     if file.key and not _KEY.fullmatch(file.key):
-        faults.add("key", f"is {file.key!r}", "one of its keys", "correct it")
+        errors.add("key", f"is {file.key!r}", "one of its keys", "correct it")
 
 
-def check_environment_from(container: ContainerSpec, faults: Faults) -> None:
+def check_environment_from(container: ContainerSpec, errors: ErrorList) -> None:
     """Validate environment variables that are taken from configs and secrets."""
     for i, source in enumerate(container.environment_from):
-        at = faults.under(f"environment_from[{i}]")
+        at = errors.under(f"environment_from[{i}]")
         kind = source.WhichOneof("source")
         if kind is None:
             at.add("source", "is missing", "a config or a secret", "set one")
@@ -137,25 +137,25 @@ def check_environment_from(container: ContainerSpec, faults: Faults) -> None:
             at.reject("variable", "is required when a key is selected", "set a variable name")
 
 
-def _check_live(file: FileReference, faults: Faults) -> None:
+def _check_live(file: FileReference, errors: ErrorList) -> None:
     if file.version:
-        faults.reject("version", "cannot be pinned when on_change is live", "remove one of them")
+        errors.reject("version", "cannot be pinned when on_change is live", "remove one of them")
     if posixpath.dirname(file.target) == "/" and file.key:
-        faults.reject(
+        errors.reject(
             "target",
             f"is {file.target!r}, but a live file needs a directory of its own",
             f"use {posixpath.join('/config', file.target.lstrip('/'))}",
         )
     if posixpath.basename(file.target).startswith(".."):
-        faults.add(
+        errors.add(
             "target", f"is {file.target!r}", "a file name without a leading '..'", "rename it"
         )
 
 
-def _check_template(path: str, data: bytes, faults: Faults) -> None:
+def _check_template(path: str, data: bytes, errors: ErrorList) -> None:
     try:
         text = data.decode()
     except UnicodeDecodeError:
-        faults.reject(path, "is not UTF-8 text, so it cannot be a template", "unset template")
+        errors.reject(path, "is not UTF-8 text, so it cannot be a template", "unset template")
     else:
-        faults.check_read(path, lambda: check_template(text, FUNCTIONS))
+        errors.check_parses(path, lambda: check_template(text, FUNCTIONS))

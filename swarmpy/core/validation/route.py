@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable, Mapping
 
 from swarmpy.core.routes.pattern import Pattern
-from swarmpy.core.routes.ranges import Ranges
-from swarmpy.core.validation.errors import DURATION_MAX_S, Faults
+from swarmpy.core.routes.ranges import AddressRanges
+from swarmpy.core.validation.errors import DURATION_MAX_S, ErrorList
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_REGEX,
     BackendPolicy,
@@ -39,96 +39,96 @@ _GROUP = re.compile(r"\$(?:(\d+)|\{(\d+)\}|(.?))")
 RATE_MAX = 1_000_000
 
 
-def check_filter(one: HttpFilter, faults: Faults) -> None:  # noqa: C901  one case per type
+def check_filter(http_filter: HttpFilter, errors: ErrorList) -> None:  # noqa: C901  one case per type
     """Validate one HTTP filter."""
-    match one.WhichOneof("filter"):
+    match http_filter.WhichOneof("filter"):
         case "strip_prefix" | "add_prefix" | "replace_prefix" as kind:
-            text: str = getattr(one, kind)
+            text: str = getattr(http_filter, kind)
             if not re.fullmatch(r"/[^\s?#]*", text):
-                faults.add(kind, f"is {text!r}", "a path that begins with /", "correct it")
+                errors.add(kind, f"is {text!r}", "a path that begins with /", "correct it")
         case "redirect":
-            _check_redirect(one.redirect, faults.under("redirect"))
+            _check_redirect(http_filter.redirect, errors.under("redirect"))
         case "rewrite_path":
-            _check_rewrite(one.rewrite_path, faults.under("rewrite_path"))
+            _check_rewrite(http_filter.rewrite_path, errors.under("rewrite_path"))
         case "headers":
             for side in ("request", "response"):
-                _check_headers(getattr(one.headers, side), faults.under(f"headers.{side}"))
+                _check_headers(getattr(http_filter.headers, side), errors.under(f"headers.{side}"))
         case "basic_auth":
-            _check_users(one.basic_auth, faults.under("basic_auth"))
+            _check_users(http_filter.basic_auth, errors.under("basic_auth"))
         case "rate_limit":
-            _check_rate(one.rate_limit, faults.under("rate_limit"))
+            _check_rate(http_filter.rate_limit, errors.under("rate_limit"))
         case "ip_allow_list":
-            _check_ranges(one.ip_allow_list, faults)
+            _check_ranges(http_filter.ip_allow_list, errors)
         case None:
-            faults.add("", "is empty", "one filter action", "remove it")
+            errors.add("", "is empty", "one filter action", "remove it")
 
 
-def _check_redirect(redirect: Redirect, faults: Faults) -> None:
+def _check_redirect(redirect: Redirect, errors: ErrorList) -> None:
     if bool(redirect.scheme) == bool(redirect.regex):
-        faults.reject("", "must have exactly one of scheme and regex", "choose one")
+        errors.reject("", "must have exactly one of scheme and regex", "choose one")
     elif redirect.scheme:
         if redirect.scheme not in {"http", "https"}:
-            faults.add("scheme", f"is {redirect.scheme!r}", "http or https", "correct it")
-        faults.check_number("port", redirect.port, 0, 65535)
+            errors.add("scheme", f"is {redirect.scheme!r}", "http or https", "correct it")
+        errors.check_number("port", redirect.port, 0, 65535)
     else:
-        faults.check_read("regex", lambda: Pattern(redirect.regex))
-        _check_replacement(redirect, faults)
+        errors.check_parses("regex", lambda: Pattern(redirect.regex))
+        _check_replacement(redirect, errors)
 
 
-def _check_replacement(redirect: Redirect, faults: Faults) -> None:
+def _check_replacement(redirect: Redirect, errors: ErrorList) -> None:
     if not redirect.replacement:
-        faults.add("replacement", "is empty", "a URL", "set the redirect target")
+        errors.add("replacement", "is empty", "a URL", "set the redirect target")
     for found in _GROUP.finditer(redirect.replacement):
         if found[3] is not None:
             expected = "$1 or ${1} to refer to a capture group"
-            faults.add("replacement", f"has {found[0]!r}", expected, "correct it")
+            errors.add("replacement", f"has {found[0]!r}", expected, "correct it")
 
 
-def _check_rewrite(rewrite: PathRewrite, faults: Faults) -> None:
+def _check_rewrite(rewrite: PathRewrite, errors: ErrorList) -> None:
     if not rewrite.regex:
-        faults.add("regex", "is empty", "a regular expression", "set it")
-    faults.check_read("regex", lambda: Pattern(rewrite.regex))
+        errors.add("regex", "is empty", "a regular expression", "set it")
+    errors.check_parses("regex", lambda: Pattern(rewrite.regex))
     if not re.fullmatch(
         r"(?:[\w/.~%!&'()*+,;=:@-]|\$\d(?!\d)|\$\{\d\})*", rewrite.replacement, re.ASCII
     ):
         expected = "a URL path without a query, with $1 to $9 for groups"
-        faults.add("replacement", f"is {rewrite.replacement!r}", expected, "correct it")
+        errors.add("replacement", f"is {rewrite.replacement!r}", expected, "correct it")
 
 
-def _check_headers(headers: Mapping[str, str], faults: Faults) -> None:
+def _check_headers(headers: Mapping[str, str], errors: ErrorList) -> None:
     for name, value in headers.items():
         if not TOKEN.fullmatch(name):
-            faults.add("", f"has {name!r}", "the name of a header", "correct it")
+            errors.add("", f"has {name!r}", "the name of a header", "correct it")
         if re.search(r"[\x00-\x08\x0a-\x1f\x7f]", value):
-            faults.add(
+            errors.add(
                 "", f"has a control character in {name}", "a single line of text", "remove it"
             )
 
 
-def _check_users(auth: BasicAuth, faults: Faults) -> None:
+def _check_users(auth: BasicAuth, errors: ErrorList) -> None:
     if not auth.users:
-        faults.add("users", "is empty", "at least one user", "add an htpasswd line")
+        errors.add("users", "is empty", "at least one user", "add an htpasswd line")
     for i, user in enumerate(auth.users):
         if not _HTPASSWD.fullmatch(user):
             expected = "NAME:HASH with bcrypt, APR1, or SHA-256 or SHA-512 crypt"
             name = user.partition(":")[0]
-            faults.add(
+            errors.add(
                 f"users[{i}]", f"has an invalid entry for {name!r}", expected, "use htpasswd -nB"
             )
 
 
-def _check_ranges(allowed: IpAllowList, faults: Faults) -> None:
+def _check_ranges(allowed: IpAllowList, errors: ErrorList) -> None:
     if not allowed.ranges:
-        faults.add("ip_allow_list.ranges", "is empty", "at least one address range", "add a range")
-    faults.check_read("ip_allow_list.ranges", lambda: Ranges(allowed.ranges))
+        errors.add("ip_allow_list.ranges", "is empty", "at least one address range", "add a range")
+    errors.check_parses("ip_allow_list.ranges", lambda: AddressRanges(allowed.ranges))
 
 
-def _check_rate(limit: RateLimit, faults: Faults) -> None:
+def _check_rate(limit: RateLimit, errors: ErrorList) -> None:
     if not 0 < limit.average <= RATE_MAX:
         expected = f"more than 0 and at most {RATE_MAX}"
-        faults.add("average", f"is {limit.average:g}", expected, "change it")
-    faults.check_duration("period_s", limit.period_s)
-    faults.check_number("burst", limit.burst, 0, RATE_MAX)
+        errors.add("average", f"is {limit.average:g}", expected, "change it")
+    errors.check_duration("period_s", limit.period_s)
+    errors.check_number("burst", limit.burst, 0, RATE_MAX)
 
 
 MATCHES_MAX = 256
@@ -139,119 +139,119 @@ _LABEL = r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?"
 HOST = re.compile(rf"(\*\.)?{_LABEL}(\.{_LABEL})*", re.IGNORECASE)
 
 
-def check_route(spec: RouteSpec, faults: Faults) -> None:
+def check_route(spec: RouteSpec, errors: ErrorList) -> None:
     """Validate a route spec."""
-    faults.check_name("name", spec.name)
+    errors.check_name("name", spec.name)
     for field in ("matches", "filters", "backends"):
-        _check_count(field, len(getattr(spec, field)), faults)
+        _check_count(field, len(getattr(spec, field)), errors)
     for i, match in enumerate(spec.matches):
-        _check_match(match, faults.under(f"matches[{i}]"))
-    for i, one in enumerate(spec.filters):
-        check_filter(one, faults.under(f"filters[{i}]"))
+        _check_match(match, errors.under(f"matches[{i}]"))
+    for i, http_filter in enumerate(spec.filters):
+        check_filter(http_filter, errors.under(f"filters[{i}]"))
     for i, backend in enumerate(spec.backends):
-        _check_backend(backend, faults.under(f"backends[{i}]"))
+        _check_backend(backend, errors.under(f"backends[{i}]"))
     if spec.HasField("tls"):
-        _check_tls(spec, spec.tls, faults.under("tls"))
-    faults.check_number("priority", spec.priority, -PRIORITY_MAX, PRIORITY_MAX)
-    _check_policy(spec.policy, faults.under("policy"))
+        _check_tls(spec, spec.tls, errors.under("tls"))
+    errors.check_number("priority", spec.priority, -PRIORITY_MAX, PRIORITY_MAX)
+    _check_policy(spec.policy, errors.under("policy"))
 
 
-def check_host(path: str, host: str, faults: Faults) -> None:
+def check_host(path: str, host: str, errors: ErrorList) -> None:
     """Validate a hostname. Its first label may be the wildcard `*`."""
     if not HOST.fullmatch(host) or len(host) > 253:
         expected = "a name like shop.example or a wildcard like *.example"
-        faults.add(path, f"is {host!r}", expected, "omit the port and scheme")
+        errors.add(path, f"is {host!r}", expected, "omit the port and scheme")
 
 
-def _check_count(path: str, count: int, faults: Faults) -> None:
+def _check_count(path: str, count: int, errors: ErrorList) -> None:
     if count > MATCHES_MAX:
-        faults.add(path, f"has {count} entries", f"at most {MATCHES_MAX}", "split the route")
+        errors.add(path, f"has {count} entries", f"at most {MATCHES_MAX}", "split the route")
 
 
-def _check_match(match: HttpMatch, faults: Faults) -> None:
-    _check_count("hosts", len(match.hosts), faults)
+def _check_match(match: HttpMatch, errors: ErrorList) -> None:
+    _check_count("hosts", len(match.hosts), errors)
     for i, host in enumerate(match.hosts):
-        check_host(f"hosts[{i}]", host, faults)
+        check_host(f"hosts[{i}]", host, errors)
     if match.path_match not in PathMatch.values():
-        faults.add("path_match", f"is {match.path_match}", "prefix, exact, text or regex", "fix it")
+        errors.add("path_match", f"is {match.path_match}", "prefix, exact, text or regex", "fix it")
     elif match.path_match == PATH_MATCH_REGEX:
-        faults.check_read("path", lambda: Pattern(match.path))
+        errors.check_parses("path", lambda: Pattern(match.path))
     elif match.path:
-        check_path("path", match.path, faults)
+        check_path("path", match.path, errors)
     if match.scheme not in {"", "http", "https"}:
-        faults.add("scheme", f"is {match.scheme!r}", "http or https", "omit it to match both")
-    _check_tokens("methods", match.methods, faults)
+        errors.add("scheme", f"is {match.scheme!r}", "http or https", "omit it to match both")
+    _check_tokens("methods", match.methods, errors)
     for i, header in enumerate(match.headers):
-        at = faults.under(f"headers[{i}]")
+        at = errors.under(f"headers[{i}]")
         _check_tokens("name", [header.name], at)
         if header.regex:
-            at.check_read("value", lambda value=header.value: Pattern(value))  # type: ignore[misc]
-    faults.check_read("clients", lambda: Ranges(match.clients))
+            at.check_parses("value", lambda value=header.value: Pattern(value))  # type: ignore[misc]
+    errors.check_parses("clients", lambda: AddressRanges(match.clients))
     for i, other in enumerate(match.unless):
-        at = faults.under(f"unless[{i}]")
+        at = errors.under(f"unless[{i}]")
         if other.hosts or other.unless or (other.path and other.path_match != PATH_MATCH_REGEX):
             problem = "cannot have hosts, a nested unless, or a path that is not a regex"
             at.reject("", problem, "match the path with a regex")
         _check_match(other, at)
 
 
-def check_path(path: str, text: str, faults: Faults) -> None:
+def check_path(path: str, text: str, errors: ErrorList) -> None:
     """Validate a URL path."""
     if not re.fullmatch(r"/[^\s?#\x00-\x1f]*", text):
-        faults.add(path, f"is {text!r}", "a path that begins with /, without ? and #", "correct it")
+        errors.add(path, f"is {text!r}", "a path that begins with /, without ? and #", "correct it")
 
 
-def _check_tokens(path: str, tokens: Iterable[str], faults: Faults) -> None:
+def _check_tokens(path: str, tokens: Iterable[str], errors: ErrorList) -> None:
     for token in tokens:
         if not TOKEN.fullmatch(token):
-            faults.add(path, f"has {token!r}", "letters, digits and '-'", "correct it")
+            errors.add(path, f"has {token!r}", "letters, digits and '-'", "correct it")
 
 
-def _check_backend(backend: RouteBackend, faults: Faults) -> None:
-    faults.check_name("service", backend.service)
+def _check_backend(backend: RouteBackend, errors: ErrorList) -> None:
+    errors.check_name("service", backend.service)
     if bool(backend.port) == bool(backend.port_name):
-        faults.add(
+        errors.add(
             "port", f"is {backend.port}", "either a port number or a port name", "set exactly one"
         )
     elif backend.port:
-        faults.check_number("port", backend.port, 1, 65535)
-    faults.check_number("weight", backend.weight, 0, WEIGHT_MAX)
-    faults.check_number("mirror_percent", backend.mirror_percent, 0, 100)
+        errors.check_number("port", backend.port, 1, 65535)
+    errors.check_number("weight", backend.weight, 0, WEIGHT_MAX)
+    errors.check_number("mirror_percent", backend.mirror_percent, 0, 100)
     if backend.weight and backend.mirror_percent:
-        faults.reject("weight", "cannot be combined with mirror_percent", "remove one of them")
+        errors.reject("weight", "cannot be combined with mirror_percent", "remove one of them")
 
 
-def _check_tls(spec: RouteSpec, tls: RouteTls, faults: Faults) -> None:
+def _check_tls(spec: RouteSpec, tls: RouteTls, errors: ErrorList) -> None:
     hosts = {host for match in spec.matches for host in match.hosts}
     source = tls.WhichOneof("certificate")
     if source == "secret":
-        faults.check_name("secret", tls.secret)
+        errors.check_name("secret", tls.secret)
     elif source and not hosts:
-        faults.reject(source, "requires a host to issue the certificate for", "add a host")
+        errors.reject(source, "requires a host to issue the certificate for", "add a host")
     if source == "acme":
         for host in sorted(hosts):
             if host.startswith("*") or "." not in host:
                 problem = f"cannot issue a certificate for {host!r}"
                 expected = "a public hostname without a wildcard"
-                faults.add("acme", problem, expected, "provide the certificate in a secret")
-    faults.check_number("hsts_s", tls.hsts_s, 0, 10 * 365 * 86400)
+                errors.add("acme", problem, expected, "provide the certificate in a secret")
+    errors.check_number("hsts_s", tls.hsts_s, 0, 10 * 365 * 86400)
 
 
-def check_acme(acme: AcmeSettings, faults: Faults) -> None:
+def check_acme(acme: AcmeSettings, errors: ErrorList) -> None:
     """Validate the swarm's ACME settings."""
     if acme.directory and not re.fullmatch(r"https://[^\s/]+/\S*", acme.directory):
-        faults.add("directory", f"is {acme.directory!r}", "an https URL", "correct it")
+        errors.add("directory", f"is {acme.directory!r}", "an https URL", "correct it")
     if acme.email and not re.fullmatch(r"[^\s@]+@[^\s@]+", acme.email):
-        faults.add("email", f"is {acme.email!r}", "an email address", "correct it")
+        errors.add("email", f"is {acme.email!r}", "an email address", "correct it")
 
 
-def _check_policy(policy: BackendPolicy, faults: Faults) -> None:
+def _check_policy(policy: BackendPolicy, errors: ErrorList) -> None:
     if policy.balancing not in Balancing.values():
-        faults.add("balancing", f"is {policy.balancing}", "a supported algorithm", "correct it")
+        errors.add("balancing", f"is {policy.balancing}", "a supported algorithm", "correct it")
     if policy.version not in HttpVersion.values():
-        faults.add("version", f"is {policy.version}", "1 or 2", "correct it")
+        errors.add("version", f"is {policy.version}", "1 or 2", "correct it")
     if policy.sticky_cookie:
-        _check_tokens("sticky_cookie", [policy.sticky_cookie], faults)
-    faults.check_number("timeout_s", policy.timeout_s, 0, DURATION_MAX_S)
+        _check_tokens("sticky_cookie", [policy.sticky_cookie], errors)
+    errors.check_number("timeout_s", policy.timeout_s, 0, DURATION_MAX_S)
     if policy.HasField("health_check") and policy.health_check.path:
-        check_path("health_check.path", policy.health_check.path, faults)
+        check_path("health_check.path", policy.health_check.path, errors)

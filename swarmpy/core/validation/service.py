@@ -6,11 +6,11 @@ import re
 from collections.abc import Iterable
 
 from swarmpy.core.model.events import port_name
-from swarmpy.core.model.protocol import KNOWN
+from swarmpy.core.model.protocol import SUPPORTED_PROTOCOLS_TEXT
 from swarmpy.core.model.requests import reservations_of
-from swarmpy.core.model.service import AUTOSCALED
+from swarmpy.core.model.service import AUTOSCALABLE_MODES
 from swarmpy.core.orchestrator.cron import parse
-from swarmpy.core.validation.errors import REPLICAS_MAX, Faults
+from swarmpy.core.validation.errors import REPLICAS_MAX, ErrorList
 from swarmpy.core.validation.task import check_job_restart, check_task
 from swarmpy.core.validation.update import PRIORITY_MAX, check_disruption, check_updates
 from swarmpy.pb.specs_pb2 import ConcurrencyPolicy, CronJobSpec, DependencyCondition, ServiceSpec
@@ -28,27 +28,31 @@ RATIO_MAX = 10.0
 """Maximum target utilization, relative to the reservation. Limits can exceed the reservation."""
 
 
-def check_autoscale(spec: ServiceSpec, faults: Faults) -> None:
+def check_autoscale(spec: ServiceSpec, errors: ErrorList) -> None:
     """Validate `spec.autoscale`."""
     config = spec.autoscale
-    if spec.WhichOneof("mode") not in AUTOSCALED:
-        faults.reject("", "is only allowed for replicated and stateful services", "remove it")
-    faults.check_number("min_replicas", config.min_replicas, 1, REPLICAS_MAX)
-    faults.check_number("max_replicas", config.max_replicas, 1, REPLICAS_MAX)
+    if spec.WhichOneof("mode") not in AUTOSCALABLE_MODES:
+        errors.reject("", "is only allowed for replicated and stateful services", "remove it")
+    errors.check_number("min_replicas", config.min_replicas, 1, REPLICAS_MAX)
+    errors.check_number("max_replicas", config.max_replicas, 1, REPLICAS_MAX)
     if config.min_replicas > config.max_replicas:
         problem = f"is {config.min_replicas}, more than max_replicas ({config.max_replicas})"
-        faults.reject("min_replicas", problem, "lower it or raise max_replicas")
+        errors.reject("min_replicas", problem, "lower it or raise max_replicas")
     if not config.cpu_ratio and not config.memory_ratio:
-        faults.add("", "has no target", "cpu_ratio or memory_ratio", "set one of them")
-    for field, of in (("cpu_ratio", "nano_cpus"), ("memory_ratio", "memory_bytes")):
-        faults.check_number(field, getattr(config, field), 0, RATIO_MAX)
-        measure = getattr(reservations_of(spec.task), of) or getattr(spec.task.limits, of)
-        if getattr(config, field) and not measure:
-            problem = f"requires task.reservations.{of} or task.limits.{of} as its baseline"
-            faults.reject(field, problem, "set a reservation or a limit")
-    faults.check_number("tolerance", config.tolerance, 0, 1)
-    faults.check_duration("scale_down_window_s", config.scale_down_window_s)
-    faults.check_duration("scale_up_window_s", config.scale_up_window_s)
+        errors.add("", "has no target", "cpu_ratio or memory_ratio", "set one of them")
+    for field, resource in (("cpu_ratio", "nano_cpus"), ("memory_ratio", "memory_bytes")):
+        errors.check_number(field, getattr(config, field), 0, RATIO_MAX)
+        baseline = getattr(reservations_of(spec.task), resource) or getattr(
+            spec.task.limits, resource
+        )
+        if getattr(config, field) and not baseline:
+            problem = (
+                f"requires task.reservations.{resource} or task.limits.{resource} as its baseline"
+            )
+            errors.reject(field, problem, "set a reservation or a limit")
+    errors.check_number("tolerance", config.tolerance, 0, 1)
+    errors.check_duration("scale_down_window_s", config.scale_down_window_s)
+    errors.check_duration("scale_up_window_s", config.scale_up_window_s)
 
 
 HOSTNAME_MAX = 56
@@ -58,9 +62,9 @@ ordinal.
 _HOSTNAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?")
 
 
-def check_stateful(spec: ServiceSpec, faults: Faults) -> None:
+def check_stateful(spec: ServiceSpec, errors: ErrorList) -> None:
     """Validate `spec.stateful` and the service's update settings."""
-    mode, at = spec.stateful, faults.under("stateful")
+    mode, at = spec.stateful, errors.under("stateful")
     at.check_number("replicas", mode.replicas, 0, REPLICAS_MAX)
     at.check_number("first_ordinal", mode.first_ordinal, 0, REPLICAS_MAX)
     at.check_number("partition", mode.partition, 0, 2 * REPLICAS_MAX)
@@ -70,21 +74,21 @@ def check_stateful(spec: ServiceSpec, faults: Faults) -> None:
         expected = f"at most {HOSTNAME_MAX} to leave room for the ordinal"
         length = len(mode.hostname or spec.name)
         at.add("hostname", f"has {length} characters", expected, "shorten it")
-    check_no_double(spec, faults)
+    check_no_overlap(spec, errors)
 
 
-def check_no_double(spec: ServiceSpec, faults: Faults) -> None:
+def check_no_overlap(spec: ServiceSpec, errors: ErrorList) -> None:
     """Reject update settings that would run two tasks with the same name at once."""
     for field in ("update", "rollback"):
         config = getattr(spec, field)
         if config.order == UPDATE_ORDER_START_FIRST:
-            faults.reject(
+            errors.reject(
                 f"{field}.order",
                 "is start-first, which would run two tasks with the same name",
                 "use stop-first",
             )
         if config.max_surge.count or config.max_surge.ratio:
-            faults.reject(
+            errors.reject(
                 f"{field}.max_surge",
                 "is more than 0, which would run two tasks with the same name",
                 "use max_unavailable",
@@ -99,32 +103,32 @@ log entry.
 """
 
 
-def check_service(spec: ServiceSpec, faults: Faults) -> None:
+def check_service(spec: ServiceSpec, errors: ErrorList) -> None:
     """Validate a service spec."""
-    faults.check_name("name", spec.name)
-    _check_mode(spec, faults)
+    errors.check_name("name", spec.name)
+    _check_mode(spec, errors)
     if spec.HasField("task"):
-        check_task(spec.task, faults.under("task"))
+        check_task(spec.task, errors.under("task"))
     else:
-        faults.add("task", "is missing", "a task with a container", "add it")
+        errors.add("task", "is missing", "a task with a container", "add it")
     if spec.task.placement.topology_spread and "global" in (spec.WhichOneof("mode") or ""):
-        faults.reject(
+        errors.reject(
             "task.placement.topology_spread",
             "is not allowed for global services and jobs, which run on every node",
             "remove it",
         )
     if spec.WhichOneof("mode") in {"replicated_job", "global_job"}:
-        check_job_restart(spec.task, faults.under("task"))
+        check_job_restart(spec.task, errors.under("task"))
     if any(attachment.address for attachment in spec.task.networks):
-        _check_address(spec, faults)
-    _check_ports(spec.endpoint.ports, faults.under("endpoint.ports"))
-    faults.check_duration("endpoint.drain_s", spec.endpoint.drain_s)
-    check_updates(spec, faults)
-    _check_depends_on(spec, faults)
-    check_disruption(spec.disruption, faults.under("disruption"))
-    faults.check_number("task.priority", spec.task.priority, -PRIORITY_MAX, PRIORITY_MAX)
+        _check_address(spec, errors)
+    _check_ports(spec.endpoint.ports, errors.under("endpoint.ports"))
+    errors.check_duration("endpoint.drain_s", spec.endpoint.drain_s)
+    check_updates(spec, errors)
+    _check_depends_on(spec, errors)
+    check_disruption(spec.disruption, errors.under("disruption"))
+    errors.check_number("task.priority", spec.task.priority, -PRIORITY_MAX, PRIORITY_MAX)
     if spec.ByteSize() > SPEC_MAX_BYTES:
-        faults.add(
+        errors.add(
             "",
             f"the spec has {spec.ByteSize()} bytes",
             f"at most {SPEC_MAX_BYTES}",
@@ -132,93 +136,93 @@ def check_service(spec: ServiceSpec, faults: Faults) -> None:
         )
 
 
-def _check_address(spec: ServiceSpec, faults: Faults) -> None:
+def _check_address(spec: ServiceSpec, errors: ErrorList) -> None:
     """A static address can belong to only one task at a time."""
     mode = spec.WhichOneof("mode")
-    is_one = mode == "bare" or (mode == "replicated" and spec.replicated.replicas <= 1)
-    if not is_one or spec.HasField("autoscale"):
-        faults.reject(
+    has_one_task = mode == "bare" or (mode == "replicated" and spec.replicated.replicas <= 1)
+    if not has_one_task or spec.HasField("autoscale"):
+        errors.reject(
             "task.networks",
             "has a static address, but the service can have more than one task",
             "use one replica, or remove the address and connect by service name",
         )
-    check_no_double(spec, faults)
+    check_no_overlap(spec, errors)
 
 
-def _check_depends_on(spec: ServiceSpec, faults: Faults) -> None:
-    names = [wait.service for wait in spec.depends_on]
+def _check_depends_on(spec: ServiceSpec, errors: ErrorList) -> None:
+    names = [dependency.service for dependency in spec.depends_on]
     if spec.name in names:
-        faults.add("depends_on", "refers to the service itself", "other services", "remove it")
-    faults.check_unique("depends_on", names)
-    for i, wait in enumerate(spec.depends_on):
-        if wait.condition not in DependencyCondition.values():
-            what = f"is {wait.condition}"
+        errors.add("depends_on", "refers to the service itself", "other services", "remove it")
+    errors.check_unique("depends_on", names)
+    for i, dependency in enumerate(spec.depends_on):
+        if dependency.condition not in DependencyCondition.values():
+            problem = f"is {dependency.condition}"
             expected = "started, healthy or completed"
-            faults.add(f"depends_on[{i}].condition", what, expected, "correct it")
+            errors.add(f"depends_on[{i}].condition", problem, expected, "correct it")
 
 
-def _check_mode(spec: ServiceSpec, faults: Faults) -> None:
+def _check_mode(spec: ServiceSpec, errors: ErrorList) -> None:
     match spec.WhichOneof("mode"):
         case None:
             expected = "replicated, global, stateful, bare or a job"
-            faults.add("mode", "is not set", expected, "set one of them")
+            errors.add("mode", "is not set", expected, "set one of them")
         case "replicated":
-            faults.check_number("replicated.replicas", spec.replicated.replicas, 0, REPLICAS_MAX)
+            errors.check_number("replicated.replicas", spec.replicated.replicas, 0, REPLICAS_MAX)
         case "replicated_job":
             job = spec.replicated_job
-            faults.check_number("replicated_job.completions", job.completions, 0, REPLICAS_MAX)
-            faults.check_number("replicated_job.parallelism", job.parallelism, 0, REPLICAS_MAX)
+            errors.check_number("replicated_job.completions", job.completions, 0, REPLICAS_MAX)
+            errors.check_number("replicated_job.parallelism", job.parallelism, 0, REPLICAS_MAX)
         case "stateful":
-            check_stateful(spec, faults)
+            check_stateful(spec, errors)
         case "bare":
-            check_no_double(spec, faults)
+            check_no_overlap(spec, errors)
         case "global" | "global_job":
             pass
     if spec.HasField("job"):
-        _check_job(spec, faults.under("job"))
+        _check_job(spec, errors.under("job"))
     if spec.HasField("autoscale"):
-        check_autoscale(spec, faults.under("autoscale"))
+        check_autoscale(spec, errors.under("autoscale"))
 
 
-def _check_job(spec: ServiceSpec, faults: Faults) -> None:
+def _check_job(spec: ServiceSpec, errors: ErrorList) -> None:
     if spec.WhichOneof("mode") not in {"replicated_job", "global_job"}:
-        faults.reject("", "is only allowed for jobs", "remove it or change the mode")
-    faults.check_number("backoff_limit", spec.job.backoff_limit, 0, FAILURES_MAX)
-    faults.check_duration("active_deadline_s", spec.job.active_deadline_s)
-    faults.check_duration("ttl_after_finish_s", spec.job.ttl_after_finish_s)
+        errors.reject("", "is only allowed for jobs", "remove it or change the mode")
+    errors.check_number("backoff_limit", spec.job.backoff_limit, 0, FAILURES_MAX)
+    errors.check_duration("active_deadline_s", spec.job.active_deadline_s)
+    errors.check_duration("ttl_after_finish_s", spec.job.ttl_after_finish_s)
 
 
-def _check_ports(ports: Iterable[PortConfig], faults: Faults) -> None:
+def _check_ports(ports: Iterable[PortConfig], errors: ErrorList) -> None:
     published: list[str] = []
     for i, port in enumerate(ports):
-        at = faults.under(f"[{i}]")
+        at = errors.under(f"[{i}]")
         at.check_number("target", port.target, 1, 65535)
         at.check_number("published", port.published, 0, 65535)
         if port.protocol not in Protocol.values():
-            at.add("protocol", f"is {port.protocol}", KNOWN, "correct it")
+            at.add("protocol", f"is {port.protocol}", SUPPORTED_PROTOCOLS_TEXT, "correct it")
         if port.mode not in PublishMode.values():
             at.add("mode", f"is {port.mode}", "mesh, host or routed", "correct it")
         if port.mode == PUBLISH_MODE_ROUTED and port.published:
             at.reject("published", "is not allowed for a routed port", "remove it")
-        _check_way_in(port, at)
+        _check_port_options(port, at)
         if port.published:
             name = port_name(port.protocol, port.published)
             published.append(f"{name} at {port.address}" if port.address else name)
-    faults.check_unique("", published)
+    errors.check_unique("", published)
 
 
-def _check_way_in(port: PortConfig, faults: Faults) -> None:
+def _check_port_options(port: PortConfig, errors: ErrorList) -> None:
     """Validate a port's listen address, PROXY protocol and SNAT options."""
     if port.address:
-        faults.check_address("address", port.address)
+        errors.check_address("address", port.address)
     if port.address and port.mode == PUBLISH_MODE_ROUTED:
-        faults.reject("address", "is not allowed for a routed port", "remove it")
+        errors.reject("address", "is not allowed for a routed port", "remove it")
     if port.proxy_protocol and port.protocol != PROTOCOL_TCP:
-        faults.reject("proxy_protocol", "is only allowed for TCP ports", "remove it")
+        errors.reject("proxy_protocol", "is only allowed for TCP ports", "remove it")
     for field in ("proxy_protocol", "snat"):
         if getattr(port, field) and port.mode != PUBLISH_MODE_MESH:
             problem = "is only allowed for routing mesh ports"
-            faults.reject(field, problem, "remove it or publish the port in the routing mesh")
+            errors.reject(field, problem, "remove it or publish the port in the routing mesh")
 
 
 NAME_MAX = 52
@@ -226,32 +230,32 @@ NAME_MAX = 52
 HISTORY_MAX = 100
 
 
-def check_cron_job(spec: CronJobSpec, faults: Faults) -> None:
+def check_cron_job(spec: CronJobSpec, errors: ErrorList) -> None:
     """Validate a cron job spec."""
-    faults.check_name("name", spec.name)
+    errors.check_name("name", spec.name)
     if len(spec.name) > NAME_MAX:
-        faults.add("name", f"has {len(spec.name)} characters", f"at most {NAME_MAX}", "shorten it")
-    faults.check_read("schedule", lambda: parse(spec.schedule, ""))
-    faults.check_read("time_zone", lambda: parse("@daily", spec.time_zone))
+        errors.add("name", f"has {len(spec.name)} characters", f"at most {NAME_MAX}", "shorten it")
+    errors.check_parses("schedule", lambda: parse(spec.schedule, ""))
+    errors.check_parses("time_zone", lambda: parse("@daily", spec.time_zone))
     if spec.concurrency_policy not in ConcurrencyPolicy.values():
-        what = f"is {spec.concurrency_policy}"
-        faults.add("concurrency_policy", what, "allow, forbid or replace", "correct it")
-    faults.check_duration("starting_deadline_s", spec.starting_deadline_s)
-    faults.check_number("successful_history", spec.successful_history, 0, HISTORY_MAX)
-    faults.check_number("failed_history", spec.failed_history, 0, HISTORY_MAX)
-    _check_cron_job_template(spec, faults.under("job"))
+        problem = f"is {spec.concurrency_policy}"
+        errors.add("concurrency_policy", problem, "allow, forbid or replace", "correct it")
+    errors.check_duration("starting_deadline_s", spec.starting_deadline_s)
+    errors.check_number("successful_history", spec.successful_history, 0, HISTORY_MAX)
+    errors.check_number("failed_history", spec.failed_history, 0, HISTORY_MAX)
+    _check_cron_job_template(spec, errors.under("job"))
 
 
-def _check_cron_job_template(spec: CronJobSpec, faults: Faults) -> None:
+def _check_cron_job_template(spec: CronJobSpec, errors: ErrorList) -> None:
     if spec.job.name:
-        faults.reject("name", "is not allowed because each run gets a generated name", "remove it")
+        errors.reject("name", "is not allowed because each run gets a generated name", "remove it")
     if spec.job.WhichOneof("mode") not in {"replicated_job", "global_job"}:
-        faults.add("mode", "is not a job mode", "replicated_job or global_job", "set one of them")
+        errors.add("mode", "is not a job mode", "replicated_job or global_job", "set one of them")
     if spec.job.endpoint.ports:
-        faults.reject("endpoint.ports", "is not allowed for cron jobs", "remove it")
+        errors.reject("endpoint.ports", "is not allowed for cron jobs", "remove it")
     run = ServiceSpec()
     run.CopyFrom(spec.job)
     run.name = "run"
     if run.WhichOneof("mode") is None:
         run.global_job.SetInParent()  # the missing mode was already reported
-    check_service(run, faults)
+    check_service(run, errors)

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from swarmpy.core.allocator.ports import share_address
+from swarmpy.core.allocator.ports import addresses_overlap
 from swarmpy.core.cluster.settings import check_settings
 from swarmpy.core.model.events import port_name
-from swarmpy.core.orchestrator.depends_on import check_order
+from swarmpy.core.orchestrator.depends_on import check_dependency_cycles
 from swarmpy.core.validation.access import check_account, check_role, check_role_binding
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.files import check_data, check_volume
 from swarmpy.core.validation.network import check_balancer, check_network, check_policy
 from swarmpy.core.validation.placement import check_taint
@@ -40,104 +40,104 @@ BATCH_MAX = 1000
 
 def validate_service(spec: ServiceSpec) -> None:
     """Raise InvalidInput if a service spec is invalid."""
-    faults = Faults()
-    check_service(spec, faults)
-    faults.raise_any()
+    errors = ErrorList()
+    check_service(spec, errors)
+    errors.raise_any()
 
 
 def validate_service_update(old: ServiceSpec, new: ServiceSpec) -> None:
     """Raise InvalidInput if `new` is invalid or changes the name or mode of `old`."""
-    faults = Faults()
-    check_service(new, faults)
-    _check_same_name(old.name, new.name, "service", faults)
-    was, will_be = old.WhichOneof("mode"), new.WhichOneof("mode")
-    if will_be is not None and will_be != was:
+    errors = ErrorList()
+    check_service(new, errors)
+    _check_same_name(old.name, new.name, "service", errors)
+    old_mode, new_mode = old.WhichOneof("mode"), new.WhichOneof("mode")
+    if new_mode is not None and new_mode != old_mode:
         remedy = f"remove it first: swarmpy service rm {old.name}"
-        faults.reject(
-            "mode", f"of service {old.name!r} cannot change from {was} to {will_be}", remedy
+        errors.reject(
+            "mode", f"of service {old.name!r} cannot change from {old_mode} to {new_mode}", remedy
         )
-    faults.raise_any()
+    errors.raise_any()
 
 
 def validate_cron_job(spec: CronJobSpec) -> None:
     """Raise InvalidInput if a cron job spec is invalid."""
-    faults = Faults()
-    check_cron_job(spec, faults)
-    faults.raise_any()
+    errors = ErrorList()
+    check_cron_job(spec, errors)
+    errors.raise_any()
 
 
 def validate_cron_job_update(old: CronJobSpec, new: CronJobSpec) -> None:
     """Raise InvalidInput if `new` is invalid or changes the name of `old`."""
-    faults = Faults()
-    check_cron_job(new, faults)
-    _check_same_name(old.name, new.name, "cron job", faults)
-    faults.raise_any()
+    errors = ErrorList()
+    check_cron_job(new, errors)
+    _check_same_name(old.name, new.name, "cron job", errors)
+    errors.raise_any()
 
 
 def validate_network(spec: NetworkSpec) -> None:
     """Raise InvalidInput if a network spec is invalid."""
-    faults = Faults()
-    check_network(spec, faults)
-    faults.raise_any()
+    errors = ErrorList()
+    check_network(spec, errors)
+    errors.raise_any()
 
 
 def validate_config(spec: ConfigSpec | SecretSpec) -> None:
     """Raise InvalidInput if a config or secret spec is invalid."""
-    faults = Faults()
-    check_data(spec, faults)
-    faults.raise_any()
+    errors = ErrorList()
+    check_data(spec, errors)
+    errors.raise_any()
 
 
 def validate_configs(specs: Sequence[ConfigSpec | SecretSpec]) -> None:
     """Raise InvalidInput if a batch of configs or secrets is invalid."""
-    faults = Faults()
+    errors = ErrorList()
     if len(specs) > BATCH_MAX:
-        faults.add(
+        errors.add(
             "specs", f"has {len(specs)} entries", f"at most {BATCH_MAX}", "make several calls"
         )
-        faults.raise_any()
-    faults.check_unique("specs", [spec.name for spec in specs])
-    for place, spec in enumerate(specs):
-        check_data(spec, faults.under(f"specs[{place}]"))
-    faults.raise_any()
+        errors.raise_any()
+    errors.check_unique("specs", [spec.name for spec in specs])
+    for i, spec in enumerate(specs):
+        check_data(spec, errors.under(f"specs[{i}]"))
+    errors.raise_any()
 
 
 def validate_node_update(request: UpdateNodeRequest) -> None:
     """Raise InvalidInput if a node update is invalid."""
-    faults = Faults()
+    errors = ErrorList()
     if request.availability not in Availability.values():
-        faults.add("availability", "is unknown", "active, pause or drain", "correct it")
+        errors.add("availability", "is unknown", "active, pause or drain", "correct it")
     if request.role not in NodeRole.values():
-        faults.add("role", "is unknown", "worker or manager", "correct it")
+        errors.add("role", "is unknown", "worker or manager", "correct it")
     for name in request.labels_add:
-        faults.check_name("labels_add", name)
+        errors.check_name("labels_add", name)
         if name in request.labels_remove:
-            faults.reject("labels_remove", f"has {name!r}, which is also added", "choose one")
+            errors.reject("labels_remove", f"has {name!r}, which is also added", "choose one")
     for i, taint in enumerate(request.taints_add):
-        check_taint(taint, faults.under(f"taints_add[{i}]"))
+        check_taint(taint, errors.under(f"taints_add[{i}]"))
         if taint.key in request.taints_remove:
-            faults.reject("taints_remove", f"has {taint.key!r}, which is also added", "choose one")
-    check_maintenance(request.maintenance, faults.under("maintenance"))
-    faults.raise_any()
+            errors.reject("taints_remove", f"has {taint.key!r}, which is also added", "choose one")
+    check_maintenance(request.maintenance, errors.under("maintenance"))
+    errors.raise_any()
 
 
 def validate_cluster_settings(settings: ClusterSpec) -> None:
     """Raise InvalidInput if the cluster settings are invalid."""
-    faults = Faults()
-    check_settings(settings, faults)
-    faults.raise_any()
+    errors = ErrorList()
+    check_settings(settings, errors)
+    errors.raise_any()
 
 
 def validate_stack(spec: StackSpec) -> None:
     """Raise InvalidInput if anything in a stack is invalid."""
-    faults_of_stack(spec).raise_any()
+    stack_errors(spec).raise_any()
 
 
-def faults_of_stack(spec: StackSpec) -> Faults:
+def stack_errors(spec: StackSpec) -> ErrorList:
     """Return all validation errors of a stack."""
-    faults = Faults()
-    faults.check_name("name", spec.name)
-    for kind, rows in (
+    errors = ErrorList()
+    errors.check_name("name", spec.name)
+    for kind, specs in (
         ("services", spec.services),
         ("cron_jobs", spec.cron_jobs),
         ("networks", spec.networks),
@@ -149,76 +149,76 @@ def faults_of_stack(spec: StackSpec) -> Faults:
         ("routes", spec.routes),
         ("accounts", spec.accounts),
     ):
-        faults.check_unique(kind, (row.name for row in rows))
+        errors.check_unique(kind, (item.name for item in specs))
     for service in spec.services:
-        check_service(service, faults.under(f"services[{service.name}]"))
+        check_service(service, errors.under(f"services[{service.name}]"))
     for cron_job in spec.cron_jobs:
-        check_cron_job(cron_job, faults.under(f"cron_jobs[{cron_job.name}]"))
+        check_cron_job(cron_job, errors.under(f"cron_jobs[{cron_job.name}]"))
     for network in spec.networks:
-        check_network(network, faults.under(f"networks[{network.name}]"))
+        check_network(network, errors.under(f"networks[{network.name}]"))
     for config in spec.configs:
-        check_data(config, faults.under(f"configs[{config.name}]"))
+        check_data(config, errors.under(f"configs[{config.name}]"))
     for secret in spec.secrets:
-        check_data(secret, faults.under(f"secrets[{secret.name}]"))
+        check_data(secret, errors.under(f"secrets[{secret.name}]"))
     for volume in spec.volumes:
-        check_volume(volume, faults.under(f"volumes[{volume.name}]"))
-    _check_rules(spec, faults)
-    _check_roles(spec.roles, spec.role_bindings, faults)
-    _check_ports_across(spec, faults)
-    check_order(spec.services, faults)
+        check_volume(volume, errors.under(f"volumes[{volume.name}]"))
+    _check_rules(spec, errors)
+    _check_roles(spec.roles, spec.role_bindings, errors)
+    _check_port_conflicts(spec, errors)
+    check_dependency_cycles(spec.services, errors)
     if spec.ByteSize() > STACK_MAX_BYTES:
-        faults.add(
+        errors.add(
             "", f"has {spec.ByteSize()} bytes", f"at most {STACK_MAX_BYTES}", "split the stack"
         )
-    return faults
+    return errors
 
 
 def validate_roles(roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec]) -> None:
     """Raise InvalidInput if cluster-scoped roles or role bindings are invalid."""
-    faults_of_roles(roles, bindings).raise_any()
+    role_errors(roles, bindings).raise_any()
 
 
-def faults_of_roles(roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec]) -> Faults:
+def role_errors(roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec]) -> ErrorList:
     """Return all validation errors of cluster-scoped roles and role bindings."""
-    faults = Faults()
-    _check_roles(roles, bindings, faults)
-    return faults
+    errors = ErrorList()
+    _check_roles(roles, bindings, errors)
+    return errors
 
 
 def _check_roles(
-    roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec], faults: Faults
+    roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec], errors: ErrorList
 ) -> None:
-    faults.check_unique("roles", (role.name for role in roles))
-    faults.check_unique("role_bindings", (binding.name for binding in bindings))
+    errors.check_unique("roles", (role.name for role in roles))
+    errors.check_unique("role_bindings", (binding.name for binding in bindings))
     for role in roles:
-        check_role(role, faults.under(f"roles[{role.name}]"))
+        check_role(role, errors.under(f"roles[{role.name}]"))
     for binding in bindings:
-        check_role_binding(binding, faults.under(f"role_bindings[{binding.name}]"))
+        check_role_binding(binding, errors.under(f"role_bindings[{binding.name}]"))
 
 
-def _check_rules(spec: StackSpec, faults: Faults) -> None:
+def _check_rules(spec: StackSpec, errors: ErrorList) -> None:
     for account in spec.accounts:
-        check_account(account, faults.under(f"accounts[{account.name}]"))
+        check_account(account, errors.under(f"accounts[{account.name}]"))
     for balancer in spec.load_balancers:
-        check_balancer(balancer, faults.under(f"load_balancers[{balancer.name}]"))
+        check_balancer(balancer, errors.under(f"load_balancers[{balancer.name}]"))
     for policy in spec.network_policies:
-        check_policy(policy, faults.under(f"network_policies[{policy.name}]"))
+        check_policy(policy, errors.under(f"network_policies[{policy.name}]"))
     for route in spec.routes:
-        check_route(route, faults.under(f"routes[{route.name}]"))
+        check_route(route, errors.under(f"routes[{route.name}]"))
 
 
-def _check_same_name(old: str, new: str, kind: str, faults: Faults) -> None:
+def _check_same_name(old: str, new: str, kind: str, errors: ErrorList) -> None:
     if new != old:
-        faults.reject("name", f"cannot change from {old!r} to {new!r}", f"create a new {kind}")
+        errors.reject("name", f"cannot change from {old!r} to {new!r}", f"create a new {kind}")
 
 
 def _collide(port: PortConfig, other: PortConfig) -> bool:
     """Return whether two published ports with the same number conflict."""
     both_host = port.mode == other.mode == PUBLISH_MODE_HOST
-    return not both_host and share_address(port.address, other.address)
+    return not both_host and addresses_overlap(port.address, other.address)
 
 
-def _check_ports_across(spec: StackSpec, faults: Faults) -> None:
+def _check_port_conflicts(spec: StackSpec, errors: ErrorList) -> None:
     """Two services cannot publish the same port, unless both use host mode."""
     owners: dict[str, list[tuple[str, PortConfig]]] = {}
     for service in spec.services:
@@ -227,10 +227,13 @@ def _check_ports_across(spec: StackSpec, faults: Faults) -> None:
                 continue
             name = port_name(port.protocol, port.published)
             others = owners.setdefault(name, [])
-            owner = next((one for one, other in others if _collide(port, other)), service.name)
+            owner = next(
+                (service_name for service_name, other in others if _collide(port, other)),
+                service.name,
+            )
             others.append((service.name, port))
             if owner != service.name:
-                faults.reject(
+                errors.reject(
                     f"services[{service.name}].endpoint.ports",
                     f"publishes {name}, which {owner} already publishes",
                     "publish another port",

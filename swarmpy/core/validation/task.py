@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from ipaddress import IPv4Address
 
-from swarmpy.core.model.pod import CARED_FOR, all_containers, is_pod
+from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers, is_pod
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.validation.container import check_container
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.placement import check_placement
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_ALWAYS, ContainerRestart, ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import (
@@ -22,45 +22,45 @@ from swarmpy.pb.types_pb2 import (
 
 CONTAINERS_MAX = 32
 THRESHOLD_MAX = 1000
-NOT_OF_INIT = frozenset({*CARED_FOR, "health_check"})
+FORBIDDEN_IN_INIT = frozenset({*PROBE_AND_HOOK_FIELDS, "health_check"})
 PORT_MAX = 65535
 PERIOD_MIN_S = 0.1
 _ACTION = "one of exec, http_get, tcp_socket or grpc"
 
 
-def check_pod(task: TaskSpec, faults: Faults) -> None:
+def check_pod(task: TaskSpec, errors: ErrorList) -> None:
     """Validate the set of containers in a task."""
     if not task.containers:
-        faults.add("containers", "is empty", "at least one container", "add one")
+        errors.add("containers", "is empty", "at least one container", "add one")
     count = len(task.containers) + len(task.init_containers)
     if count > CONTAINERS_MAX:
-        faults.add("containers", f"has {count} entries", f"at most {CONTAINERS_MAX}", "remove some")
+        errors.add("containers", f"has {count} entries", f"at most {CONTAINERS_MAX}", "remove some")
     if is_pod(task):
-        _check_names(task, faults)
+        _check_names(task, errors)
     if task.container_restart not in ContainerRestart.values():
-        there = f"is {task.container_restart}"
-        faults.add("container_restart", there, "always, on-failure or never", "correct it")
+        problem = f"is {task.container_restart}"
+        errors.add("container_restart", problem, "always, on-failure or never", "correct it")
     for i, container in enumerate(task.init_containers):
-        at = faults.under(f"init_containers[{i}]")
+        at = errors.under(f"init_containers[{i}]")
         for field, _ in container.ListFields():
-            if field.name in NOT_OF_INIT:
+            if field.name in FORBIDDEN_IN_INIT:
                 at.reject(field.name, "is not allowed for init containers", "remove it")
     for i, container in enumerate(task.containers):
-        check_cared_for(container, faults.under(f"containers[{i}]"))
+        check_probes_and_hooks(container, errors.under(f"containers[{i}]"))
 
 
-def _check_names(task: TaskSpec, faults: Faults) -> None:
+def _check_names(task: TaskSpec, errors: ErrorList) -> None:
     for field in ("containers", "init_containers"):
         for i, container in enumerate(getattr(task, field)):
             if not container.name:
-                faults.add(f"{field}[{i}].name", "is empty", "a name", "set one")
-    faults.check_unique("containers", (one.name for one in all_containers(task) if one.name))
+                errors.add(f"{field}[{i}].name", "is empty", "a name", "set one")
+    errors.check_unique("containers", (item.name for item in all_containers(task) if item.name))
 
 
-def check_job_restart(task: TaskSpec, faults: Faults) -> None:
+def check_job_restart(task: TaskSpec, errors: ErrorList) -> None:
     """Reject a restart policy that would keep a job's task from completing."""
     if task.container_restart == CONTAINER_RESTART_ALWAYS:
-        faults.add(
+        errors.add(
             "container_restart",
             "is always",
             "on-failure or never for a job",
@@ -68,10 +68,10 @@ def check_job_restart(task: TaskSpec, faults: Faults) -> None:
         )
 
 
-def check_cared_for(container: ContainerSpec, faults: Faults) -> None:
+def check_probes_and_hooks(container: ContainerSpec, errors: ErrorList) -> None:
     """Validate a container's probes and lifecycle hooks."""
     for field, value in container.ListFields():
-        at = faults.under(field.name)
+        at = errors.under(field.name)
         if isinstance(value, Probe):
             _check_probe(value, at)
         elif isinstance(value, Hook):
@@ -79,7 +79,7 @@ def check_cared_for(container: ContainerSpec, faults: Faults) -> None:
     for name in ("startup_probe", "liveness_probe"):
         successes = getattr(container, name).success_threshold
         if successes > 1:
-            at = faults.under(name)
+            at = errors.under(name)
             at.add(
                 "success_threshold",
                 f"is {successes}",
@@ -88,52 +88,52 @@ def check_cared_for(container: ContainerSpec, faults: Faults) -> None:
             )
     grace_s = container.readiness_probe.grace_s
     if grace_s:
-        at = faults.under("readiness_probe")
+        at = errors.under("readiness_probe")
         at.reject("grace_s", "is not allowed for readiness probes", "remove it")
 
 
-def _check_hook(hook: Hook, faults: Faults) -> None:
+def _check_hook(hook: Hook, errors: ErrorList) -> None:
     match hook.WhichOneof("action"):
         case "exec":
-            _check_exec(hook.exec, faults.under("exec"))
+            _check_exec(hook.exec, errors.under("exec"))
         case "http_get":
-            _check_http(hook.http_get, faults.under("http_get"))
+            _check_http(hook.http_get, errors.under("http_get"))
         case _:
-            faults.add("", "has no action", "exec or http_get", "set one")
+            errors.add("", "has no action", "exec or http_get", "set one")
 
 
-def _check_probe(probe: Probe, faults: Faults) -> None:
+def _check_probe(probe: Probe, errors: ErrorList) -> None:
     match probe.WhichOneof("action"):
         case "exec":
-            _check_exec(probe.exec, faults.under("exec"))
+            _check_exec(probe.exec, errors.under("exec"))
         case "http_get":
-            _check_http(probe.http_get, faults.under("http_get"))
+            _check_http(probe.http_get, errors.under("http_get"))
         case "tcp_socket":
-            faults.check_number("tcp_socket.port", probe.tcp_socket.port, 1, PORT_MAX)
+            errors.check_number("tcp_socket.port", probe.tcp_socket.port, 1, PORT_MAX)
         case "grpc":
-            faults.check_number("grpc.port", probe.grpc.port, 1, PORT_MAX)
+            errors.check_number("grpc.port", probe.grpc.port, 1, PORT_MAX)
         case _:
-            faults.add("", "has no action", _ACTION, "set one")
+            errors.add("", "has no action", _ACTION, "set one")
     for field in ("initial_delay_s", "timeout_s", "grace_s"):
-        faults.check_duration(field, getattr(probe, field))
+        errors.check_duration(field, getattr(probe, field))
     if probe.period_s:
-        faults.check_number("period_s", probe.period_s, PERIOD_MIN_S, 86400)
+        errors.check_number("period_s", probe.period_s, PERIOD_MIN_S, 86400)
     for field in ("success_threshold", "failure_threshold"):
-        faults.check_number(field, getattr(probe, field), 0, THRESHOLD_MAX)
+        errors.check_number(field, getattr(probe, field), 0, THRESHOLD_MAX)
 
 
-def _check_exec(action: ExecAction, faults: Faults) -> None:
+def _check_exec(action: ExecAction, errors: ErrorList) -> None:
     if not action.command or not action.command[0]:
-        faults.add("command", "is empty", "a program and its arguments", "set it")
+        errors.add("command", "is empty", "a program and its arguments", "set it")
 
 
-def _check_http(action: HttpAction, faults: Faults) -> None:
-    faults.check_number("port", action.port, 1, PORT_MAX)
+def _check_http(action: HttpAction, errors: ErrorList) -> None:
+    errors.check_number("port", action.port, 1, PORT_MAX)
     if action.path and not action.path.startswith("/"):
-        faults.add("path", f"is {action.path!r}", "a path that begins with /", "correct it")
+        errors.add("path", f"is {action.path!r}", "a path that begins with /", "correct it")
     for text in (action.path, action.host, *action.headers, *action.headers.values()):
         if any(char in text for char in "\r\n\0") or (text == action.path and " " in text):
-            faults.add("headers", f"has {text!r}", "a single line of text", "correct it")
+            errors.add("headers", f"has {text!r}", "a single line of text", "correct it")
 
 
 NANO_CPUS_MIN = 10_000_000
@@ -145,26 +145,26 @@ MEMORY_LIMIT_MIN_BYTES = 6 << 20
 """Container engines reject limits below this value and NANO_CPUS_MIN."""
 
 
-def check_task(task: TaskSpec, faults: Faults) -> None:
+def check_task(task: TaskSpec, errors: ErrorList) -> None:
     """Validate a task spec."""
-    check_pod(task, faults)
+    check_pod(task, errors)
     for field in ("containers", "init_containers"):
         for i, container in enumerate(getattr(task, field)):
-            at = faults.under(f"{field}[{i}]")
+            at = errors.under(f"{field}[{i}]")
             check_container(container, at)
             _check_reservations(container.reservations, limits_of(task, container), at)
             _check_limits(container.limits, at)
-    _check_reservations(task.reservations, task.limits, faults)
-    _check_limits(task.limits, faults)
-    _check_restart(task.restart, faults.under("restart"))
-    check_placement(task.placement, faults.under("placement"))
+    _check_reservations(task.reservations, task.limits, errors)
+    _check_limits(task.limits, errors)
+    _check_restart(task.restart, errors.under("restart"))
+    check_placement(task.placement, errors.under("placement"))
     for i, attachment in enumerate(task.networks):
         if not attachment.network:
-            faults.add(f"networks[{i}].network", "is empty", "a network name", "set it")
+            errors.add(f"networks[{i}].network", "is empty", "a network name", "set it")
         if attachment.address and not _is_ipv4(attachment.address):
-            what, expected = f"is {attachment.address!r}", "an IPv4 address such as 10.20.0.5"
-            faults.add(f"networks[{i}].address", what, expected, "correct it")
-    faults.check_unique("networks", (attachment.network for attachment in task.networks))
+            problem, expected = f"is {attachment.address!r}", "an IPv4 address such as 10.20.0.5"
+            errors.add(f"networks[{i}].address", problem, expected, "correct it")
+    errors.check_unique("networks", (attachment.network for attachment in task.networks))
 
 
 def _is_ipv4(text: str) -> bool:
@@ -175,44 +175,44 @@ def _is_ipv4(text: str) -> bool:
     return True
 
 
-def _check_reservations(reserved: Resources, limits: Resources, faults: Faults) -> None:
+def _check_reservations(reserved: Resources, limits: Resources, errors: ErrorList) -> None:
     for field, unit in (("nano_cpus", "nano cpus"), ("memory_bytes", "bytes")):
         reservation, limit = getattr(reserved, field), getattr(limits, field)
         if reservation < 0:
-            faults.add(f"reservations.{field}", f"is {reservation}", "0 or more", "change it")
+            errors.add(f"reservations.{field}", f"is {reservation}", "0 or more", "change it")
         if limit and reservation > limit:
-            faults.reject(
+            errors.reject(
                 f"reservations.{field}",
                 f"is {reservation}, more than the limit of {limit} {unit}",
                 "lower it or raise the limit",
             )
     if reserved.disk_bytes < 0:
-        faults.add("reservations.disk_bytes", f"is {reserved.disk_bytes}", "0 or more", "change it")
+        errors.add("reservations.disk_bytes", f"is {reserved.disk_bytes}", "0 or more", "change it")
     if reserved.pids:
-        faults.reject("reservations.pids", "is not supported", "reserve a generic resource instead")
+        errors.reject("reservations.pids", "is not supported", "reserve a generic resource instead")
     for kind, count in reserved.generic.items():
-        faults.check_name("reservations.generic", kind)
-        faults.check_number(f"reservations.generic[{kind}]", count, 1, GENERIC_MAX)
+        errors.check_name("reservations.generic", kind)
+        errors.check_number(f"reservations.generic[{kind}]", count, 1, GENERIC_MAX)
 
 
-def _check_limits(limits: Resources, faults: Faults) -> None:
+def _check_limits(limits: Resources, errors: ErrorList) -> None:
     if limits.generic:
-        there = ", ".join(sorted(limits.generic))
-        faults.reject("limits.generic", f"cannot limit {there}", "use reservations.generic")
-    for field, least in (
+        kinds = ", ".join(sorted(limits.generic))
+        errors.reject("limits.generic", f"cannot limit {kinds}", "use reservations.generic")
+    for field, minimum in (
         ("nano_cpus", NANO_CPUS_MIN),
         ("memory_bytes", MEMORY_LIMIT_MIN_BYTES),
         ("pids", 1),
     ):
         limit = getattr(limits, field)
-        if limit and limit < least:
-            faults.add(f"limits.{field}", f"is {limit}", f"{least} or more", "raise it")
+        if limit and limit < minimum:
+            errors.add(f"limits.{field}", f"is {limit}", f"{minimum} or more", "raise it")
     if limits.disk_bytes:
-        faults.reject("limits.disk_bytes", "is not supported", "use reservations.disk_bytes")
+        errors.reject("limits.disk_bytes", "is not supported", "use reservations.disk_bytes")
 
 
-def _check_restart(restart: RestartPolicy, faults: Faults) -> None:
+def _check_restart(restart: RestartPolicy, errors: ErrorList) -> None:
     if restart.condition not in RestartCondition.values():
-        faults.add("condition", f"is {restart.condition}", "any, on-failure or none", "correct it")
+        errors.add("condition", f"is {restart.condition}", "any, on-failure or none", "correct it")
     for field in ("delay_s", "window_s", "max_delay_s"):
-        faults.check_duration(field, getattr(restart, field))
+        errors.check_duration(field, getattr(restart, field))

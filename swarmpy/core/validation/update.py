@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.model.events import port_name
 from swarmpy.core.update.strategies import has_budgets
-from swarmpy.core.validation.errors import DURATION_MAX_S, REPLICAS_MAX, Faults
+from swarmpy.core.validation.errors import DURATION_MAX_S, REPLICAS_MAX, ErrorList
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_ROLLBACK,
@@ -25,22 +25,22 @@ INTERVAL_MIN_S = 5.0
 """Rebalancing more often costs the leader more than the faster spread is worth."""
 
 
-def check_disruption(budget: DisruptionBudget, faults: Faults) -> None:
+def check_disruption(budget: DisruptionBudget, errors: ErrorList) -> None:
     """Validate a disruption budget."""
     for field in ("max_unavailable", "min_available"):
         if budget.HasField(field):
-            given = getattr(budget, field)
-            faults.check_number(field, given.ratio, 0, 1)
-            faults.check_number(field, given.count, 0, REPLICAS_MAX)
+            value = getattr(budget, field)
+            errors.check_number(field, value.ratio, 0, 1)
+            errors.check_number(field, value.count, 0, REPLICAS_MAX)
 
 
-def check_maintenance(window: MaintenanceWindow, faults: Faults) -> None:
+def check_maintenance(window: MaintenanceWindow, errors: ErrorList) -> None:
     """Validate a maintenance window. An empty message means that there is no window."""
     if window == MaintenanceWindow():
         return
     length_s = (window.ends_at_ms - window.starts_at_ms) / 1000
     if window.starts_at_ms <= 0 or not 0 < length_s <= DURATION_MAX_S:
-        faults.add(
+        errors.add(
             "ends_at_ms",
             f"is {length_s:g} s after the start",
             "more than 0 and at most 604800 s (7 days)",
@@ -48,71 +48,78 @@ def check_maintenance(window: MaintenanceWindow, faults: Faults) -> None:
         )
 
 
-def check_rebalance(policy: RebalancePolicy, faults: Faults) -> None:
+def check_rebalance(policy: RebalancePolicy, errors: ErrorList) -> None:
     """Validate a rebalance policy. Unset fields have defaults."""
-    faults.check_number("moves_at_once", policy.moves_at_once, 0, MOVES_MAX)
+    errors.check_number("moves_at_once", policy.moves_at_once, 0, MOVES_MAX)
     if policy.interval_s:
-        faults.check_number("interval_s", policy.interval_s, INTERVAL_MIN_S, DURATION_MAX_S)
+        errors.check_number("interval_s", policy.interval_s, INTERVAL_MIN_S, DURATION_MAX_S)
 
 
-def check_updates(spec: ServiceSpec, faults: Faults) -> None:
+def check_updates(spec: ServiceSpec, errors: ErrorList) -> None:
     """Validate a service's update and rollback settings."""
-    _check_config(spec.update, faults.under("update"))
-    _check_config(spec.rollback, faults.under("rollback"))
+    _check_config(spec.update, errors.under("update"))
+    _check_config(spec.rollback, errors.under("rollback"))
     if spec.rollback.failure_action == FAILURE_ACTION_ROLLBACK:
-        faults.reject(
+        errors.reject(
             "rollback.failure_action",
             "is rollback, but a rollback cannot be rolled back",
             "use pause or continue",
         )
-    _check_host_ports(spec, faults)
+    _check_host_ports(spec, errors)
 
 
-def _check_config(update: UpdateConfig, faults: Faults) -> None:
+def _check_config(update: UpdateConfig, errors: ErrorList) -> None:
     if update.HasField("parallelism"):
-        faults.check_number("parallelism", update.parallelism, 1, REPLICAS_MAX)
+        errors.check_number("parallelism", update.parallelism, 1, REPLICAS_MAX)
     if has_budgets(update):
         for field in ("parallelism", "delay_s"):
             if getattr(update, field):
                 problem = "cannot be combined with max_surge or max_unavailable"
-                faults.reject(field, problem, "remove one of them")
-    faults.check_number("max_failure_ratio", update.max_failure_ratio, 0, 1)
-    faults.check_number("delay_s", update.delay_s, 0, DURATION_MAX_S)
-    faults.check_number("monitor_s", update.monitor_s, 0, DURATION_MAX_S)
-    faults.check_number("progress_deadline_s", update.progress_deadline_s, 0, DURATION_MAX_S)
+                errors.reject(field, problem, "remove one of them")
+    errors.check_number("max_failure_ratio", update.max_failure_ratio, 0, 1)
+    errors.check_number("delay_s", update.delay_s, 0, DURATION_MAX_S)
+    errors.check_number("monitor_s", update.monitor_s, 0, DURATION_MAX_S)
+    errors.check_number("progress_deadline_s", update.progress_deadline_s, 0, DURATION_MAX_S)
     for field in ("max_surge", "max_unavailable"):
         budget: Budget = getattr(update, field)
-        faults.check_number(field, budget.ratio, 0, 1)
-        faults.check_number(field, budget.count, 0, REPLICAS_MAX)
-    _check_ways_to_move(update, faults)
+        errors.check_number(field, budget.ratio, 0, 1)
+        errors.check_number(field, budget.count, 0, REPLICAS_MAX)
+    _check_budgets(update, errors)
     if update.failure_action not in FailureAction.values():
-        faults.add(
+        errors.add(
             "failure_action", f"is {update.failure_action}", "pause, continue or rollback", "fix it"
         )
     if update.order not in UpdateOrder.values():
-        faults.add("order", f"is {update.order}", "stop-first or start-first", "fix it")
+        errors.add("order", f"is {update.order}", "stop-first or start-first", "fix it")
 
 
-def _check_ways_to_move(update: UpdateConfig, faults: Faults) -> None:
+def _check_budgets(update: UpdateConfig, errors: ErrorList) -> None:
     """Reject budgets that allow no progress or that contradict the update order."""
-    surges, misses = _is_some(update.max_surge), _is_some(update.max_unavailable)
-    if update.HasField("max_unavailable") and not surges and not misses:
-        faults.reject("max_unavailable", "and max_surge cannot both be 0", "raise one of them")
-    elif update.order == UPDATE_ORDER_START_FIRST and misses:
-        faults.reject(
+    allows_surge, allows_unavailable = (
+        _is_nonzero(update.max_surge),
+        _is_nonzero(update.max_unavailable),
+    )
+    if update.HasField("max_unavailable") and not allows_surge and not allows_unavailable:
+        errors.reject("max_unavailable", "and max_surge cannot both be 0", "raise one of them")
+    elif update.order == UPDATE_ORDER_START_FIRST and allows_unavailable:
+        errors.reject(
             "max_unavailable",
             "must be 0 when the order is start-first",
             "use max_surge or change the order",
         )
-    elif update.order == UPDATE_ORDER_START_FIRST and update.HasField("max_surge") and not surges:
-        faults.reject(
+    elif (
+        update.order == UPDATE_ORDER_START_FIRST
+        and update.HasField("max_surge")
+        and not allows_surge
+    ):
+        errors.reject(
             "max_surge",
             "must be more than 0 when the order is start-first",
             "raise it or change the order",
         )
 
 
-def _check_host_ports(spec: ServiceSpec, faults: Faults) -> None:
+def _check_host_ports(spec: ServiceSpec, errors: ErrorList) -> None:
     """Reject updates of a global service whose new task would need the old task's host port."""
     taken = [
         port_name(port.protocol, port.published)
@@ -122,14 +129,14 @@ def _check_host_ports(spec: ServiceSpec, faults: Faults) -> None:
     if not taken or spec.WhichOneof("mode") != "global":
         return
     for name, update in (("update", spec.update), ("rollback", spec.rollback)):
-        has_order = update.order == UPDATE_ORDER_START_FIRST
-        if has_order or _is_some(update.max_surge):
-            faults.reject(
-                f"{name}.{'order' if has_order else 'max_surge'}",
+        is_start_first = update.order == UPDATE_ORDER_START_FIRST
+        if is_start_first or _is_nonzero(update.max_surge):
+            errors.reject(
+                f"{name}.{'order' if is_start_first else 'max_surge'}",
                 f"would start a new task while the old one still holds host port {taken[0]}",
                 "use stop-first without a surge or publish the port in the routing mesh",
             )
 
 
-def _is_some(budget: Budget) -> bool:
+def _is_nonzero(budget: Budget) -> bool:
     return bool(budget.count or budget.ratio)

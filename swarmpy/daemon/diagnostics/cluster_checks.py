@@ -14,7 +14,7 @@ from swarmpy.core.model.node import is_incompatible
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.auth.rbac import namespace_of, rights_of
-from swarmpy.rpc.grpc_transport import answers
+from swarmpy.rpc.grpc_transport import is_listening
 from swarmpy.store.view import View
 
 TIMEOUT_S = 5.0
@@ -46,7 +46,7 @@ def pod_security_warnings(settings: Settings) -> list[str]:
 
     Only a manager that can read the cluster state returns one.
     """
-    if not answers(settings.socket_path):
+    if not is_listening(settings.socket_path):
         return []
     try:
         users = unconfined_accounts(_read(f"unix://{settings.socket_path}"))
@@ -73,7 +73,7 @@ def unconfined_accounts(view: View) -> list[str]:
     for account in view.accounts:
         rights = rights_of(view, account)
         namespaces = {grant.namespace for grant in rights.grants} or {namespace_of(view, account)}
-        if not rights.allow(EVERYTHING) and not namespaces <= labelled:
+        if not rights.allows(EVERYTHING) and not namespaces <= labelled:
             users.append(rights.user)
     return sorted(users)
 

@@ -18,14 +18,18 @@ from swarmpy.daemon.diagnostics.cluster_checks import incompatibilities, pod_sec
 from swarmpy.daemon.diagnostics.conditions import Reason
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
 from swarmpy.daemon.keys.renewal import validity_problem
-from swarmpy.daemon.roles.backends import encryption, needs_overlays, why_unable
-from swarmpy.daemon.roles.data_plane import choose, written_by
+from swarmpy.daemon.roles.backends import (
+    encryption_backend,
+    needs_overlays,
+    overlay_unsupported_reason,
+)
+from swarmpy.daemon.roles.data_plane import installed_data_plane, select_data_plane
 from swarmpy.daemon.settings import Settings, is_member, load
-from swarmpy.dataplane.overlay.isolation import isolation_fault
+from swarmpy.dataplane.overlay.isolation import isolation_error
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.local_pb2 import LOCK_KIND_NONE
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.rpc.grpc_transport import answers
+from swarmpy.rpc.grpc_transport import is_listening
 from swarmpy.runtime.docker.client import engine_version
 from swarmpy.security.node_identity import StoredIdentity
 
@@ -34,7 +38,7 @@ FILES_MIN = 4096
 DNS_PORT = 53
 SPARE_ADDRESS = "127.83.53.1"
 """Nothing binds this address specifically, so a conflict here means a wildcard listener."""
-NAMES_REMEDY = (
+DNS_REMEDY = (
     "run the daemon as root, and configure other DNS servers to listen on specific addresses "
     "instead of all. Until then, containers can resolve services only through the engine's DNS: "
     "docs/guides/service-discovery.md"
@@ -61,7 +65,7 @@ def check(settings: Settings) -> list[Finding]:
         _engine(settings),
         _disk(settings),
         _open_files(),
-        *_names(settings),
+        *_dns(settings),
         _data_plane(settings),
         *_overlays(settings),
         *_node(settings),
@@ -83,14 +87,14 @@ def _engine(settings: Settings) -> Finding:
 
 
 def _disk(settings: Settings) -> Finding:
-    place = settings.state_dir
-    while not place.exists():
-        place = place.parent
-    free = shutil.disk_usage(place).free
+    path = settings.state_dir
+    while not path.exists():
+        path = path.parent
+    free = shutil.disk_usage(path).free
     return Finding(
         "disk",
         free >= FREE_BYTES_MIN,
-        f"{free / (1 << 30):.1f} GiB free at {place}",
+        f"{free / (1 << 30):.1f} GiB free at {path}",
         "free some disk space: writes fail when the disk is full",
     )
 
@@ -102,7 +106,7 @@ def _open_files() -> Finding:
     return Finding("open files", hard >= FILES_MIN, f"limit {hard}", "raise it: ulimit -n 65536")
 
 
-def _names(settings: Settings) -> Iterator[Finding]:
+def _dns(settings: Settings) -> Iterator[Finding]:
     """Check that the DNS server can listen on the gateway addresses of networks."""
     if settings.runtime == "process":
         return
@@ -113,7 +117,7 @@ def _names(settings: Settings) -> Iterator[Finding]:
                 probe.bind((SPARE_ADDRESS, DNS_PORT))
             except OSError as error:
                 yield Finding("names", ok=False, what=f"port {DNS_PORT}: {error.strerror}",
-                              remedy=NAMES_REMEDY)  # fmt: skip
+                              remedy=DNS_REMEDY)  # fmt: skip
                 return
     yield Finding("names", ok=True, what=f"port {DNS_PORT} is free on the network gateways")
 
@@ -121,34 +125,36 @@ def _names(settings: Settings) -> Iterator[Finding]:
 def _data_plane(settings: Settings) -> Finding:
     if is_member(settings.state_dir):
         settings = load(settings.state_dir, LocalDisk())
-    if there := written_by(settings.state_dir):
-        return Finding("data plane", ok=True, what=f"{there}: this node's rules are in the kernel")
+    if installed := installed_data_plane(settings.state_dir):
+        return Finding(
+            "data plane", ok=True, what=f"{installed}: this node's rules are in the kernel"
+        )
     try:
-        choice = choose(settings)
+        choice = select_data_plane(settings)
     except SwarmPyError as error:
         return Finding("data plane", ok=False, what=error.message, remedy=error.remedy)
-    return Finding("data plane", ok=True, what=f"{choice.name}: {choice.why}")
+    return Finding("data plane", ok=True, what=f"{choice.name}: {choice.reason}")
 
 
 def _overlays(settings: Settings) -> Iterator[Finding]:
     if needs_overlays(settings):
-        why = why_unable(settings)
+        problem = overlay_unsupported_reason(settings)
         remedy = "until this is fixed, containers cannot reach other nodes: docs/guides/networks.md"
-        yield Finding("overlay", ok=not why, what=why or "VXLAN", remedy=remedy)
-        if not why:
-            words = encryption()
+        yield Finding("overlay", ok=not problem, what=problem or "VXLAN", remedy=remedy)
+        if not problem:
+            backend = encryption_backend()
             yield Finding(
                 "encryption",
-                ok=bool(words),
-                what=words or "the kernel has neither WireGuard nor /dev/net/tun",
+                ok=bool(backend),
+                what=backend or "the kernel has neither WireGuard nor /dev/net/tun",
                 remedy="modprobe wireguard, or modprobe tun; until then, "
                 "encrypted networks cannot be used",
             )
-            why = isolation_fault()
+            problem = isolation_error()
             yield Finding(
                 "isolation",
-                ok=not why,
-                what=why or "nftables",
+                ok=not problem,
+                what=problem or "nftables",
                 remedy="install nftables (apt install nftables); until then, networks are isolated "
                 "only by the engine's rules, which by default cover only IPv4",
             )
@@ -172,8 +178,8 @@ def _node(settings: Settings) -> Iterator[Finding]:
 
 def _addresses(settings: Settings) -> Iterator[Finding]:
     conditions = list(address_conditions(settings))
-    for one in conditions:
-        yield Finding("address", ok=False, what=one.message, remedy=one.remedy)
+    for condition in conditions:
+        yield Finding("address", ok=False, what=condition.message, remedy=condition.remedy)
     if not conditions:
         address = settings.advertise_address
         nat = "is not on this host, which is correct only behind NAT"
@@ -190,10 +196,10 @@ def _readiness(settings: Settings) -> Iterator[Finding]:
     elif status.ready:
         yield Finding("ready", ok=True, what="connected to the leader")
     else:
-        for one in status.conditions:
-            if one.reason != Reason.ADDRESS_CHANGED:
-                what = f"{one.reason}: {one.message}"
-                yield Finding("ready", ok=False, what=what, remedy=one.remedy)
+        for condition in status.conditions:
+            if condition.reason != Reason.ADDRESS_CHANGED:
+                what = f"{condition.reason}: {condition.message}"
+                yield Finding("ready", ok=False, what=what, remedy=condition.remedy)
 
 
 def _ports(settings: Settings) -> Iterator[Finding]:
@@ -210,13 +216,15 @@ def _ports(settings: Settings) -> Iterator[Finding]:
 
 
 def _daemon(settings: Settings) -> Finding:
-    if answers(settings.socket_path):
+    if is_listening(settings.socket_path):
         if _is_locked(settings):
             return Finding("daemon", ok=False, what="is locked", remedy="swarmpy unlock")
         return Finding("daemon", ok=True, what=f"listening on {settings.socket_path}")
     pid = running_pid(settings.state_dir)
     remedy = "check " + (
-        "journalctl -u swarmpy" if systemd.runs() else str(settings.state_dir / "daemon.log")
+        "journalctl -u swarmpy"
+        if systemd.is_available()
+        else str(settings.state_dir / "daemon.log")
     )
     what = f"process {pid} is not responding" if pid else "is not running"
     return Finding("daemon", ok=False, what=what, remedy=remedy)

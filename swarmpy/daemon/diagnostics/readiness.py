@@ -28,7 +28,7 @@ def wait_until_ready(
     deadline_s = time.monotonic() + timeout_s
     while True:
         status = _status(settings)
-        if status is None or status.ready or any(one.needs_operator for one in status.conditions):
+        if status is None or status.ready or any(item.needs_operator for item in status.conditions):
             return status
         if time.monotonic() >= deadline_s:
             return status
@@ -40,6 +40,6 @@ def _status(settings: Settings) -> GetStatusResponse | None:
     try:
         return LocalClient(settings.socket_path).status()
     except (Unavailable, TimedOut):  # also for a moment after an unlock or a change of role
-        where = "journalctl -u swarmpy" if systemd.runs() else log_file(settings.state_dir)
-        silent = condition(Reason.STARTING, "the daemon is not responding", f"check {where}")
-        return GetStatusResponse(conditions=[silent])
+        where = "journalctl -u swarmpy" if systemd.is_available() else log_file(settings.state_dir)
+        starting = condition(Reason.STARTING, "the daemon is not responding", f"check {where}")
+        return GetStatusResponse(conditions=[starting])

@@ -67,12 +67,12 @@ class NodeStatus:
             await self._clock.sleep(CHECK_S)
 
     def _collect(self, engine: list[NodeCondition]) -> list[NodeCondition]:
-        found = [one for source in self._sources for one in source()] + engine
+        found = [item for source in self._sources for item in source()] + engine
         if self._session is None:
             return found or [condition(Reason.STARTING, "the daemon is starting")]
         # A local cause explains a missing session better than a hint at the network does.
         session = session_conditions(self._session)
-        return found + [one for one in session if one.needs_operator or not found]
+        return found + [item for item in session if item.needs_operator or not found]
 
     async def _engine(self) -> list[NodeCondition]:
         try:
@@ -84,19 +84,19 @@ class NodeStatus:
 
     def _log(self, conditions: list[NodeCondition]) -> None:
         now_s = self._clock.monotonic()
-        present = {one.reason for one in conditions}
+        present = {item.reason for item in conditions}
         for reason in self._warn_at_s.keys() - present:
             del self._warn_at_s[reason]
             if reason in self._warned:
                 self._warned.remove(reason)
                 log.info("node_condition_cleared", reason=reason)
-        for one in conditions:
-            warn_at_s = self._warn_at_s.setdefault(one.reason, now_s + WARN_AFTER_S)
-            if now_s >= warn_at_s or (one.needs_operator and one.reason not in self._warned):
-                self._warn_at_s[one.reason] = now_s + WARN_EVERY_S
-                self._warned.add(one.reason)
+        for item in conditions:
+            warn_at_s = self._warn_at_s.setdefault(item.reason, now_s + WARN_AFTER_S)
+            if now_s >= warn_at_s or (item.needs_operator and item.reason not in self._warned):
+                self._warn_at_s[item.reason] = now_s + WARN_EVERY_S
+                self._warned.add(item.reason)
                 log.warning(
-                    "node_not_ready", reason=one.reason, message=one.message, remedy=one.remedy
+                    "node_not_ready", reason=item.reason, message=item.message, remedy=item.remedy
                 )
 
 

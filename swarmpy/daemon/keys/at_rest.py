@@ -6,7 +6,7 @@ import random
 from dataclasses import dataclass
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.keys.data_key_file import Ask, KeyFiles, RaftKeys, opener
+from swarmpy.daemon.keys.data_key_file import KeyFiles, KeyPrompt, RaftKeys, unlocker
 from swarmpy.daemon.settings import Settings, load
 from swarmpy.errors import StorageCorrupt, WrongState
 from swarmpy.ids import IdSource
@@ -15,19 +15,19 @@ from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.storage.commands import Members
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.raft.storage.offline import Offline
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.offline import OfflineStorage
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.security.node_identity import StoredIdentity
 from swarmpy.store.store import Store
 
 
 @dataclass(frozen=True, slots=True)
-class ManagerAtRest:
+class OfflineManager:
     """A manager's unlocked state directory."""
 
     settings: Settings
     identity: StoredIdentity
-    offline: Offline
+    offline: OfflineStorage
     unlock_key: str
     """The unlock key as the user entered it, or "" if autolock is off."""
 
@@ -52,7 +52,7 @@ class ManagerAtRest:
         return BackupContent(index=store.index, term=term, state=b"".join(store.as_bytes()))
 
 
-def open_manager(settings: Settings, ask: Ask) -> ManagerAtRest:
+def open_manager(settings: Settings, prompt: KeyPrompt) -> OfflineManager:
     """Open the files of the manager in `settings.state_dir`.
 
     Raises:
@@ -69,14 +69,14 @@ def open_manager(settings: Settings, ask: Ask) -> ManagerAtRest:
             remedy="run the command on a manager; only managers store the cluster state",
         )
     files = KeyFiles(disk, settings.state_dir, identity.node_id, identity.cluster_id, rng)
-    node_key, _ = files.open_node(ask)
-    typed, keys = _open_raft(files, node_key, ask)
-    sealing = Sealing(identity.cluster_id, keys.keys, rng)
-    offline = Offline(disk, settings.raft_dir, SystemClock(), sealing)
-    return ManagerAtRest(settings, identity, offline, typed)
+    node_key, _ = files.open_node(prompt)
+    unlock_key, keys = _open_raft(files, node_key, prompt)
+    encryption = Encryption(identity.cluster_id, keys.keys, rng)
+    offline = OfflineStorage(disk, settings.raft_dir, SystemClock(), encryption)
+    return OfflineManager(settings, identity, offline, unlock_key)
 
 
-def _open_raft(files: KeyFiles, node_key: bytes, ask: Ask) -> tuple[str, RaftKeys]:
+def _open_raft(files: KeyFiles, node_key: bytes, prompt: KeyPrompt) -> tuple[str, RaftKeys]:
     ring = files.raft_ring()
     if ring is None:
         raise StorageCorrupt(
@@ -85,8 +85,8 @@ def _open_raft(files: KeyFiles, node_key: bytes, ask: Ask) -> tuple[str, RaftKey
         )
     if not ring.label.is_autolocked:
         return "", files.open_raft(node_key, ring, node_key)
-    typed = ask(LOCK_KIND_UNLOCK_KEY)
-    return typed, opener(files, node_key, ring)(typed)
+    unlock_key = prompt(LOCK_KIND_UNLOCK_KEY)
+    return unlock_key, unlocker(files, node_key, ring)(unlock_key)
 
 
 def new_store() -> Store:

@@ -12,22 +12,22 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from swarmpy.daemon.keys.key_choice import named
-from swarmpy.daemon.keys.key_source import AnySource, MadeKey
+from swarmpy.daemon.keys.key_choice import key_source_from_name
+from swarmpy.daemon.keys.key_source import AnySource, NewNodeKey
 from swarmpy.errors import PermissionDenied, StorageCorrupt
 from swarmpy.interfaces import Disk
 from swarmpy.pb.local_pb2 import LockKind
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.security.data_keys import DataKeys
-from swarmpy.security.key_file import KEYS_MAX, ClosedRing, Label, encode
+from swarmpy.security.key_file import KEYS_MAX, KeyFileHeader, WrappedKeyRing, encode
 from swarmpy.security.operator_keys import UNLOCK_KEY
 from swarmpy.security.passphrase import LOG_N
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 
 NODE: Final = "node"
 RAFT: Final = "raft"
 
-Ask = Callable[[LockKind.ValueType], str]
+KeyPrompt = Callable[[LockKind.ValueType], str]
 """Prompts the operator for a key of the given kind."""
 
 
@@ -42,16 +42,18 @@ class KeyFiles:
     rng: random.Random
     """In production a `random.SystemRandom`."""
 
-    def create(self, source: AnySource, made: MadeKey) -> DataKeys:
+    def create(self, source: AnySource, node_key: NewNodeKey) -> DataKeys:
         """Create the key ring for the node's own files."""
-        label = Label(self.cluster_id, self.node_id, NODE, source=source.name, salt=made.salt)
-        if made.salt:
+        label = KeyFileHeader(
+            self.cluster_id, self.node_id, NODE, source=source.name, salt=node_key.salt
+        )
+        if node_key.salt:
             label = replace(label, scrypt_log_n=LOG_N)
         keys = DataKeys.create(self.rng)
-        self.disk.replace(self._path(NODE), encode(label, keys, made.key, self.rng))
+        self.disk.replace(self._path(NODE), encode(label, keys, node_key.key, self.rng))
         return keys
 
-    def node_ring(self) -> ClosedRing:
+    def node_ring(self) -> WrappedKeyRing:
         """Return the ring for the node's own files. Raises StorageCorrupt."""
         ring = self._read(NODE)
         if ring is None:
@@ -64,19 +66,19 @@ class KeyFiles:
     def source(self) -> AnySource:
         """Return the source of the node key. Raises StorageCorrupt or WrongState."""
         label = self.node_ring().label
-        return named(label.source, self.node_id, label.salt, label.scrypt_log_n)
+        return key_source_from_name(label.source, self.node_id, label.salt, label.scrypt_log_n)
 
-    def open_node(self, ask: Ask) -> tuple[bytes, Seal]:
+    def open_node(self, prompt: KeyPrompt) -> tuple[bytes, FileCipher]:
         """Return the node key and the cipher for the node's files. Prompt if the key is missing.
 
         Raises:
             SwarmPyError: the key is wrong or cannot be used.
         """
         source = self.source()
-        key = source.find() or source.typed(ask(source.lock_kind))
-        return key, Seal(self.node_ring().open(key), self.node_id, self.rng)
+        key = source.find() or source.from_input(prompt(source.lock_kind))
+        return key, FileCipher(self.node_ring().open(key), self.node_id, self.rng)
 
-    def raft_ring(self) -> ClosedRing | None:
+    def raft_ring(self) -> WrappedKeyRing | None:
         """Return the key ring for the Raft log, or None if this node has not been a manager.
 
         Raises:
@@ -84,26 +86,26 @@ class KeyFiles:
         """
         return self._read(RAFT)
 
-    def open_raft(self, node_key: bytes, ring: ClosedRing, key: bytes) -> RaftKeys:
+    def open_raft(self, node_key: bytes, ring: WrappedKeyRing, key: bytes) -> RaftKeys:
         """Open the log's ring. Raises PermissionDenied."""
         return RaftKeys(self, node_key, ring.label, ring.open(key), key)
 
     def create_raft(self, node_key: bytes) -> RaftKeys:
         """Create the key ring for the Raft log."""
-        label = Label(self.cluster_id, self.node_id, RAFT)
+        label = KeyFileHeader(self.cluster_id, self.node_id, RAFT)
         keys = RaftKeys(self, node_key, label, DataKeys.create(self.rng), node_key)
         keys.save()
         return keys
 
-    def save_raft(self, label: Label, keys: DataKeys, key: bytes) -> None:
+    def save_raft(self, label: KeyFileHeader, keys: DataKeys, key: bytes) -> None:
         self.disk.replace(self._path(RAFT), encode(label, keys, key, self.rng))
 
-    def forget_raft(self) -> None:
+    def delete_raft(self) -> None:
         """Delete the key ring of a Raft log that has been deleted."""
         self.disk.remove(self._path(RAFT))
 
-    def _read(self, purpose: str) -> ClosedRing | None:
-        return ClosedRing.read(
+    def _read(self, purpose: str) -> WrappedKeyRing | None:
+        return WrappedKeyRing.read(
             self.disk, self._path(purpose), node_id=self.node_id, purpose=purpose
         )
 
@@ -115,7 +117,7 @@ class RaftKeys:
     """The unwrapped data keys of the Raft log. A new key is saved before it is used."""
 
     def __init__(
-        self, files: KeyFiles, node_key: bytes, label: Label, keys: DataKeys, key: bytes
+        self, files: KeyFiles, node_key: bytes, label: KeyFileHeader, keys: DataKeys, key: bytes
     ) -> None:
         self._files = files
         self._node_key = node_key
@@ -127,14 +129,14 @@ class RaftKeys:
     def is_autolocked(self) -> bool:
         return self._label.is_autolocked
 
-    def follow(self, cluster: Cluster) -> bool:
+    def rewrap(self, cluster: Cluster) -> bool:
         """If the cluster's unlock key has changed, add a data key and rewrap all of them.
 
         Return whether anything changed. Older versions of the Cluster object, which appear while
         the log is replayed at startup, are ignored. Raises OSError.
         """
-        wanted = cluster.unlock_key or self._node_key
-        if cluster.version <= self._label.cluster_version or wanted == self._key:
+        wrapping_key = cluster.unlock_key or self._node_key
+        if cluster.version <= self._label.cluster_version or wrapping_key == self._key:
             return False
         version = cluster.version
         label = (
@@ -145,22 +147,22 @@ class RaftKeys:
         keys = self.keys
         if len(keys.keys) < KEYS_MAX:
             keys = keys.with_new_key(self._files.rng)
-        self._files.save_raft(label, keys, wanted)
-        self._label, self.keys, self._key = label, keys, wanted
+        self._files.save_raft(label, keys, wrapping_key)
+        self._label, self.keys, self._key = label, keys, wrapping_key
         return True
 
     def save(self) -> None:
         self._files.save_raft(self._label, self.keys, self._key)
 
 
-def opener(files: KeyFiles, node_key: bytes, ring: ClosedRing) -> Callable[[str], RaftKeys]:
+def unlocker(files: KeyFiles, node_key: bytes, ring: WrappedKeyRing) -> Callable[[str], RaftKeys]:
     """Return a function that opens an autolocked ring with an unlock key entered by the user.
 
     The function raises InvalidInput for a malformed key and PermissionDenied for a wrong one.
     """
 
-    def open_with(typed: str) -> RaftKeys:
-        key = UNLOCK_KEY.parse(typed)
+    def open_with(text: str) -> RaftKeys:
+        key = UNLOCK_KEY.parse(text)
         try:
             return files.open_raft(node_key, ring, key)
         except PermissionDenied as error:

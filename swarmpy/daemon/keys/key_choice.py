@@ -23,7 +23,7 @@ KEY_DIRECTORY: Final = "SWARMPY_KEY_DIR"
 
 
 @dataclass(frozen=True, slots=True)
-class KeyWish:
+class KeyOptions:
     """The key options of `swarmpy init` and `swarmpy join`."""
 
     source: str = "auto"
@@ -32,34 +32,36 @@ class KeyWish:
     passphrase: str = field(default="", repr=False)
 
 
-NO_WISH: Final = KeyWish()
+DEFAULT_KEY_OPTIONS: Final = KeyOptions()
 
 
-def chosen(wish: KeyWish, node_id: str, state_dir: Path) -> AnySource:
+def select_key_source(options: KeyOptions, node_id: str, state_dir: Path) -> AnySource:
     """Return the key source that the options select. Raises InvalidInput."""
-    kind, _, path = wish.source.partition(":")
+    kind, _, path = options.source.partition(":")
     if kind not in KINDS or (path and kind != "file"):
         raise InvalidInput(
-            f"invalid key source {wish.source!r}: expected one of {', '.join(KINDS)}",
+            f"invalid key source {options.source!r}: expected one of {', '.join(KINDS)}",
             remedy="file accepts a path, for example --key-source file:/media/stick/node-key",
         )
     if kind == "auto":
-        kind = "systemd" if systemd_credential.passed() is not None else "file"
+        kind = "systemd" if systemd_credential.passed_key() is not None else "file"
     match kind:
         case "systemd":
             return CredentialSource()
         case "keyring":
             return KeyringSource(node_id)
         case "passphrase":
-            return PassphraseSource(b"", wish.passphrase)
+            return PassphraseSource(b"", options.passphrase)
         case _:
             pass
-    place = Path(path).absolute() if path else default_directory() / node_id
-    _refuse_beside_data(place, state_dir, allowed=wish.beside_data)
-    return FileSource(place)
+    key_path = Path(path).absolute() if path else default_directory() / node_id
+    _refuse_beside_data(key_path, state_dir, allowed=options.beside_data)
+    return FileSource(key_path)
 
 
-def named(name: str, node_id: str, salt: bytes, scrypt_log_n: int = LOG_N) -> AnySource:
+def key_source_from_name(
+    name: str, node_id: str, salt: bytes, scrypt_log_n: int = LOG_N
+) -> AnySource:
     """Return the key source with the name stored in a key file."""
     kind, _, path = name.partition(":")
     match kind:
@@ -87,11 +89,11 @@ def default_directory() -> Path:
     return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config") / "swarmpy/keys"
 
 
-def _refuse_beside_data(place: Path, state_dir: Path, *, allowed: bool) -> None:
-    if allowed or not place.resolve().is_relative_to(state_dir.resolve()):
+def _refuse_beside_data(key_path: Path, state_dir: Path, *, allowed: bool) -> None:
+    if allowed or not key_path.resolve().is_relative_to(state_dir.resolve()):
         return
     raise InvalidInput(
-        f"the key file {place} would be in the same directory as the data that it protects "
+        f"the key file {key_path} would be in the same directory as the data that it protects "
         f"({state_dir}), so a copy of that directory could be decrypted",
         remedy="choose another path, or allow this with --key-beside-data",
     )

@@ -26,16 +26,16 @@ from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security import kernel_keyring, systemd_credential
 from swarmpy.security.node_key import (
     PASSPHRASE_FILE,
-    key_in_file,
     keyring_description,
-    passphrase_of_file,
+    read_key_file,
+    read_passphrase_file,
 )
 from swarmpy.security.operator_keys import NODE_KEY
-from swarmpy.security.passphrase import LOG_N, SALT_BYTES, key_of
+from swarmpy.security.passphrase import LOG_N, SALT_BYTES, derive_key
 
 
 @dataclass(frozen=True, slots=True)
-class MadeKey:
+class NewNodeKey:
     """A newly created node key."""
 
     key: bytes = field(repr=False)
@@ -55,7 +55,7 @@ class KeySource(Protocol):
     def lock_kind(self) -> LockKind.ValueType:
         """The kind of key to prompt for if `find` returns None."""
 
-    def make(self, rng: random.Random) -> MadeKey:
+    def create(self, rng: random.Random) -> NewNodeKey:
         """Create and store a new key. Raises SwarmPyError or OSError."""
 
     def find(self) -> bytes | None:
@@ -65,13 +65,13 @@ class KeySource(Protocol):
             WrongState, PermissionDenied, InvalidInput: the key should exist but cannot be used.
         """
 
-    def typed(self, text: str) -> bytes:
+    def from_input(self, text: str) -> bytes:
         """Return the key for text that the operator entered. Raises InvalidInput."""
 
-    def keep(self, key: bytes) -> None:
+    def store(self, key: bytes) -> None:
         """Store a key that the operator entered, if this source caches keys."""
 
-    def forget(self) -> None:
+    def delete(self) -> None:
         """Delete the key permanently."""
 
 
@@ -84,7 +84,7 @@ class FileSource:
     def name(self) -> str:
         return f"file:{self.path}"
 
-    def make(self, rng: random.Random) -> MadeKey:
+    def create(self, rng: random.Random) -> NewNodeKey:
         if self.path.exists():
             raise WrongState(
                 f"{self.path} already exists and may be the key of another node",
@@ -93,24 +93,24 @@ class FileSource:
         key, disk = NODE_KEY.create(rng), LocalDisk()
         try:
             disk.make_dir(self.path.parent)
-            disk.replace(self.path, NODE_KEY.shown(key).encode() + b"\n")
+            disk.replace(self.path, NODE_KEY.format(key).encode() + b"\n")
         except OSError as error:
             raise WrongState(
                 f"cannot write the node key to {self.path}: {error.strerror}",
                 remedy="choose another path: --key-source file:PATH",
             ) from error
-        return MadeKey(key)
+        return NewNodeKey(key)
 
     def find(self) -> bytes | None:
-        return key_in_file(self.path)
+        return read_key_file(self.path)
 
-    def typed(self, text: str) -> bytes:
+    def from_input(self, text: str) -> bytes:
         return NODE_KEY.parse(text)
 
-    def keep(self, key: bytes) -> None:
+    def store(self, key: bytes) -> None:
         """Do nothing: the key stays in its file."""
 
-    def forget(self) -> None:
+    def delete(self) -> None:
         LocalDisk().remove(self.path)
 
 
@@ -119,15 +119,15 @@ class CredentialSource:
     name: str = "systemd"
     lock_kind: LockKind.ValueType = LOCK_KIND_NONE
 
-    def make(self, rng: random.Random) -> MadeKey:
+    def create(self, rng: random.Random) -> NewNodeKey:
         """Use the credential that systemd passed, or create one that is encrypted for this host."""
-        found = systemd_credential.passed()
+        found = systemd_credential.passed_key()
         if found is not None:
-            return MadeKey(found)
-        return MadeKey(systemd_credential.make(rng))
+            return NewNodeKey(found)
+        return NewNodeKey(systemd_credential.create(rng))
 
     def find(self) -> bytes | None:
-        found = systemd_credential.passed() or systemd_credential.decrypted()
+        found = systemd_credential.passed_key() or systemd_credential.decrypt_key()
         if found is None:
             raise WrongState(
                 f"systemd did not pass the credential {systemd_credential.NAME} to this process",
@@ -137,14 +137,14 @@ class CredentialSource:
             )
         return found
 
-    def typed(self, text: str) -> bytes:
+    def from_input(self, text: str) -> bytes:
         return NODE_KEY.parse(text)
 
-    def keep(self, key: bytes) -> None:
+    def store(self, key: bytes) -> None:
         """Do nothing: systemd passes the credential at each start."""
 
-    def forget(self) -> None:
-        systemd_credential.forget()
+    def delete(self) -> None:
+        systemd_credential.delete()
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,21 +153,21 @@ class KeyringSource:
     name: str = "keyring"
     lock_kind: LockKind.ValueType = LOCK_KIND_NODE_KEY
 
-    def make(self, rng: random.Random) -> MadeKey:
+    def create(self, rng: random.Random) -> NewNodeKey:
         key = NODE_KEY.create(rng)
-        self.keep(key)
-        return MadeKey(key, to_keep=NODE_KEY.shown(key))
+        self.store(key)
+        return NewNodeKey(key, to_keep=NODE_KEY.format(key))
 
     def find(self) -> bytes | None:
         return kernel_keyring.find(self._description)
 
-    def typed(self, text: str) -> bytes:
+    def from_input(self, text: str) -> bytes:
         return NODE_KEY.parse(text)
 
-    def keep(self, key: bytes) -> None:
+    def store(self, key: bytes) -> None:
         kernel_keyring.put(self._description, key)
 
-    def forget(self) -> None:
+    def delete(self) -> None:
         kernel_keyring.remove(self._description)
 
     @property
@@ -184,26 +184,26 @@ class PassphraseSource:
     scrypt_log_n: int = LOG_N
     """Of an existing key; a new one always gets `LOG_N`."""
 
-    def make(self, rng: random.Random) -> MadeKey:
-        salt, passphrase = rng.randbytes(SALT_BYTES), self.passphrase or passphrase_of_file()
+    def create(self, rng: random.Random) -> NewNodeKey:
+        salt, passphrase = rng.randbytes(SALT_BYTES), self.passphrase or read_passphrase_file()
         if passphrase is None:
             raise InvalidInput(
                 "no passphrase was given",
                 remedy=f"enter one, or set {PASSPHRASE_FILE} to a file that contains it",
             )
-        return MadeKey(key_of(passphrase, salt), salt)
+        return NewNodeKey(derive_key(passphrase, salt), salt)
 
     def find(self) -> bytes | None:
-        passphrase = passphrase_of_file()
-        return None if passphrase is None else key_of(passphrase, self.salt, self.scrypt_log_n)
+        passphrase = read_passphrase_file()
+        return None if passphrase is None else derive_key(passphrase, self.salt, self.scrypt_log_n)
 
-    def typed(self, text: str) -> bytes:
-        return key_of(text.rstrip("\n"), self.salt, self.scrypt_log_n)
+    def from_input(self, text: str) -> bytes:
+        return derive_key(text.rstrip("\n"), self.salt, self.scrypt_log_n)
 
-    def keep(self, key: bytes) -> None:
+    def store(self, key: bytes) -> None:
         """Do nothing: a passphrase is never stored."""
 
-    def forget(self) -> None:
+    def delete(self) -> None:
         """Do nothing: there is no stored key."""
 
 

@@ -27,12 +27,12 @@ from swarmpy.interfaces import Clock, Disk
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, RenewCertificateRequest, ReportCaRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.local_pb2 import NodeCondition
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.rpc.grpc_channel import channel_to
 from swarmpy.rpc.join_client import rejoin
 from swarmpy.security.certificates import new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 from swarmpy.security.trust import issuer_of, root_names
 from swarmpy.task_group import TaskGroup
 
@@ -58,7 +58,7 @@ class Renewal:
         identity: NodeIdentity,
         settings: Settings,
         disk: Disk,
-        seal: Seal,
+        seal: FileCipher,
         clock: Clock,
         known: KnownManagers,
         api_addresses: Callable[[], Sequence[str]],
@@ -127,8 +127,8 @@ class Renewal:
         async with self._changing:
             key_pem, csr_pem = new_key_and_csr()
             request = RenewCertificateRequest(csr_pem=csr_pem)
-            answer = await self._call_leader(lambda stub: stub.RenewCertificate, request)
-            pems = answer.certificate_pem, key_pem, answer.ca_certificate_pem
+            response = await self._call_leader(lambda stub: stub.RenewCertificate, request)
+            pems = response.certificate_pem, key_pem, response.ca_certificate_pem
             self._save(NodeIdentity.read(*pems), "leader")
 
     def on_ca_update(self, update: CaUpdate) -> None:
@@ -154,9 +154,9 @@ class Renewal:
         else:
             async with self._changing:
                 own = self.identity
-                wanted = NodeIdentity.read(own.certificate_pem, own.key_pem, update.trusted_pem)
-                if wanted != own:
-                    self._save(wanted, "CA rotation")
+                updated = NodeIdentity.read(own.certificate_pem, own.key_pem, update.trusted_pem)
+                if updated != own:
+                    self._save(updated, "CA rotation")
         request = ReportCaRequest(trusted=root_names(self.identity.ca_certificate_pem))
         await self._call_leader(lambda stub: stub.ReportCa, request)
 
@@ -166,7 +166,7 @@ class Renewal:
         for address in self._api_addresses():
             channel: grpc.aio.Channel = channel_to(address, self.identity)
             try:
-                with errors_from_the_wire():
+                with convert_grpc_errors():
                     return await method(DispatcherStub(channel))(request, timeout=CALL_TIMEOUT_S)
             except SwarmPyError as error:
                 failure = error

@@ -11,16 +11,16 @@ from swarmpy.daemon.keys.at_rest import new_store
 from swarmpy.errors import StorageCorrupt, WrongState
 from swarmpy.manager.auth.join import CERTIFICATE_TTL_S
 from swarmpy.manager.auth.permission import require_member
-from swarmpy.manager.dispatcher.session import role_due
+from swarmpy.manager.dispatcher.session import effective_role
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
-from swarmpy.raft.storage.offline import Offline
+from swarmpy.raft.storage.offline import OfflineStorage
 from swarmpy.security.certificates import Authority, new_key_and_csr, read_certificate
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.trust import issuer_of, root_names
 from swarmpy.store.view import View
 
 
-def sign_from_log(offline: Offline, identity: NodeIdentity, now_s: float) -> NodeIdentity:
+def sign_from_log(offline: OfflineStorage, identity: NodeIdentity, now_s: float) -> NodeIdentity:
     """Return a new identity, signed with the CA key in the Raft log and snapshots. Blocks.
 
     The files are read, not the running store: that applies the log only once there is a leader.
@@ -47,7 +47,7 @@ def sign_from_state(view: View, identity: NodeIdentity, now_s: float) -> NodeIde
     """
     if not len(view.clusters):
         raise WrongState("this manager has not received the swarm's state yet")
-    if role_due(require_member(view, identity.node_id)) != NODE_ROLE_MANAGER:
+    if effective_role(require_member(view, identity.node_id)) != NODE_ROLE_MANAGER:
         raise WrongState("this node was demoted to a worker")
     cluster = view.cluster
     # The stored state may lag behind what the agent received during a CA rotation.

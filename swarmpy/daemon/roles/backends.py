@@ -14,7 +14,7 @@ from swarmpy.ingress.ports import Port
 from swarmpy.interfaces import Clock, Ingress, Overlay
 
 
-def make_ingress(settings: Settings, clock: Clock) -> Ingress | None:
+def create_ingress(settings: Settings, clock: Clock) -> Ingress | None:
     """Return an ingress router that is not yet started, or None if both ports are disabled."""
     host = settings.published_on
     ports = [
@@ -32,7 +32,7 @@ CAP_NET_ADMIN = 12
 """The capability's bit number in linux/capability.h."""
 
 
-def make_overlay(settings: Settings, node_id: str, clock: Clock) -> Overlay:
+def create_overlay(settings: Settings, node_id: str, clock: Clock) -> Overlay:
     """Return the VXLAN overlay if this node supports it. Blocks while it probes the kernel.
 
     Nodes on loopback addresses share one host and engine, so their containers can use the engine's
@@ -40,9 +40,9 @@ def make_overlay(settings: Settings, node_id: str, clock: Clock) -> Overlay:
     """
     if not needs_overlays(settings):
         return EngineBridges()
-    why = why_unable(settings)
-    if why:
-        return EngineBridges(why)
+    reason = overlay_unsupported_reason(settings)
+    if reason:
+        return EngineBridges(reason)
     from swarmpy.dataplane.overlay.tunnel import Tunnel  # noqa: PLC0415  Linux only
     from swarmpy.dataplane.overlay.vxlan import VxlanOverlay  # noqa: PLC0415
 
@@ -56,28 +56,28 @@ def needs_overlays(settings: Settings) -> bool:
     return settings.runtime != "process" and not ipaddress.ip_address(address).is_loopback
 
 
-def why_unable(settings: Settings) -> str:
+def overlay_unsupported_reason(settings: Settings) -> str:
     """Return why a node with a Docker Engine cannot create overlays, or "" if it can."""
     if sys.platform != "linux":
         return "overlays need Linux"
     if settings.docker_host and not settings.docker_host.startswith("unix://"):
         return f"the Docker Engine is on another host ({settings.docker_host})"
-    if not _may_make_interfaces():
+    if not _has_net_admin():
         return "the daemon lacks CAP_NET_ADMIN; run it as root"
-    from swarmpy.dataplane.overlay.probe import vxlan_fault  # noqa: PLC0415  Linux only
+    from swarmpy.dataplane.overlay.probe import vxlan_error  # noqa: PLC0415  Linux only
 
-    return vxlan_fault()
+    return vxlan_error()
 
 
-def encryption() -> str:
+def encryption_backend() -> str:
     """Describe the overlay encryption backend of this host, or return "" if there is none."""
-    from swarmpy.dataplane.overlay.wireguard import CARRIERS, best_of  # noqa: PLC0415  Linux only
+    from swarmpy.dataplane.overlay.wireguard import WIREGUARD_BACKENDS, first_available  # noqa: PLC0415  Linux only
 
-    best = best_of(CARRIERS)
-    return best.words if best is not None else ""
+    best = first_available(WIREGUARD_BACKENDS)
+    return best.description if best is not None else ""
 
 
-def _may_make_interfaces() -> bool:
+def _has_net_admin() -> bool:
     for line in Path("/proc/self/status").read_text().splitlines():
         if line.startswith("CapEff:"):
             return bool(int(line.split()[1], 16) >> CAP_NET_ADMIN & 1)

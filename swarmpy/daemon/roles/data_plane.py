@@ -15,31 +15,37 @@ from pathlib import Path
 from typing import Final
 
 from swarmpy import linux
-from swarmpy.daemon.roles.backends import needs_overlays, why_unable
+from swarmpy.daemon.roles.backends import needs_overlays, overlay_unsupported_reason
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.ipvs import IpvsRouter
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs
 from swarmpy.dataplane.mesh import MeshRouter
-from swarmpy.dataplane.mesh.vip_namespace import may_build
-from swarmpy.dataplane.mesh.virtual import VirtualMeshRouter
+from swarmpy.dataplane.mesh.vip_namespace import can_create_vip_namespace
+from swarmpy.dataplane.mesh.virtual import VipMeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
-from swarmpy.dataplane.nftables.kernel import Kernel, check
-from swarmpy.dataplane.nftables.router import Tables
+from swarmpy.dataplane.nftables.kernel import NftablesKernel, check_nftables
+from swarmpy.dataplane.nftables.router import KernelBackend
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, DataPlane, Disk
 
 DRAIN_S: Final = 5.0
 """How long a stopping daemon drains the open connections of published ports."""
-SUPPORT_CHECKS: Final[Mapping[str, Callable[[], None]]] = {"nftables": check, "ipvs": check_ipvs}
+SUPPORT_CHECKS: Final[Mapping[str, Callable[[], None]]] = {
+    "nftables": check_nftables,
+    "ipvs": check_ipvs,
+}
 """A support check for each kernel data plane, in order of preference. Each raises on failure."""
-KERNELS: Final[Mapping[str, Callable[[], Tables]]] = {"nftables": Kernel, "ipvs": IpvsKernel}
+KERNELS: Final[Mapping[str, Callable[[], KernelBackend]]] = {
+    "nftables": NftablesKernel,
+    "ipvs": IpvsKernel,
+}
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class DataPlaneChoice:
     name: str
     """One of "nftables", "ipvs" and "mesh"."""
-    why: str
+    reason: str
 
 
 def claim_kernel() -> socket.socket:
@@ -53,42 +59,44 @@ def claim_kernel() -> socket.socket:
         ) from error
 
 
-def choose(settings: Settings) -> Choice:
+def select_data_plane(settings: Settings) -> DataPlaneChoice:
     """Return the data plane for a node with these settings, and the reason for the choice.
 
     Raises:
         SwarmPyError: this host does not support the requested data plane.
     """
     if settings.data_plane == "mesh":
-        return Choice("mesh", "set by --data-plane")
+        return DataPlaneChoice("mesh", "set by --data-plane")
     if settings.data_plane == "auto":
         if settings.published_address and settings.published_on:
-            return Choice("mesh", f"ports are published only on {settings.published_on}")
+            return DataPlaneChoice("mesh", f"ports are published only on {settings.published_on}")
         if ipaddress.ip_address(settings.advertise_address).is_loopback:
-            return Choice("mesh", f"{settings.advertise_address} is a loopback address")
-    missing: list[str] = []
-    for name, try_out in SUPPORT_CHECKS.items():
+            return DataPlaneChoice("mesh", f"{settings.advertise_address} is a loopback address")
+    errors: list[str] = []
+    for name, check_support in SUPPORT_CHECKS.items():
         if settings.data_plane not in {name, "auto"}:
             continue
         try:
-            try_out()
+            check_support()
         except (SwarmPyError, OSError) as error:
-            missing.append(str(error))
+            errors.append(str(error))
             continue
-        best = f"nftables is unavailable: {missing[0]}" if missing else "fastest available"
-        return Choice(name, best if settings.data_plane == "auto" else "set by --data-plane")
+        reason = f"nftables is unavailable: {errors[0]}" if errors else "fastest available"
+        return DataPlaneChoice(
+            name, reason if settings.data_plane == "auto" else "set by --data-plane"
+        )
     if settings.data_plane != "auto":
         raise WrongState(
-            f"this node cannot use {settings.data_plane}: {missing[0]}",
+            f"this node cannot use {settings.data_plane}: {errors[0]}",
             remedy=f"run it as root on a kernel with {settings.data_plane}, or use "
             "--data-plane mesh",
         )
-    return Choice("mesh", f"no kernel data plane is available: {'; '.join(missing)}")
+    return DataPlaneChoice("mesh", f"no kernel data plane is available: {'; '.join(errors)}")
 
 
 def open_data_plane(
     settings: Settings, disk: Disk, clock: Clock, rng: random.Random
-) -> tuple[DataPlane, Choice]:
+) -> tuple[DataPlane, DataPlaneChoice]:
     """Return the node's data plane, not yet started, and remove the rules of a previous one.
 
     This blocks and must not be called on a thread that runs an event loop.
@@ -96,20 +104,20 @@ def open_data_plane(
     Raises:
         SwarmPyError: the requested data plane is unavailable.
     """
-    everywhere = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"  # noqa: S104  public ports
-    host = settings.published_on or everywhere
-    choice = choose(settings)
+    wildcard = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"  # noqa: S104  public ports
+    host = settings.published_on or wildcard
+    choice = select_data_plane(settings)
     if choice.name != "mesh":
         try:
             claim = claim_kernel()
         except WrongState as error:
             if settings.data_plane != "auto":
                 raise
-            choice = Choice("mesh", error.message)
+            choice = DataPlaneChoice("mesh", error.message)
         else:
-            if written_by(settings.state_dir) not in {"", choice.name}:
-                _take_away(settings.state_dir)
-            disk.replace(_note(settings.state_dir), choice.name.encode())
+            if installed_data_plane(settings.state_dir) not in {"", choice.name}:
+                _delete_rules(settings.state_dir)
+            disk.replace(_marker_path(settings.state_dir), choice.name.encode())
             mesh = MeshRouter(host, clock, rng, drain_s=DRAIN_S)
             parts = mesh, clock, settings.published_on, claim.close
             if choice.name == "ipvs":
@@ -117,9 +125,9 @@ def open_data_plane(
             return NftablesRouter(*parts, node=_ipv4(settings.advertise_address)), choice
     remove_rules(settings.state_dir, disk)
     has_bridges = settings.runtime != "process" and not (
-        needs_overlays(settings) and why_unable(settings)
+        needs_overlays(settings) and overlay_unsupported_reason(settings)
     )
-    router = VirtualMeshRouter if has_bridges and may_build() else MeshRouter
+    router = VipMeshRouter if has_bridges and can_create_vip_namespace() else MeshRouter
     return router(host, clock, rng, drain_s=DRAIN_S), choice
 
 
@@ -136,17 +144,17 @@ def remove_rules(state_dir: Path, disk: Disk) -> None:
     Raises:
         SwarmPyError: the rules were not removed; the marker file is kept.
     """
-    if not written_by(state_dir):
+    if not installed_data_plane(state_dir):
         return
     with claim_kernel():
-        _take_away(state_dir)
-    disk.remove(_note(state_dir))
+        _delete_rules(state_dir)
+    disk.remove(_marker_path(state_dir))
 
 
-def _take_away(state_dir: Path) -> None:
+def _delete_rules(state_dir: Path) -> None:
     """Remove the rules. Raises WrongState on failure."""
     try:
-        kernel = KERNELS[written_by(state_dir)]()
+        kernel = KERNELS[installed_data_plane(state_dir)]()
         kernel.remove()
         kernel.close()
     except OSError as error:
@@ -156,13 +164,13 @@ def _take_away(state_dir: Path) -> None:
         ) from error
 
 
-def written_by(state_dir: Path) -> str:
+def installed_data_plane(state_dir: Path) -> str:
     """Return the kind of kernel rules that this node may have written: "nftables", "ipvs" or ""."""
     try:
-        return "ipvs" if _note(state_dir).read_text() == "ipvs" else "nftables"
+        return "ipvs" if _marker_path(state_dir).read_text() == "ipvs" else "nftables"
     except FileNotFoundError:
         return ""
 
 
-def _note(state_dir: Path) -> Path:
+def _marker_path(state_dir: Path) -> Path:
     return state_dir / "kernel-rules"

@@ -15,30 +15,30 @@ import structlog
 from google.protobuf.message import DecodeError
 
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.leave_marker import Farewell
+from swarmpy.daemon.leave_marker import LeaveMarker
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, StorageCorrupt
 from swarmpy.gossip.epoch import EpochFile
-from swarmpy.gossip.neighbours import Place, ProcessNeighbours
-from swarmpy.interfaces import Clock, Consensus, Disk, GossipPicture, Neighbours
+from swarmpy.gossip.neighbours import GossipConfig, GossipSupervisor
+from swarmpy.interfaces import Clock, Consensus, Disk, GossipMembership, GossipSnapshot
 from swarmpy.pb.dispatcher_pb2 import GossipAccess
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE
 from swarmpy.rpc.address import join_address
 from swarmpy.security.node_identity import NodeIdentity
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-NAME: Final = "gossip.pb"
+FILE_NAME: Final = "gossip.pb"
 
 
-class KnownGossip:
+class StoredGossipConfig:
     """The gossip keys and peer addresses, in an encrypted file in the state directory."""
 
-    def __init__(self, disk: Disk, state_dir: Path, seal: Seal) -> None:
+    def __init__(self, disk: Disk, state_dir: Path, seal: FileCipher) -> None:
         self._disk = disk
-        self._path = state_dir / NAME
+        self._path = state_dir / FILE_NAME
         self._seal = seal
         self._access = self._read()
 
@@ -47,7 +47,7 @@ class KnownGossip:
         """The stored value, which may be empty. Do not modify it."""
         return self._access
 
-    def heard(self, access: GossipAccess) -> None:
+    def save(self, access: GossipAccess) -> None:
         """Store a new value. Nothing is written if it is unchanged."""
         if access == self._access:
             return
@@ -55,31 +55,33 @@ class KnownGossip:
         self._access.CopyFrom(access)
         data = access.SerializeToString(deterministic=True)
         try:
-            self._disk.replace(self._path, self._seal.close(data, NAME))
+            self._disk.replace(self._path, self._seal.encrypt(data, FILE_NAME))
         except OSError as error:  # it stays in memory, and managers resend it
             log.warning("gossip_keys_not_saved", error=str(error))
 
-    def met(self, addresses: list[str]) -> None:
+    def update_peers(self, addresses: list[str]) -> None:
         """Replace the stored peer addresses if none of them is among these live ones."""
         if addresses and not set(addresses) & set(self._access.addresses):
             access = GossipAccess()
             access.CopyFrom(self._access)
             del access.addresses[:]
             access.addresses.extend(addresses)
-            self.heard(access)
+            self.save(access)
 
     def _read(self) -> GossipAccess:
         """Treat a missing or damaged file as empty; managers resend its content."""
         try:
-            return GossipAccess.FromString(self._seal.open(self._disk.read(self._path), NAME))
+            return GossipAccess.FromString(
+                self._seal.decrypt(self._disk.read(self._path), FILE_NAME)
+            )
         except (FileNotFoundError, StorageCorrupt, DecodeError):
             return GossipAccess()
 
 
-ADDRESSES_KEPT = 16
+MAX_STORED_PEERS = 16
 
 
-class GossipPart:
+class GossipComponent:
     """Runs gossip, and keeps the state that it needs after a restart up to date."""
 
     def __init__(
@@ -89,54 +91,54 @@ class GossipPart:
         disk: Disk,
         clock: Clock,
         managers: KnownManagers,
-        seal: Seal,
+        seal: FileCipher,
     ) -> None:
         self._managers = managers
-        self._known = KnownGossip(disk, settings.state_dir, seal)
-        self._farewell = Farewell(disk, settings.state_dir)
+        self._stored = StoredGossipConfig(disk, settings.state_dir, seal)
+        self._leave_marker = LeaveMarker(disk, settings.state_dir)
         me = identity()
         self._node_id = me.node_id
-        place = Place(
+        config = GossipConfig(
             node_id=me.node_id,
             cluster_id=me.cluster_id,
             listen_address=join_address(settings.listen_address, settings.gossip_port),
             address=settings.gossip_address,
         )
         epochs = EpochFile(disk, settings.state_dir / "gossip-epoch", clock)
-        self._neighbours = ProcessNeighbours(place, identity, epochs, clock, random.SystemRandom())
-        self._use(self._known.access)
+        self._neighbours = GossipSupervisor(config, identity, epochs, clock, random.SystemRandom())
+        self._apply(self._stored.access)
 
     @property
-    def neighbours(self) -> Neighbours:
+    def neighbours(self) -> GossipMembership:
         return self._neighbours
 
     @property
     def removed_node_ids(self) -> Sequence[str]:
         """The removed nodes as last received from a manager, possibly before a restart."""
-        return self._known.access.removed_node_ids
+        return self._stored.access.removed_node_ids
 
-    def heard(self, access: GossipAccess) -> None:
+    def configure(self, access: GossipAccess) -> None:
         """Apply and store the gossip configuration received from a manager."""
-        self._use(access)
-        self._known.heard(access)
+        self._apply(access)
+        self._stored.save(access)
 
-    def papers_changed(self) -> None:
+    def reload_credentials(self) -> None:
         """Use the node's new certificate from now on."""
-        self._neighbours.papers_changed()
+        self._neighbours.reload_credentials()
 
     async def run(self) -> None:
         """Run gossip until cancelled. Then broadcast a leave message if the node is leaving."""
-        self._farewell.forget()
+        self._leave_marker.clear()
         async with TaskGroup() as group:
             group.create_task(self._neighbours.run())
-            group.create_task(self._look())
+            group.create_task(self._track_members())
             try:
                 await asyncio.Event().wait()
             finally:
-                if self._farewell.is_wanted:
+                if self._leave_marker.is_set:
                     await self._neighbours.leave()
 
-    def _use(self, access: GossipAccess) -> None:
+    def _apply(self, access: GossipAccess) -> None:
         try:
             self._neighbours.set_profile(access.profile or "default")
             self._neighbours.set_keys(access.keys)
@@ -147,22 +149,24 @@ class GossipPart:
                 self._neighbours.forget(node_id)
         self._neighbours.join(access.addresses)
 
-    async def _look(self) -> None:
+    async def _track_members(self) -> None:
         """Track the manager addresses and the peers to contact after a restart."""
-        async for picture in self._neighbours.watch():
-            self._managers.met(picture)
-            self._known.met(self._others(picture))
+        async for snapshot in self._neighbours.watch():
+            self._managers.update_from_gossip(snapshot)
+            self._stored.update_peers(self._peer_addresses(snapshot))
 
-    def _others(self, picture: GossipPicture) -> list[str]:
+    def _peer_addresses(self, snapshot: GossipSnapshot) -> list[str]:
         alive = [
-            one.member.address
-            for node_id, one in picture.members.items()
-            if one.state == GOSSIP_STATE_ALIVE and node_id != self._node_id
+            entry.member.address
+            for node_id, entry in snapshot.members.items()
+            if entry.state == GOSSIP_STATE_ALIVE and node_id != self._node_id
         ]
-        return alive[:ADDRESSES_KEPT]
+        return alive[:MAX_STORED_PEERS]
 
 
-async def tell_of_managers(neighbours: Neighbours, consensus: Consensus, api_address: str) -> None:
+async def advertise_manager(
+    neighbours: GossipMembership, consensus: Consensus, api_address: str
+) -> None:
     """Gossip this manager's API address and the leader until cancelled, then withdraw them."""
     try:
         async for leadership in consensus.watch_leadership():

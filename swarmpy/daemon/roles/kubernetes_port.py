@@ -16,7 +16,7 @@ import structlog
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.client.dialing import dial_local
-from swarmpy.daemon.roles.threads import SideLoop
+from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
 from swarmpy.interfaces import Clock
 from swarmpy.manager.auth.credential_check import FOR_CREDENTIAL
@@ -43,50 +43,50 @@ async def serve_kubernetes(
         return
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
-        listening = socket.create_server((host, port), family=family)
+        listener = socket.create_server((host, port), family=family)
     except OSError as error:
         log.warning("kubernetes_port_not_opened", port=port, error=str(error))
         return
-    with listening:
-        listening.setblocking(False)
-        await _until_somebody_calls(listening)
-        side = SideLoop("kubernetes")
+    with listener:
+        listener.setblocking(False)
+        await _wait_for_connection(listener)
+        side = LoopThread("kubernetes")
         async with side.running():
-            await side.run(_serve(listening, settings, identity, clock, audit))
+            await side.run(_serve(listener, settings, identity, clock, audit))
 
 
-async def _until_somebody_calls(listening: socket.socket) -> None:
-    loop, called = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(listening, called.set)
+async def _wait_for_connection(listener: socket.socket) -> None:
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(listener, readable.set)
     try:
-        await called.wait()
+        await readable.wait()
     finally:
-        loop.remove_reader(listening)
+        loop.remove_reader(listener)
 
 
 async def _serve(
-    listening: socket.socket,
+    listener: socket.socket,
     settings: Settings,
     identity: Callable[[], NodeIdentity],
     clock: Clock,
     audit: Callable[[AuditEntry], None],
 ) -> None:
-    from swarmpy.kubernetes.apiserver.tls_auth import ForAccounts, serve  # noqa: PLC0415
+    from swarmpy.kubernetes.apiserver.tls_auth import ClientCertificateApp, serve  # noqa: PLC0415
 
     def client_of(certificate: PeerCertificate) -> Client:
-        here = f"unix:{settings.socket_path}"
+        local_address = f"unix:{settings.socket_path}"
         metadata = [(FOR_ACCOUNT, certificate.account_id), (FOR_CREDENTIAL, certificate.encode())]
-        return Client(Connection([here], dial_local, metadata=metadata))
+        return Client(Connection([local_address], dial_local, metadata=metadata))
 
-    await serve(listening, _context(identity), ForAccounts(client_of, clock.now, audit))
+    await serve(listener, _context(identity), ClientCertificateApp(client_of, clock.now, audit))
 
 
 def _context(identity: Callable[[], NodeIdentity]) -> ssl.SSLContext:
     """Return a TLS context that presents the node's current certificate on each connection."""
     context = server_context(identity(), [PROTOCOL])
 
-    def choose(call: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
-        call.context = server_context(identity(), [PROTOCOL])
+    def choose(connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
+        connection.context = server_context(identity(), [PROTOCOL])
 
     context.sni_callback = choose
     return context

@@ -61,7 +61,7 @@ class Lock(Protocol):
     @property
     def kind(self) -> LockKind.ValueType: ...
 
-    async def unlock(self, typed: str) -> None:
+    async def unlock(self, key_text: str) -> None:
         """Raises PermissionDenied or InvalidInput if the key is wrong; nothing has changed then."""
 
 
@@ -70,8 +70,8 @@ class NotLocked:
 
     kind: LockKind.ValueType = LOCK_KIND_NONE
 
-    async def unlock(self, typed: str) -> None:
-        del typed
+    async def unlock(self, key_text: str) -> None:
+        del key_text
         raise WrongState("this node is not locked", remedy="swarmpy node ls shows its status")
 
 
@@ -113,7 +113,7 @@ T = TypeVar("T")
 STOP_GRACE_S = 0.5
 
 
-class LockedPart(Generic[T]):
+class LockedRole(Generic[T]):
     """Serves only the local socket: a locked manager neither votes nor serves the API."""
 
     def __init__(
@@ -141,10 +141,10 @@ class LockedPart(Generic[T]):
             finally:
                 await server.stop(STOP_GRACE_S)
 
-    async def unlock(self, typed: str) -> None:
+    async def unlock(self, key_text: str) -> None:
         """Implements `Lock`."""
         try:
-            opened = await asyncio.to_thread(self._open_with, typed)
+            opened = await asyncio.to_thread(self._open_with, key_text)
         except SwarmPyError as error:
             log.warning("unlock_refused", error=error.message)
             raise

@@ -13,16 +13,16 @@ import structlog
 from swarmpy.core.cluster.keyring import KEY_BYTES
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.diagnostics.status import NodeStatus
-from swarmpy.daemon.first import Founding
+from swarmpy.daemon.first import BootstrapState
 from swarmpy.daemon.keys.data_key_file import RaftKeys
-from swarmpy.daemon.keys.rewrap import KeyDuty
+from swarmpy.daemon.keys.rewrap import KeyRewrapper
 from swarmpy.daemon.keys.self_signing import sign_from_log
 from swarmpy.daemon.known_managers import KnownManagers, host_of
-from swarmpy.daemon.roles.gossip import GossipPart, tell_of_managers
+from swarmpy.daemon.roles.gossip import GossipComponent, advertise_manager
 from swarmpy.daemon.roles.kubernetes_port import serve_kubernetes
 from swarmpy.daemon.roles.locked import NotLocked, serve_lock
 from swarmpy.daemon.roles.raft_port import RaftPort
-from swarmpy.daemon.roles.threads import ConsensusThread, SideLoop, StoreAtHome
+from swarmpy.daemon.roles.threads import ConsensusThread, LoopThread, StoreProxy
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.errors import NoLeader, NotLeader, SwarmPyError
@@ -36,30 +36,30 @@ from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.pb.objects_pb2 import ManagerStatus, NodeDescription
 from swarmpy.raft.node import RaftNode
-from swarmpy.raft.storage.offline import Offline
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.offline import OfflineStorage
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.address import join_address
 from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.streams import on_streams
 from swarmpy.runtime.docker.images import DockerImageResolver
 from swarmpy.security.node_identity import NodeIdentity
-from swarmpy.security.sealed import Seal
+from swarmpy.security.sealed import FileCipher
 from swarmpy.store.store import Store
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
 STOP_GRACE_S = 1.0
-HAND_OVER_S = 2.0
+TRANSFER_TIMEOUT_S = 2.0
 RETRY_S = 0.5
 ADDRESS_CHECK_S = 2.0
 CALL_TIMEOUT_S = 10.0
 
 
-class ManagerPart:
+class ManagerRole:
     """The components that run while the node is a manager."""
 
     def __init__(  # noqa: PLR0913, PLR0917  its dependencies are injected
@@ -71,8 +71,8 @@ class ManagerPart:
         clock: Clock,
         known: KnownManagers,
         keys: RaftKeys,
-        seal: Seal,
-        gossip: GossipPart,
+        seal: FileCipher,
+        gossip: GossipComponent,
         status: NodeStatus,
     ) -> None:
         self._settings = settings
@@ -92,22 +92,22 @@ class ManagerPart:
         ids = IdSource(rng)
         self._port = ClusterPort(identity)
         self._store = Store(clock, ids)
-        self._side = SideLoop("raft")
-        self._sealing = Sealing(identity().cluster_id, keys.keys, rng)
+        self._raft_loop = LoopThread("raft")
+        self._encryption = Encryption(identity().cluster_id, keys.keys, rng)
         raft_port = RaftPort(self._port, lambda: self._removed_ids, self._other_hosts)
         self._network = TlsPeerNetwork(self._node_id, raft_port, clock)
         self._node = RaftNode(
             self._node_id,
-            StoreAtHome(self._store, self._side),
+            StoreProxy(self._store, self._raft_loop),
             self._network,
             disk,
             settings.raft_dir,
             clock,
             rng,
-            self._sealing,
+            self._encryption,
             hostname=settings.hostname or socket.gethostname(),
         )
-        self._raft = ConsensusThread(self._node, self._side)
+        self._raft = ConsensusThread(self._node, self._raft_loop)
         self._store.connect(self._raft.propose)
         self._images = DockerImageResolver(settings.docker_host)
         self._audit = AuditLog(settings.state_dir / "audit")
@@ -119,7 +119,7 @@ class ManagerPart:
             ids=ids,
             rng=rng,
             neighbours=self._neighbours,
-            at_home=self._side.run_at_home,
+            on_store_loop=self._raft_loop.run_on_main,
             images=None if settings.runtime == "process" else self._images,
             audit=self._audit,
         )
@@ -129,38 +129,40 @@ class ManagerPart:
 
     async def sign_locally(self, identity: NodeIdentity) -> NodeIdentity:
         """Return a new identity signed with the stored CA key. Raises as `sign_from_log`."""
-        offline = Offline(self._disk, self._settings.raft_dir, self._clock, self._sealing)
+        offline = OfflineStorage(self._disk, self._settings.raft_dir, self._clock, self._encryption)
         return await asyncio.to_thread(sign_from_log, offline, identity, self._clock.now())
 
     async def run(self) -> None:
         """Run the manager until cancelled. A leader transfers leadership before it stops."""
         settings = self._settings
-        founding = Founding.load(self._disk, settings.state_dir, self._seal)
+        bootstrap_state = BootstrapState.load(self._disk, settings.state_dir, self._seal)
         self._port.bind(join_address(settings.listen_address, settings.cluster_port))
         try:
-            async with self._side.running():
-                await self._take_part(founding)
+            async with self._raft_loop.running():
+                await self._serve(bootstrap_state)
         finally:
             self._port.close()
             self._audit.close()
             self._images.close()
 
-    async def _take_part(self, founding: Founding | None) -> None:
+    async def _serve(self, bootstrap_state: BootstrapState | None) -> None:
         settings = self._settings
-        first = {self._node_id: settings.raft_address} if founding is not None else None
+        initial_members = (
+            {self._node_id: settings.raft_address} if bootstrap_state is not None else None
+        )
         try:
-            await self._side.run(self._node.start(first))
+            await self._raft_loop.run(self._node.start(initial_members))
             api = join_address(settings.listen_address, settings.api_port)
             server = await self._transport.serve(api, self._manager.register)
             with self._node_status.including(self._conditions):
                 local = await serve_local(settings.socket_path, self._register_local)
                 try:
-                    await self._run_parts(founding)
+                    await self._run_components(bootstrap_state)
                 finally:
                     await local.stop(STOP_GRACE_S)
                     await server.stop(STOP_GRACE_S)
         finally:
-            await self._side.run(self._node.close())
+            await self._raft_loop.run(self._node.close())
 
     def _register_local(self, server: grpc.aio.Server) -> None:
         self._manager.register(server)
@@ -199,18 +201,20 @@ class ManagerPart:
             for cluster in self._store.view.clusters:
                 self._removed_ids = self._removed_ids.union(cluster.removed_node_ids)
 
-    async def _run_parts(self, founding: Founding | None) -> None:
+    async def _run_components(self, bootstrap_state: BootstrapState | None) -> None:
         async with TaskGroup() as group:
-            group.create_task(self._side.run(self._port.run()), name="cluster port")
-            group.create_task(self._side.run(self._network.run()), name="raft network")
+            group.create_task(self._raft_loop.run(self._port.run()), name="cluster port")
+            group.create_task(self._raft_loop.run(self._network.run()), name="raft network")
             raft = group.create_task(self._raft.run(), name="raft")
             manager = group.create_task(self._manager.run(), name="manager")
-            duty = KeyDuty(self._store, self._keys, self._sealing, self._clock)
-            group.create_task(duty.run(), name="keys")
-            group.create_task(self._enter(founding), name="enter")
+            rewrapper = KeyRewrapper(self._store, self._keys, self._encryption, self._clock)
+            group.create_task(rewrapper.run(), name="keys")
+            group.create_task(self._maintain_membership(bootstrap_state), name="enter")
             group.create_task(self._follow_removals(), name="removals")
-            telling = tell_of_managers(self._neighbours, self._raft, self._settings.api_address)
-            group.create_task(telling, name="gossip")
+            advertising = advertise_manager(
+                self._neighbours, self._raft, self._settings.api_address
+            )
+            group.create_task(advertising, name="gossip")
             kubernetes = serve_kubernetes(
                 self._settings, self._identity, self._clock, self._manager.record
             )
@@ -218,48 +222,48 @@ class ManagerPart:
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:
-                await self._hand_over()
+                await self._transfer_leadership()
                 manager.cancel()
                 await asyncio.wait([manager])
                 raft.cancel()
                 raise
 
-    async def _hand_over(self) -> None:
+    async def _transfer_leadership(self) -> None:
         """Transfer leadership before stopping, so that the swarm does not wait for an election."""
         if not self._raft.leadership.is_self or len(self._raft.members()) == 1:
             return
         try:
-            async with asyncio.timeout(HAND_OVER_S):
+            async with asyncio.timeout(TRANSFER_TIMEOUT_S):
                 await self._raft.transfer_leadership()
         except (SwarmPyError, TimeoutError) as error:
             log.warning("leadership_transfer_failed", error=str(error))
 
     # Creating or joining the Raft cluster
 
-    async def _enter(self, founding: Founding | None) -> None:
+    async def _maintain_membership(self, bootstrap_state: BootstrapState | None) -> None:
         """Create the swarm or join the quorum, then keep this member's address up to date."""
-        if founding is not None:
-            await self._found(founding)
+        if bootstrap_state is not None:
+            await self._create_cluster(bootstrap_state)
         while self._node_id not in self._raft.members():
-            await self._ask_to_join()
+            await self._request_join()
             await self._clock.sleep(RETRY_S)
         while True:
             if self._has_moved() and self._raft.leadership.leader_id is not None:
-                await self._ask_to_join()
+                await self._request_join()
             await self._clock.sleep(RETRY_S if self._has_moved() else ADDRESS_CHECK_S)
 
     def _has_moved(self) -> bool:
         return self._raft.members().get(self._node_id) not in {None, self._settings.raft_address}
 
-    async def _found(self, founding: Founding) -> None:
+    async def _create_cluster(self, bootstrap_state: BootstrapState) -> None:
         async for leadership in self._raft.watch_leadership():
             if leadership.is_self:
                 break
         if not len(self._store.view.clusters):
             await bootstrap_cluster(
                 self._store,
-                founding.authority,
-                cluster_id=founding.cluster_id,
+                bootstrap_state.authority,
+                cluster_id=bootstrap_state.cluster_id,
                 node_id=self._node_id,
                 hello=Hello(
                     address=self._settings.advertise_address,
@@ -268,12 +272,12 @@ class ManagerPart:
                 ),
                 gossip_key=random.SystemRandom().randbytes(KEY_BYTES),
                 now_ms=int(self._clock.now() * 1000),
-                unlock_key=founding.unlock_key,
-                settings=founding.settings,
+                unlock_key=bootstrap_state.unlock_key,
+                settings=bootstrap_state.settings,
             )
-        Founding.forget(self._disk, self._settings.state_dir)
+        BootstrapState.delete(self._disk, self._settings.state_dir)
 
-    async def _ask_to_join(self) -> None:
+    async def _request_join(self) -> None:
         """Request that the leader list this manager at its address. Try each known manager once.
 
         This manager is tried first: it may be the leader, or know the leader's current address.
@@ -286,7 +290,7 @@ class ManagerPart:
             tried.add(address)
             channel: grpc.aio.Channel = self._transport.channel(address)
             try:
-                with errors_from_the_wire():
+                with convert_grpc_errors():
                     stub = DispatcherStub(channel)
                     request = JoinQuorumRequest(manager=self._status())
                     await stub.JoinQuorum(request, timeout=CALL_TIMEOUT_S)

@@ -24,7 +24,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iter
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.zone import Zone
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.interfaces import Leadership
 from swarmpy.raft.leadership import LeadershipWatch
@@ -34,11 +34,11 @@ from swarmpy.task_group import TaskGroup
 
 T = TypeVar("T")
 
-POSTS_A_TURN = 256
+POSTS_PER_ITERATION = 256
 """Posted callbacks that run before the main loop gets to do other work."""
 
 
-class SideLoop:
+class LoopThread:
     """An event loop on its own thread. Enter `running` on the main loop before any other call."""
 
     def __init__(self, name: str) -> None:
@@ -50,25 +50,25 @@ class SideLoop:
         """Run the thread for the duration of the block. All its work must have finished
         by the end.
         """
-        self._home = asyncio.get_running_loop()
+        self._main_loop = asyncio.get_running_loop()
         self._failed = asyncio.Event()
         ready = threading.Event()
-        thread = threading.Thread(target=self._live, args=(ready,), name=self._name)
+        thread = threading.Thread(target=self._run_thread, args=(ready,), name=self._name)
         thread.start()
         try:
             await asyncio.to_thread(ready.wait)
             yield
         finally:
             ready.wait()  # blocks only briefly, if the caller was cancelled during startup
-            self._side.call_soon_threadsafe(self._side.stop)
+            self._thread_loop.call_soon_threadsafe(self._thread_loop.stop)
             await asyncio.to_thread(thread.join)
             self._run_posts()
 
-    def _live(self, ready: threading.Event) -> None:
+    def _run_thread(self, ready: threading.Event) -> None:
         with asyncio.Runner() as runner:
-            self._side = runner.get_loop()
-            self._side.call_soon(ready.set)
-            self._side.run_forever()
+            self._thread_loop = runner.get_loop()
+            self._thread_loop.call_soon(ready.set)
+            self._thread_loop.run_forever()
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run `work` on the thread and return its result. Call this from the main loop.
@@ -76,52 +76,52 @@ class SideLoop:
         Cancelling the caller cancels the work and waits for it to finish. All callbacks posted
         before the work finished have run when this returns.
         """
-        return await _run_on(self._side, work, self.post)
+        return await _run_on(self._thread_loop, work, self.post)
 
-    async def run_at_home(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run_on_main(self, work: Coroutine[Any, Any, T]) -> T:
         """Run `work` on the main loop and return its result. Call this from the thread."""
-        return await _run_on(self._home, work, self._side.call_soon_threadsafe)
+        return await _run_on(self._main_loop, work, self._thread_loop.call_soon_threadsafe)
 
     def post(self, function: Callable[[], object]) -> None:
         """Schedule `function` on the main loop, in FIFO order. Call this from the thread."""
         self._posts.append(function)
         if len(self._posts) == 1:
-            self._home.call_soon_threadsafe(self._run_posts)
+            self._main_loop.call_soon_threadsafe(self._run_posts)
 
-    async def ask(self, function: Callable[[], T]) -> T:
+    async def call_on_main(self, function: Callable[[], T]) -> T:
         """Post `function` and return its result. Call this from the thread."""
-        side = asyncio.get_running_loop()
-        answer: asyncio.Future[T] = side.create_future()
+        thread_loop = asyncio.get_running_loop()
+        future: asyncio.Future[T] = thread_loop.create_future()
 
-        def give(result: T) -> None:
-            if not answer.done():
-                answer.set_result(result)
+        def set_result(result: T) -> None:
+            if not future.done():
+                future.set_result(result)
 
-        self.post(lambda: side.call_soon_threadsafe(give, function()))
-        return await answer
+        self.post(lambda: thread_loop.call_soon_threadsafe(set_result, function()))
+        return await future
 
-    async def until_a_post_fails(self) -> None:
+    async def wait_for_failure(self) -> None:
         """Raise AssertionError once a posted callback fails, as later ones may depend on it."""
         await self._failed.wait()
         raise AssertionError("a callback posted to the main loop failed; see the log")
 
     def _run_posts(self) -> None:
-        for _ in range(POSTS_A_TURN):
+        for _ in range(POSTS_PER_ITERATION):
             if not self._posts:
                 return
             self._run_oldest_post()
-        self._home.call_soon(self._run_posts)
+        self._main_loop.call_soon(self._run_posts)
 
     def _run_oldest_post(self) -> None:
-        was_well = False
+        succeeded = False
         try:
             self._posts[0]()
-            was_well = True
+            succeeded = True
         finally:
             self._posts.popleft()  # last, so that `post` skips the wakeup while a callback runs
-            if not was_well:
+            if not succeeded:
                 self._failed.set()
-                self._home.call_soon(self._run_posts)
+                self._main_loop.call_soon(self._run_posts)
 
 
 async def _run_on(
@@ -129,80 +129,80 @@ async def _run_on(
     work: Coroutine[Any, Any, T],
     call_back: Callable[[Callable[[], object]], object],
 ) -> T:
-    ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     tasks: list[asyncio.Task[T]] = []
 
     def begin() -> None:
         task = loop.create_task(work)
         tasks.append(task)
-        task.add_done_callback(lambda _: call_back(lambda: ended.set_result(None)))
+        task.add_done_callback(lambda _: call_back(lambda: done.set_result(None)))
 
     def cancel() -> None:
         tasks[0].cancel()
 
     loop.call_soon_threadsafe(begin)
     try:
-        await asyncio.shield(ended)
+        await asyncio.shield(done)
     except asyncio.CancelledError:
         loop.call_soon_threadsafe(cancel)
-        await ended
+        await done
         if not tasks[0].cancelled():
             tasks[0].exception()  # mark it as retrieved; the cancellation takes precedence
         raise
     return tasks[0].result()
 
 
-class NamesThread:
+class DnsThread:
     """Implements `NameServer` for the main loop. Call `run` in the parent's TaskGroup."""
 
     def __init__(self, server: DnsServer) -> None:
         self._server = server
-        self._side = SideLoop("names")
-        self._runs = asyncio.Event()
-        self._asking = asyncio.Lock()
+        self._thread = LoopThread("names")
+        self._running = asyncio.Event()
+        self._call_lock = asyncio.Lock()
         """Held during a call to the thread, so that the thread is not stopped meanwhile."""
 
     async def run(self) -> None:
         """Serve DNS until cancelled."""
-        async with self._side.running():
-            self._runs.set()
+        async with self._thread.running():
+            self._running.set()
             try:
-                await self._side.run(self._server.run())
+                await self._thread.run(self._server.run())
             finally:
-                self._runs.clear()
-                async with self._asking:
+                self._running.clear()
+                async with self._call_lock:
                     pass
 
     # --- the DNS server interface
 
-    def install(self, book: Book) -> None:
+    def install(self, book: Zone) -> None:
         self._server.install(book)
 
     async def serve(self, network_id: str, address: str) -> str:
         if self._server.serves(network_id, address):
             return ""
-        async with self._asking:
-            if not self._runs.is_set():
+        async with self._call_lock:
+            if not self._running.is_set():
                 return "the DNS server is not running"
-            return await self._side.run(self._server.serve(network_id, address))
+            return await self._thread.run(self._server.serve(network_id, address))
 
     async def keep(self, network_ids: Collection[str]) -> None:
         if self._server.serves_only(network_ids):
             return
-        async with self._asking:
-            if self._runs.is_set():
-                await self._side.run(self._server.keep(network_ids))
+        async with self._call_lock:
+            if self._running.is_set():
+                await self._thread.run(self._server.keep(network_ids))
 
 
-class StoreAtHome:
+class StoreProxy:
     """Implements `StateMachine` on the Raft thread, for a store that is owned by the main loop."""
 
-    def __init__(self, store: Store, side: SideLoop) -> None:
+    def __init__(self, store: Store, thread: LoopThread) -> None:
         self._store = store
-        self._side = side
+        self._thread = thread
 
     def apply(self, index: int, entry: bytes) -> None:
-        self._side.post(lambda: self._store.apply(index, entry))
+        self._thread.post(lambda: self._store.apply(index, entry))
 
     async def snapshot(self) -> Iterable[bytes]:
         """Return a snapshot, once the main loop has applied all earlier entries.
@@ -210,19 +210,19 @@ class StoreAtHome:
         The chunks are serialized on the Raft thread, which is safe because snapshot rows are
         immutable.
         """
-        return await self._side.ask(self._store.as_bytes)
+        return await self._thread.call_on_main(self._store.as_bytes)
 
     def restore(self, pieces: Iterable[bytes]) -> None:
-        whole = list(pieces)
-        self._side.post(lambda: self._store.restore(whole))
+        chunks = list(pieces)
+        self._thread.post(lambda: self._store.restore(chunks))
 
 
 class ConsensusThread:
     """Implements `Consensus` for the main loop. Call `run` in the parent's TaskGroup."""
 
-    def __init__(self, node: RaftNode, side: SideLoop) -> None:
+    def __init__(self, node: RaftNode, thread: LoopThread) -> None:
         self._node = node
-        self._side = side
+        self._thread = thread
         self._leadership = LeadershipWatch(0)
 
     async def run(self) -> None:
@@ -231,24 +231,24 @@ class ConsensusThread:
         Raises as `RaftNode.run`, or AssertionError if the state machine fails to apply an entry.
         """
         async with TaskGroup() as tasks:
-            watching = tasks.create_task(self._side.until_a_post_fails())
+            watching = tasks.create_task(self._thread.wait_for_failure())
             try:
-                await self._side.run(self._take_part())
+                await self._thread.run(self._run_raft())
             finally:
                 watching.cancel()
 
-    async def _take_part(self) -> None:
+    async def _run_raft(self) -> None:
         async with TaskGroup() as tasks:
-            telling = tasks.create_task(self._tell_leadership())
+            forwarding = tasks.create_task(self._forward_leadership())
             try:
                 await self._node.run()
             finally:
-                telling.cancel()
-                self._side.post(lambda: self._publish(self._node.leadership))
+                forwarding.cancel()
+                self._thread.post(lambda: self._publish(self._node.leadership))
 
-    async def _tell_leadership(self) -> None:
+    async def _forward_leadership(self) -> None:
         async for leadership in self._node.watch_leadership():
-            self._side.post(lambda now=leadership: self._publish(now))  # type: ignore[misc]
+            self._thread.post(lambda now=leadership: self._publish(now))  # type: ignore[misc]
 
     def _publish(self, leadership: Leadership) -> None:
         self._leadership.publish(leadership)
@@ -261,7 +261,7 @@ class ConsensusThread:
 
     @property
     def leadership(self) -> Leadership:
-        return self._leadership.now
+        return self._leadership.current
 
     def watch_leadership(self) -> AsyncIterator[Leadership]:
         return self._leadership.watch()
@@ -273,16 +273,16 @@ class ConsensusThread:
         return self._node.reachable()
 
     async def propose(self, entry: bytes) -> int:
-        return await self._side.run(self._node.propose(entry))
+        return await self._thread.run(self._node.propose(entry))
 
     async def read_barrier(self) -> None:
-        await self._side.run(self._node.read_barrier())
+        await self._thread.run(self._node.read_barrier())
 
     async def add_member(self, node_id: str, address: str) -> None:
-        await self._side.run(self._node.add_member(node_id, address))
+        await self._thread.run(self._node.add_member(node_id, address))
 
     async def remove_member(self, node_id: str) -> None:
-        await self._side.run(self._node.remove_member(node_id))
+        await self._thread.run(self._node.remove_member(node_id))
 
     async def transfer_leadership(self) -> None:
-        await self._side.run(self._node.transfer_leadership())
+        await self._thread.run(self._node.transfer_leadership())

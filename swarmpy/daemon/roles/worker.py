@@ -16,7 +16,7 @@ from swarmpy.rpc.grpc_transport import serve_local
 STOP_GRACE_S = 0.5
 
 
-class WorkerPart:
+class WorkerRole:
     """Serves the local socket, and rejects control API calls with the managers' addresses."""
 
     def __init__(self, socket_path: Path, known: KnownManagers, status: NodeStatus) -> None:

@@ -20,7 +20,7 @@ ENTRIES_MAX: Final = 2048
 RECORDS_MAX: Final = 64
 """Responses with more answer records are not cached."""
 TTL_MAX_S: Final = 3600
-NOTHING_MAX_S: Final = 300
+NEGATIVE_TTL_MAX_S: Final = 300
 """Maximum TTL of a negative response (NXDOMAIN or NODATA)."""
 
 Key: TypeAlias = tuple[str, int, bool]
@@ -29,7 +29,7 @@ Key: TypeAlias = tuple[str, int, bool]
 @dataclass(frozen=True, slots=True)
 class _Entry:
     message: dns.message.Message
-    kept_at_s: float
+    cached_at_s: float
     ttl_s: int
 
 
@@ -44,19 +44,19 @@ class Cache:
     def __len__(self) -> int:
         return len(self._entries)
 
-    def find(self, key: Key) -> dns.message.Message | None:
+    def get(self, key: Key) -> dns.message.Message | None:
         """Return a cached response with its remaining TTL, or None if it is missing or expired."""
         entry = self._entries.get(key)
         if entry is None:
             return None
-        age_s = int(self._clock.monotonic() - entry.kept_at_s)
+        age_s = int(self._clock.monotonic() - entry.cached_at_s)
         if age_s >= entry.ttl_s:
             del self._entries[key]
             return None
         self._entries.move_to_end(key)
-        return _older(entry.message, age_s)
+        return _aged_message(entry.message, age_s)
 
-    def keep(self, key: Key, message: dns.message.Message) -> None:
+    def put(self, key: Key, message: dns.message.Message) -> None:
         """Cache a response, unless it is an error, has a TTL of 0, or is very large."""
         ttl_s = _ttl_s(message)
         if not ttl_s or sum(map(len, message.answer)) > RECORDS_MAX:
@@ -75,20 +75,20 @@ def _ttl_s(message: dns.message.Message) -> int:
     for rrset in message.authority:
         if rrset.rdtype == dns.rdatatype.SOA:
             minimum_s = int(rrset[0].minimum)
-            return min(NOTHING_MAX_S, rrset.ttl, minimum_s)
+            return min(NEGATIVE_TTL_MAX_S, rrset.ttl, minimum_s)
     return 0
 
 
-def _older(message: dns.message.Message, age_s: int) -> dns.message.Message:
+def _aged_message(message: dns.message.Message, age_s: int) -> dns.message.Message:
     if not age_s:
         return message
     older = dns.message.Message(message.id)
     older.flags = message.flags
     older.set_rcode(message.rcode())
     for section in ("answer", "authority", "additional"):
-        setattr(older, section, [_aged(rrset, age_s) for rrset in getattr(message, section)])
+        setattr(older, section, [_aged_rrset(rrset, age_s) for rrset in getattr(message, section)])
     return older
 
 
-def _aged(rrset: dns.rrset.RRset, age_s: int) -> dns.rrset.RRset:
+def _aged_rrset(rrset: dns.rrset.RRset, age_s: int) -> dns.rrset.RRset:
     return dns.rrset.from_rdata_list(rrset.name, max(0, rrset.ttl - age_s), list(rrset))

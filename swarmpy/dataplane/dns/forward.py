@@ -30,7 +30,7 @@ SERVER_TIMEOUT_S: Final = 1.5
 """Per resolver. Two timeouts must not exceed the client's own, which is 4 s for engines."""
 IN_FLIGHT_MAX: Final = 512
 DNS_PORT: Final = 53
-_TRY_THE_NEXT: Final = frozenset({dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP})
+_RETRY_RCODES: Final = frozenset({dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP})
 
 
 class Forwarder:
@@ -41,7 +41,7 @@ class Forwarder:
         resolvers: Resolvers,
         clock: Clock,
         rng: random.Random,
-        ourselves: Callable[[], Collection[str]] = tuple,
+        own_addresses: Callable[[], Collection[str]] = tuple,
         *,
         port: int = DNS_PORT,
         timeout_s: float = SERVER_TIMEOUT_S,
@@ -50,60 +50,60 @@ class Forwarder:
         self._resolvers = resolvers
         self._cache = Cache(clock)
         self._rng = rng
-        self._ourselves = ourselves
+        self._own_addresses = own_addresses
         self._port = port
         self._timeout_s = timeout_s
-        self._waiting: dict[Key, asyncio.Future[dns.message.Message | None]] = {}
+        self._in_flight: dict[Key, asyncio.Future[dns.message.Message | None]] = {}
 
-    def known(self, question: Question) -> dns.message.Message | None:
+    def cached(self, question: Question) -> dns.message.Message | None:
         """Return the cached response, if any."""
-        return self._cache.find(_key(question))
+        return self._cache.get(_key(question))
 
-    def has_room(self, question: Question) -> bool:
+    def has_capacity(self, question: Question) -> bool:
         """Return whether the query can be forwarded without exceeding the concurrency limit."""
-        return len(self._waiting) < IN_FLIGHT_MAX or _key(question) in self._waiting
+        return len(self._in_flight) < IN_FLIGHT_MAX or _key(question) in self._in_flight
 
-    async def ask(self, question: Question) -> dns.message.Message | None:
+    async def forward(self, question: Question) -> dns.message.Message | None:
         """Return the upstream response, or None if no resolver responds."""
         key = _key(question)
-        waiting = self._waiting.get(key)
-        if waiting is not None:
-            return await asyncio.shield(waiting)
-        waiting = asyncio.get_running_loop().create_future()
-        self._waiting[key] = waiting
-        found = None
+        pending = self._in_flight.get(key)
+        if pending is not None:
+            return await asyncio.shield(pending)
+        pending = asyncio.get_running_loop().create_future()
+        self._in_flight[key] = pending
+        response = None
         try:
-            found = await self._ask_in_turn(question)
-            if found is not None:
-                self._cache.keep(key, found)
-            return found
+            response = await self._try_resolvers(question)
+            if response is not None:
+                self._cache.put(key, response)
+            return response
         finally:
-            del self._waiting[key]
-            waiting.set_result(found)
+            del self._in_flight[key]
+            pending.set_result(response)
 
-    async def _ask_in_turn(self, question: Question) -> dns.message.Message | None:
-        query = self._query(question)
-        found = None
-        for server in self._resolvers.in_order(self._ourselves()):
+    async def _try_resolvers(self, question: Question) -> dns.message.Message | None:
+        query = self._build_query(question)
+        response = None
+        for server in self._resolvers.in_order(self._own_addresses()):
             try:
                 async with asyncio.timeout(self._timeout_s):
-                    found = await self._ask_one(query, server)
+                    response = await self._query_resolver(query, server)
             except (OSError, EOFError, TimeoutError, dns.exception.DNSException) as error:
                 log.debug("resolver_failed", server=server, error=repr(error))
-                self._resolvers.failed(server)
+                self._resolvers.record_failure(server)
                 continue
-            self._resolvers.answered(server)
-            if found.rcode() not in _TRY_THE_NEXT:
+            self._resolvers.record_success(server)
+            if response.rcode() not in _RETRY_RCODES:
                 break
-        return found
+        return response
 
-    def _query(self, question: Question) -> dns.message.QueryMessage:
+    def _build_query(self, question: Question) -> dns.message.QueryMessage:
         """Build a new query, so that nothing else from the client's message leaves the node."""
-        asked = question.message.question[0]
+        original = question.message.question[0]
         query = dns.message.make_query(
-            asked.name,
-            asked.rdtype,
-            asked.rdclass,
+            original.name,
+            original.rdtype,
+            original.rdclass,
             use_edns=0,
             payload=SIZE_MAX_BYTES,
             want_dnssec=_wants_dnssec(question),
@@ -111,16 +111,16 @@ class Forwarder:
         query.id = self._rng.getrandbits(16)
         return query
 
-    async def _ask_one(self, query: dns.message.Message, server: str) -> dns.message.Message:
-        found = await self._by_datagram(query, server)
-        if found.rcode() == dns.rcode.FORMERR:  # the resolver does not support EDNS
+    async def _query_resolver(self, query: dns.message.Message, server: str) -> dns.message.Message:
+        response = await self._query_udp(query, server)
+        if response.rcode() == dns.rcode.FORMERR:  # the resolver does not support EDNS
             query.use_edns(-1)
-            found = await self._by_datagram(query, server)
-        if found.flags & dns.flags.TC:
-            found = await dns.asyncquery.tcp(query, server, self._timeout_s, self._port)
-        return found
+            response = await self._query_udp(query, server)
+        if response.flags & dns.flags.TC:
+            response = await dns.asyncquery.tcp(query, server, self._timeout_s, self._port)
+        return response
 
-    async def _by_datagram(self, query: dns.message.Message, server: str) -> dns.message.Message:
+    async def _query_udp(self, query: dns.message.Message, server: str) -> dns.message.Message:
         """Return the response over UDP, ignoring datagrams that do not match the query."""
         loop = asyncio.get_running_loop()
         family = socket.AF_INET6 if ":" in server else socket.AF_INET
@@ -131,16 +131,16 @@ class Forwarder:
             while True:
                 data = await loop.sock_recv(sock, 65535)
                 try:
-                    found = dns.message.from_wire(data, ignore_trailing=True)
+                    response = dns.message.from_wire(data, ignore_trailing=True)
                 except (dns.exception.DNSException, ValueError):
                     continue
-                if query.is_response(found):
-                    return found
+                if query.is_response(response):
+                    return response
 
 
 def _key(question: Question) -> Key:
-    asked = question.message.question[0]
-    return question.name.lower(), int(asked.rdtype), _wants_dnssec(question)
+    original = question.message.question[0]
+    return question.name.lower(), int(original.rdtype), _wants_dnssec(question)
 
 
 def _wants_dnssec(question: Question) -> bool:

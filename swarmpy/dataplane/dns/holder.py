@@ -10,17 +10,17 @@ import dns.message
 import dns.rdataclass
 import dns.rdatatype
 
-from swarmpy.dataplane.dns.responder import WHO
+from swarmpy.dataplane.dns.responder import IDENTITY_NAME
 
 TIMEOUT_S: Final = 1.0
 
 
-async def holder(address: str, port: int) -> str | None:
+async def identify_server(address: str, port: int) -> str | None:
     """Return the swarm of the server at an address, or None if it is not a SwarmPy server."""
-    query = dns.message.make_query(WHO, dns.rdatatype.TXT, dns.rdataclass.CH)
+    query = dns.message.make_query(IDENTITY_NAME, dns.rdatatype.TXT, dns.rdataclass.CH)
     try:
-        said = await dns.asyncquery.udp(query, address, TIMEOUT_S, port)
+        response = await dns.asyncquery.udp(query, address, TIMEOUT_S, port)
     except (OSError, dns.exception.DNSException):
         return None
-    texts = [rdata.to_text() for rrset in said.answer for rdata in rrset]
+    texts = [rdata.to_text() for rrset in response.answer for rdata in rrset]
     return texts[0].strip('"') if texts else None

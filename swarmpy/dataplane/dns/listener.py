@@ -10,13 +10,13 @@ from typing import Final, Protocol, TypeAlias, cast
 from swarmpy.task_group import TaskGroup
 
 CONNECTIONS_MAX: Final = 64
-SILENCE_MAX_S: Final = 10.0
+IDLE_TIMEOUT_S: Final = 10.0
 """Idle timeout of a TCP connection."""
 
 Address: TypeAlias = tuple[str, int]
 
 
-class Answering(Protocol):
+class QueryHandler(Protocol):
     """Handles the queries that a listener receives."""
 
     def datagram(self, data: bytes, source: str, reply: Callable[[bytes], None]) -> None:
@@ -35,16 +35,16 @@ class Listener:
         self._accepting: asyncio.Task[None] | None = None
 
     @staticmethod
-    async def opened(address: Address, answering: Answering, group: TaskGroup) -> Listener:
+    async def open(address: Address, handler: QueryHandler, group: TaskGroup) -> Listener:
         """Return a listener whose tasks run in `group`. Raises OSError."""
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         loop = asyncio.get_running_loop()
-        datagrams, stream = _bound(family, address)
+        datagrams, stream = _bind(family, address)
         transport, _ = await loop.create_datagram_endpoint(
-            lambda: _Datagrams(answering), sock=datagrams
+            lambda: _UdpProtocol(handler), sock=datagrams
         )
         listener = Listener(transport, stream)
-        listener._accepting = group.create_task(_accept(stream, answering))
+        listener._accepting = group.create_task(_accept(stream, handler))
         return listener
 
     def close(self) -> None:
@@ -54,23 +54,23 @@ class Listener:
             self._accepting.cancel()
 
 
-class _Datagrams(asyncio.DatagramProtocol):
-    def __init__(self, answering: Answering) -> None:
-        self._answering = answering
+class _UdpProtocol(asyncio.DatagramProtocol):
+    def __init__(self, handler: QueryHandler) -> None:
+        self._handler = handler
         self._transport: asyncio.DatagramTransport | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.DatagramTransport", transport)
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        self._answering.datagram(data, addr[0], lambda answer: self._send(answer, addr))
+        self._handler.datagram(data, addr[0], lambda answer: self._send(answer, addr))
 
     def _send(self, answer: bytes, addr: tuple[str, int]) -> None:
         if self._transport is not None and not self._transport.is_closing():
             self._transport.sendto(answer, addr)
 
 
-def _bound(family: socket.AddressFamily, address: Address) -> tuple[socket.socket, socket.socket]:
+def _bind(family: socket.AddressFamily, address: Address) -> tuple[socket.socket, socket.socket]:
     datagrams = socket.socket(family, socket.SOCK_DGRAM)
     stream = socket.socket(family, socket.SOCK_STREAM)
     try:
@@ -86,49 +86,49 @@ def _bound(family: socket.AddressFamily, address: Address) -> tuple[socket.socke
     return datagrams, stream
 
 
-async def _accept(stream: socket.socket, answering: Answering) -> None:
+async def _accept(stream: socket.socket, handler: QueryHandler) -> None:
     """Accept connections. At the limit, wait for one to close."""
     loop = asyncio.get_running_loop()
-    room = asyncio.Semaphore(CONNECTIONS_MAX)
+    slots = asyncio.Semaphore(CONNECTIONS_MAX)
     with stream:
         async with TaskGroup() as connections:
             while True:
-                await room.acquire()
+                await slots.acquire()
                 try:
                     sock, address = await loop.sock_accept(stream)
                 except OSError:  # out of file descriptors, or the client has disconnected
-                    room.release()
+                    slots.release()
                     await asyncio.sleep(0.1)
                     continue
-                task = connections.create_task(_converse(sock, address[0], answering))
-                task.add_done_callback(lambda _: room.release())
+                task = connections.create_task(_serve_connection(sock, address[0], handler))
+                task.add_done_callback(lambda _: slots.release())
 
 
-async def _converse(sock: socket.socket, source: str, answering: Answering) -> None:
+async def _serve_connection(sock: socket.socket, source: str, handler: QueryHandler) -> None:
     """Answer length-prefixed queries, one at a time."""
     loop = asyncio.get_running_loop()
     with sock:
         try:
             while True:
-                async with asyncio.timeout(SILENCE_MAX_S):
-                    length = int.from_bytes(await _exactly(sock, 2), "big")
-                    data = await _exactly(sock, length)
-                answer = await answering.stream(data, source)
+                async with asyncio.timeout(IDLE_TIMEOUT_S):
+                    length = int.from_bytes(await _read_exactly(sock, 2), "big")
+                    data = await _read_exactly(sock, length)
+                answer = await handler.stream(data, source)
                 if answer is None:
                     return
-                async with asyncio.timeout(SILENCE_MAX_S):
+                async with asyncio.timeout(IDLE_TIMEOUT_S):
                     await loop.sock_sendall(sock, len(answer).to_bytes(2, "big") + answer)
         except (OSError, EOFError, TimeoutError):
             return
 
 
-async def _exactly(sock: socket.socket, length: int) -> bytes:
+async def _read_exactly(sock: socket.socket, length: int) -> bytes:
     """Read exactly `length` bytes. Raises EOFError or OSError."""
     loop = asyncio.get_running_loop()
     data = b""
     while len(data) < length:
-        more = await loop.sock_recv(sock, length - len(data))
-        if not more:
+        chunk = await loop.sock_recv(sock, length - len(data))
+        if not chunk:
             raise EOFError
-        data += more
+        data += chunk
     return data

@@ -15,7 +15,7 @@ from swarmpy.interfaces import Clock
 RESOLV_CONF: Final = Path("/etc/resolv.conf")
 SERVERS_MAX: Final = 3
 """The same limit as in the C library."""
-AVOIDED_S: Final = 30.0
+PENALTY_S: Final = 30.0
 """How long a resolver that did not respond is tried last."""
 
 
@@ -29,21 +29,21 @@ class Resolvers:
         self._servers: list[str] = []
         self._failed_s: dict[str, float] = {}
 
-    def in_order(self, but: Collection[str] = ()) -> list[str]:
+    def in_order(self, exclude: Collection[str] = ()) -> list[str]:
         """Return the resolvers in the order to try them, except those in `exclude`."""
-        self._read_again()
+        self._reload()
         now_s = self._clock.monotonic()
-        servers = [server for server in self._servers if server not in but]
+        servers = [server for server in self._servers if server not in exclude]
         return sorted(servers, key=lambda server: now_s < self._failed_s.get(server, 0.0))
 
-    def failed(self, server: str) -> None:
+    def record_failure(self, server: str) -> None:
         """Try this resolver last for `PENALTY_S`."""
-        self._failed_s[server] = self._clock.monotonic() + AVOIDED_S
+        self._failed_s[server] = self._clock.monotonic() + PENALTY_S
 
-    def answered(self, server: str) -> None:
+    def record_success(self, server: str) -> None:
         self._failed_s.pop(server, None)
 
-    def _read_again(self) -> None:
+    def _reload(self) -> None:
         try:
             changed_ns = self._path.stat().st_mtime_ns
             if changed_ns == self._read_ns:
@@ -53,17 +53,17 @@ class Resolvers:
             self._servers, self._read_ns = [], -1
             return
         self._read_ns = changed_ns
-        self._servers = list(dict.fromkeys(servers_in(text)))[:SERVERS_MAX]
+        self._servers = list(dict.fromkeys(parse_nameservers(text)))[:SERVERS_MAX]
         self._failed_s.clear()
 
 
-def servers_in(text: str) -> Iterator[str]:
+def parse_nameservers(text: str) -> Iterator[str]:
     """Yield the nameserver addresses in the text of a resolv.conf."""
     for line in text.splitlines():
-        words = line.split()
-        if len(words) < 2 or words[0] != "nameserver":
+        fields = line.split()
+        if len(fields) < 2 or fields[0] != "nameserver":
             continue
         try:
-            yield str(ipaddress.ip_address(words[1]))
+            yield str(ipaddress.ip_address(fields[1]))
         except ValueError:
             continue

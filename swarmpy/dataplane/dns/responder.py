@@ -7,18 +7,18 @@ import dns.rcode
 
 from swarmpy.core.dns.answer import answer
 from swarmpy.core.dns.records import Answer
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.zone import Zone
 from swarmpy.dataplane.dns.wire import (
     SIZE_TCP_BYTES,
     Question,
-    instead,
-    read,
-    refusal,
-    write,
-    write_text,
+    cname_query,
+    encode_answer,
+    encode_error,
+    encode_txt,
+    parse_query,
 )
 
-WHO = "swarmpy"
+IDENTITY_NAME = "swarmpy"
 """A TXT query for this name in class CH returns the swarm that the server belongs to."""
 
 
@@ -27,7 +27,7 @@ class Responder:
 
     def __init__(self, swarm: str) -> None:
         """`swarm` distinguishes this swarm from others that use the same engine."""
-        self.book: Book | None = None
+        self.zone: Zone | None = None
         """None until the node has received its services. Any thread may replace it."""
         self._swarm = swarm
 
@@ -35,29 +35,33 @@ class Responder:
         self, data: bytes, network_id: str, source: str, *, is_datagram: bool = True
     ) -> bytes | Question | None:
         """Return the response, a `Question` to forward upstream, or None to drop the query."""
-        question = read(data)
+        question = parse_query(data)
         if not isinstance(question, Question):
             return question
         max_bytes = question.size_bytes if is_datagram else SIZE_TCP_BYTES
-        if question.is_about_us:
-            return self._who(question, max_bytes)
-        book = self.book
-        if book is None:  # upstream would return NXDOMAIN for service names
-            return question if "." in question.name else refusal(question, dns.rcode.SERVFAIL)
-        asker = book.asker(network_id, source)
-        if asker is None:
-            return refusal(question, dns.rcode.REFUSED)
-        said = answer(book, asker, question.name, question.kind)
-        return question if said is None else _written(question, said, max_bytes)
+        if question.is_chaos:
+            return self._identify(question, max_bytes)
+        zone = self.zone
+        if zone is None:  # upstream would return NXDOMAIN for service names
+            return question if "." in question.name else encode_error(question, dns.rcode.SERVFAIL)
+        scope = zone.client_scope(network_id, source)
+        if scope is None:
+            return encode_error(question, dns.rcode.REFUSED)
+        result = answer(zone, scope, question.name, question.record_type)
+        return question if result is None else _encode(question, result, max_bytes)
 
-    def _who(self, question: Question, max_bytes: int) -> bytes:
-        if question.name.lower() != WHO or question.kind != "TXT":
-            return refusal(question, dns.rcode.REFUSED)
-        return write_text(question, self._swarm, max_bytes)
+    def _identify(self, question: Question, max_bytes: int) -> bytes:
+        if question.name.lower() != IDENTITY_NAME or question.record_type != "TXT":
+            return encode_error(question, dns.rcode.REFUSED)
+        return encode_txt(question, self._swarm, max_bytes)
 
 
-def _written(question: Question, said: Answer, max_bytes: int) -> bytes | Question:
+def _encode(question: Question, result: Answer, max_bytes: int) -> bytes | Question:
     try:
-        return instead(question, said.instead) if said.instead else write(question, said, max_bytes)
+        return (
+            cname_query(question, result.cname)
+            if result.cname
+            else encode_answer(question, result, max_bytes)
+        )
     except dns.exception.DNSException:  # a service name may be invalid in DNS, such as "a..b"
-        return refusal(question, dns.rcode.SERVFAIL)
+        return encode_error(question, dns.rcode.SERVFAIL)

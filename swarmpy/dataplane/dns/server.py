@@ -13,21 +13,21 @@ import dns.exception
 import dns.rcode
 import structlog
 
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.zone import Zone
 from swarmpy.core.model.protocol import UDP
 from swarmpy.dataplane.dns.forward import DNS_PORT, Forwarder
-from swarmpy.dataplane.dns.holder import holder
+from swarmpy.dataplane.dns.holder import identify_server
 from swarmpy.dataplane.dns.listener import Listener
 from swarmpy.dataplane.dns.resolvers import RESOLV_CONF, Resolvers
 from swarmpy.dataplane.dns.responder import Responder
-from swarmpy.dataplane.dns.wire import SIZE_TCP_BYTES, Question, passed_on, refusal
+from swarmpy.dataplane.dns.wire import SIZE_TCP_BYTES, Question, encode_error, encode_forwarded
 from swarmpy.interfaces import Clock
 from swarmpy.observe.port_holder import port_holder
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-ENDED: Final = "the DNS server has stopped"
+STOPPED_ERROR: Final = "the DNS server has stopped"
 
 
 class DnsServer:
@@ -51,10 +51,10 @@ class DnsServer:
             Resolvers(clock, resolv_conf),
             clock,
             rng,
-            lambda: [desk.address for desk in self._desks.values()],
+            lambda: [handler.address for handler in self._handlers.values()],
             port=upstream_port,
         )
-        self._desks: dict[str, _Desk] = {}
+        self._handlers: dict[str, _NetworkHandler] = {}
         self._group: TaskGroup | None = None
 
     async def run(self) -> None:
@@ -67,9 +67,9 @@ class DnsServer:
                 self._group = None
                 await self.keep(())
 
-    def install(self, book: Book) -> None:
+    def install(self, book: Zone) -> None:
         """Replace the zone from which queries are answered."""
-        self._responder.book = book
+        self._responder.zone = book
 
     async def serve(self, network_id: str, address: str) -> str:
         """Listen on a network's gateway address.
@@ -80,39 +80,44 @@ class DnsServer:
         if self.serves(network_id, address):
             return ""
         if self._group is None:
-            return ENDED
-        self._forget(network_id)
-        desk = _Desk(network_id, address, self._responder, self._forwarder, self._group)
+            return STOPPED_ERROR
+        self._close_network(network_id)
+        handler = _NetworkHandler(
+            network_id, address, self._responder, self._forwarder, self._group
+        )
         try:
-            await desk.open(self._port)
+            await handler.open(self._port)
         except OSError as error:
-            if error.errno == errno.EADDRINUSE and await holder(address, self._port) == self._swarm:
+            if (
+                error.errno == errno.EADDRINUSE
+                and await identify_server(address, self._port) == self._swarm
+            ):
                 return ""
-            return _why_not(address, self._port, error)
+            return _describe_bind_error(address, self._port, error)
         log.info("dns_listening", network=network_id, address=address)
-        self._desks[network_id] = desk
+        self._handlers[network_id] = handler
         return ""
 
     async def keep(self, network_ids: Collection[str]) -> None:
         """Stop listening on all networks except these."""
-        for network_id in self._desks.keys() - set(network_ids):
-            self._forget(network_id)
+        for network_id in self._handlers.keys() - set(network_ids):
+            self._close_network(network_id)
 
     def serves(self, network_id: str, address: str) -> bool:
         """Return whether this server listens on the address. Thread-safe."""
-        desk = self._desks.get(network_id)
-        return desk is not None and desk.address == address
+        handler = self._handlers.get(network_id)
+        return handler is not None and handler.address == address
 
     def serves_only(self, network_ids: Collection[str]) -> bool:
         """Return whether it listens on no networks other than these. Thread-safe."""
-        return all(network_id in network_ids for network_id in tuple(self._desks))
+        return all(network_id in network_ids for network_id in tuple(self._handlers))
 
-    def _forget(self, network_id: str) -> None:
-        if (desk := self._desks.pop(network_id, None)) is not None:
-            desk.close()
+    def _close_network(self, network_id: str) -> None:
+        if (handler := self._handlers.pop(network_id, None)) is not None:
+            handler.close()
 
 
-class _Desk:
+class _NetworkHandler:
     """Handles the queries of the containers on one network."""
 
     def __init__(
@@ -132,48 +137,48 @@ class _Desk:
 
     async def open(self, port: int) -> None:
         """Start listening. Raises OSError."""
-        self._listener = await Listener.opened((self.address, port), self, self._group)
+        self._listener = await Listener.open((self.address, port), self, self._group)
 
     def close(self) -> None:
         if self._listener is not None:
             self._listener.close()
 
     def datagram(self, data: bytes, source: str, reply: Callable[[bytes], None]) -> None:
-        said = self._responder.respond(data, self._network_id, source)
-        if isinstance(said, Question):
-            if (found := self._forwarder.known(said)) is not None:
-                reply(passed_on(said, found, said.size_bytes))
-            elif self._forwarder.has_room(said):
-                self._group.create_task(self._ask_others(said, reply))
+        result = self._responder.respond(data, self._network_id, source)
+        if isinstance(result, Question):
+            if (response := self._forwarder.cached(result)) is not None:
+                reply(encode_forwarded(result, response, result.size_bytes))
+            elif self._forwarder.has_capacity(result):
+                self._group.create_task(self._forward_and_reply(result, reply))
             else:
-                reply(refusal(said, dns.rcode.SERVFAIL))
-        elif said is not None:
-            reply(said)
+                reply(encode_error(result, dns.rcode.SERVFAIL))
+        elif result is not None:
+            reply(result)
 
-    async def _ask_others(self, question: Question, reply: Callable[[bytes], None]) -> None:
-        reply(await self._said_by_others(question, question.size_bytes))
+    async def _forward_and_reply(self, question: Question, reply: Callable[[bytes], None]) -> None:
+        reply(await self._forward(question, question.size_bytes))
 
     async def stream(self, data: bytes, source: str) -> bytes | None:
-        said = self._responder.respond(data, self._network_id, source, is_datagram=False)
-        if not isinstance(said, Question):
-            return said
-        if (found := self._forwarder.known(said)) is not None:
-            return passed_on(said, found, SIZE_TCP_BYTES)
-        if not self._forwarder.has_room(said):
-            return refusal(said, dns.rcode.SERVFAIL)
-        return await self._said_by_others(said, SIZE_TCP_BYTES)
+        result = self._responder.respond(data, self._network_id, source, is_datagram=False)
+        if not isinstance(result, Question):
+            return result
+        if (response := self._forwarder.cached(result)) is not None:
+            return encode_forwarded(result, response, SIZE_TCP_BYTES)
+        if not self._forwarder.has_capacity(result):
+            return encode_error(result, dns.rcode.SERVFAIL)
+        return await self._forward(result, SIZE_TCP_BYTES)
 
-    async def _said_by_others(self, question: Question, max_bytes: int) -> bytes:
-        found = await self._forwarder.ask(question)
-        if found is not None:
+    async def _forward(self, question: Question, max_bytes: int) -> bytes:
+        response = await self._forwarder.forward(question)
+        if response is not None:
             try:
-                return passed_on(question, found, max_bytes)
+                return encode_forwarded(question, response, max_bytes)
             except (dns.exception.DNSException, ValueError) as error:
                 log.warning("dns_response_not_relayed", name=question.name, error=repr(error))
-        return refusal(question, dns.rcode.SERVFAIL)
+        return encode_error(question, dns.rcode.SERVFAIL)
 
 
-def _why_not(address: str, port: int, error: OSError) -> str:
+def _describe_bind_error(address: str, port: int, error: OSError) -> str:
     """Return a one-line error message for a port that could not be opened."""
     match error.errno:
         case errno.EADDRINUSE:

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address
 from typing import Final
 
-from swarmpy.core.network.routing import Virtual
+from swarmpy.core.network.routing import Vip
 from swarmpy.dataplane.nftables.wanted import Rules
 
 CHAIN: Final = "SWARMPY-VIRTUAL"
@@ -37,7 +37,7 @@ def chains(rules: Rules, user_chain: str = "") -> str:
         if tasks
     ]
     lines = ["*mangle", *_chain(marks), "*filter"]
-    filters = [rule for vip in rules.virtual for rule in _let_in(rules, vip)]
+    filters = [rule for vip in rules.virtual for rule in _vip_filter(rules, vip)]
     if user_chain:
         filters += [f"! -i lo {match} -j {user_chain}" for match in _published(rules)]
     lines += _chain(filters)
@@ -59,15 +59,15 @@ def _chain(rules: list[str]) -> Iterator[str]:
     yield "COMMIT"
 
 
-def _let_in(rules: Rules, virtual: Virtual) -> Iterator[str]:
+def _vip_filter(rules: Rules, virtual: Vip) -> Iterator[str]:
     """Yield rules that allow a VIP's existing ports from its own network and reject the rest."""
     to = f"-d {virtual.address}"
     if rules.virtual[virtual]:
         yield f"-s {virtual.subnet} {to} -j RETURN"
     for port in rules.ports:
         if port.address == virtual.address:
-            where = f"-p {port.listener.protocol} --dport {port.listener.port}"
-            yield f"-s {virtual.subnet} {to} {where} -j RETURN"
+            match = f"-p {port.listener.protocol} --dport {port.listener.port}"
+            yield f"-s {virtual.subnet} {to} {match} -j RETURN"
     refused = f"{to} -m conntrack --ctstate NEW"
     yield f"{refused} -p tcp -j REJECT --reject-with tcp-reset"
     yield f"{refused} -p sctp -j REJECT --reject-with icmp-proto-unreachable"

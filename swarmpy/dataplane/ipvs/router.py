@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel
-from swarmpy.dataplane.ipvs.services import IN_TURN
+from swarmpy.dataplane.ipvs.services import ROUND_ROBIN
 from swarmpy.dataplane.mesh.router import MeshRouter
 from swarmpy.dataplane.nftables.router import NftablesRouter
 from swarmpy.interfaces import Clock
@@ -14,7 +14,7 @@ from swarmpy.interfaces import Clock
 class IpvsRouter(NftablesRouter):
     """Programs IPVS instead of nftables. It does not enforce network policies."""
 
-    keeps_policies = False
+    enforces_policies = False
 
     def __init__(
         self,
@@ -22,7 +22,7 @@ class IpvsRouter(NftablesRouter):
         clock: Clock,
         published_address: str = "",
         on_close: Callable[[], None] = lambda: None,
-        scheduler: str = IN_TURN,
+        scheduler: str = ROUND_ROBIN,
     ) -> None:
         """`scheduler` is the kernel's name of an IPVS scheduler, such as "wrr"."""
         super().__init__(mesh, clock, published_address, on_close)

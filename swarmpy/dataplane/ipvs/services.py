@@ -16,23 +16,23 @@ from typing import Final, TypeAlias
 
 from swarmpy.core.model.protocol import UDP
 from swarmpy.core.network.routing import Listener
-from swarmpy.core.network.session_affinity import ByClient
-from swarmpy.dataplane.nftables.wanted import Rules, ways
+from swarmpy.core.network.session_affinity import AffinityTable
+from swarmpy.dataplane.nftables.wanted import Rules, hop_targets
 
-IN_TURN: Final = "wrr"
-BY_CLIENT: Final = "mh"
+ROUND_ROBIN: Final = "wrr"
+SOURCE_HASH: Final = "mh"
 """Maglev hashing of the client's address."""
 
 
 @dataclass(frozen=True, slots=True)
-class Front:
+class ServiceKey:
     """Identifies an IPVS virtual service: one port of an address, or every port of a VIP."""
 
     address: str
     listener: Listener | None = None
 
 
-Back: TypeAlias = tuple[str, int]
+Destination: TypeAlias = tuple[str, int]
 """Address and port of a task. Port 0 keeps the port that the client requested."""
 
 
@@ -41,13 +41,13 @@ class Service:
     """The scheduler and destinations of a virtual service."""
 
     scheduler: str
-    weights: Mapping[Back, int]
+    weights: Mapping[Destination, int]
     """A destination with weight 0 gets no new connections."""
-    open: Mapping[Back, int]
+    active: Mapping[Destination, int]
     """Active connections per destination. Empty in the desired state."""
 
 
-Services: TypeAlias = Mapping[Front, Service]
+Services: TypeAlias = Mapping[ServiceKey, Service]
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,67 +56,74 @@ class Step:
 
     verb: str
     """"add", "set" or "del"."""
-    front: Front
+    key: ServiceKey
     scheduler: str = ""
-    back: Back | None = None
+    destination: Destination | None = None
     weight: int = 1
 
 
-def wanted(rules: Rules, addresses: Collection[str], scheduler: str = IN_TURN) -> Services:
+def desired_services(
+    rules: Rules, addresses: Collection[str], scheduler: str = ROUND_ROBIN
+) -> Services:
     """Return the desired services for a host with these addresses.
 
     `scheduler` is used for services without session affinity.
     """
 
-    def service(backs: Iterable[Back]) -> Service:
-        if isinstance(backs, ByClient):
-            return Service(BY_CLIENT, dict.fromkeys(sorted(set(backs)), 1), {})
-        return Service(scheduler, Counter(sorted(backs)), {})
+    def service(destinations: Iterable[Destination]) -> Service:
+        if isinstance(destinations, AffinityTable):
+            return Service(SOURCE_HASH, dict.fromkeys(sorted(set(destinations)), 1), {})
+        return Service(scheduler, Counter(sorted(destinations)), {})
 
     services = {
-        Front(port.address, port.listener): service(targets)
+        ServiceKey(port.address, port.listener): service(targets)
         for port, targets in rules.ports.items()
         if port.address not in rules.external or port.address in addresses
     }
     for listener, hops in rules.published.items():
-        everywhere = service(ways(hops))
-        services.update((Front(address, listener), everywhere) for address in sorted(addresses))
+        shared = service(hop_targets(hops))
+        services.update((ServiceKey(address, listener), shared) for address in sorted(addresses))
     for virtual, tasks in rules.virtual.items():
         if tasks:
-            services[Front(virtual.address)] = service((task, 0) for task in tasks)
+            services[ServiceKey(virtual.address)] = service((task, 0) for task in tasks)
     return services
 
 
-def steps(found: Services, new: Services) -> Iterator[Step]:
+def steps(current: Services, new: Services) -> Iterator[Step]:
     """Yield the steps from the kernel's current services to the desired ones."""
-    for front, service in new.items():
-        yield from _joining(front, found.get(front), service)
-    for front, service in found.items():
-        yield from _leaving(front, service, new.get(front))
+    for key, service in new.items():
+        yield from _additions(key, current.get(key), service)
+    for key, service in current.items():
+        yield from _removals(key, service, new.get(key))
 
 
-def _joining(front: Front, before: Service | None, service: Service) -> Iterator[Step]:
+def _additions(key: ServiceKey, before: Service | None, service: Service) -> Iterator[Step]:
     if before is None:
-        yield Step("add", front, service.scheduler)
+        yield Step("add", key, service.scheduler)
     elif before.scheduler != service.scheduler:
-        yield Step("set", front, service.scheduler)
+        yield Step("set", key, service.scheduler)
     weights = {} if before is None else before.weights
-    for back, weight in service.weights.items():
-        if weights.get(back) != weight:
-            yield Step("set" if back in weights else "add", front, back=back, weight=weight)
+    for destination, weight in service.weights.items():
+        if weights.get(destination) != weight:
+            yield Step(
+                "set" if destination in weights else "add",
+                key,
+                destination=destination,
+                weight=weight,
+            )
 
 
-def _leaving(front: Front, service: Service, after: Service | None) -> Iterator[Step]:
-    waits = front.listener is None or front.listener.protocol != UDP
+def _removals(key: ServiceKey, service: Service, after: Service | None) -> Iterator[Step]:
+    drains = key.listener is None or key.listener.protocol != UDP
     is_busy = False
-    for back, weight in service.weights.items():
-        if after is not None and back in after.weights:
+    for destination, weight in service.weights.items():
+        if after is not None and destination in after.weights:
             continue
-        if not waits or not service.open.get(back):
-            yield Step("del", front, back=back)
+        if not drains or not service.active.get(destination):
+            yield Step("del", key, destination=destination)
             continue
         is_busy = True
         if weight:
-            yield Step("set", front, back=back, weight=0)
+            yield Step("set", key, destination=destination, weight=0)
     if after is None and not is_busy:
-        yield Step("del", front)
+        yield Step("del", key)

@@ -7,9 +7,9 @@ import socket
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from swarmpy.core.network.proxy_protocol import told
+from swarmpy.core.network.proxy_protocol import encode_proxy_header
 from swarmpy.dataplane.mesh.balance import Balancer, Target
-from swarmpy.dataplane.mesh.place import Place
+from swarmpy.dataplane.mesh.place import SocketFactory
 from swarmpy.dataplane.mesh.ports import close_with_reset
 from swarmpy.dataplane.mesh.reactor import FAILED, WRITABLE, Reactor
 
@@ -17,15 +17,15 @@ TRIES: Final = 3
 """Maximum number of endpoints tried for one connection."""
 CONNECT_TIMEOUT_S: Final = 2.0
 
-_UNDER_WAY: Final = frozenset({0, errno.EINPROGRESS})
+_IN_PROGRESS: Final = frozenset({0, errno.EINPROGRESS})
 
-Caller: TypeAlias = tuple[socket.socket, str, int, Place]
+AcceptedClient: TypeAlias = tuple[socket.socket, str, int, SocketFactory]
 """An accepted client: its socket and address, the requested port, and the listener's factory."""
-Found: TypeAlias = tuple[socket.socket, Target]
+Upstream: TypeAlias = tuple[socket.socket, Target]
 """A socket connected to an endpoint, and that endpoint."""
 
 
-class Attempt:
+class ConnectAttempt:
     """The connect phase of one client. Nothing is read from the client until it succeeds."""
 
     __slots__ = (
@@ -45,21 +45,21 @@ class Attempt:
         self,
         reactor: Reactor,
         balancer: Balancer,
-        caller: Caller,
-        on_end: Callable[[Attempt, Found | None], None],
+        accepted: AcceptedClient,
+        on_end: Callable[[ConnectAttempt, Upstream | None], None],
     ) -> None:
         """Take ownership of a client.
 
         `on_end` receives the upstream connection, or None after the client has been closed.
         """
-        self.client, self._address, self._port, self._factory = caller
+        self.client, self._address, self._port, self._factory = accepted
         self._reactor = reactor
         self._balancer = balancer
         self._on_end = on_end
         self._tried: list[Target] = []
-        self._pending: Found | None = None
+        self._pending: Upstream | None = None
 
-    def next(self) -> None:
+    def try_next(self) -> None:
         """Connect to an untried endpoint. Give up after `TRIES`, or when none is left."""
         now_s = self._began_s = self._reactor.now_s
         while len(self._tried) < TRIES:
@@ -69,10 +69,10 @@ class Attempt:
             self._tried.append(target)
             if self._connect(target):
                 return
-            self._balancer.refused(target, now_s)
+            self._balancer.record_failure(target, now_s)
         self._give_up()
 
-    def look(self) -> None:
+    def check_timeout(self) -> None:
         """Try another endpoint if the pending connect has timed out."""
         if self._reactor.now_s - self._began_s >= CONNECT_TIMEOUT_S:
             self._failed()
@@ -89,26 +89,28 @@ class Attempt:
         except OSError:  # no file descriptor left
             return False
         server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if server.connect_ex(target.address(self._port)) not in _UNDER_WAY:
+        if server.connect_ex(target.address(self._port)) not in _IN_PROGRESS:
             server.close()
             return False
         target.open += 1
         self._pending = (server, target)
-        self._reactor.watch(server.fileno(), WRITABLE, self._answered)
+        self._reactor.watch(server.fileno(), WRITABLE, self._on_connected)
         return True
 
-    def _answered(self, events: int) -> None:
+    def _on_connected(self, events: int) -> None:
         assert self._pending is not None, "only a pending connect is watched"
-        if events & FAILED or not self._introduced(self._pending[0]):
+        if events & FAILED or not self._send_proxy_header(self._pending[0]):
             self._failed()
         else:
             self._on_end(self, self._pending)
 
-    def _introduced(self, server: socket.socket) -> bool:
+    def _send_proxy_header(self, server: socket.socket) -> bool:
         """Send the PROXY header if it is enabled. Return False if either side has disconnected."""
-        if self._balancer.tells_client:
+        if self._balancer.proxy_protocol:
             try:
-                server.send(told(self._address, self.client.getpeername()[1], self._port))
+                server.send(
+                    encode_proxy_header(self._address, self.client.getpeername()[1], self._port)
+                )
             except OSError:
                 return False
         return True
@@ -116,8 +118,8 @@ class Attempt:
     def _failed(self) -> None:
         target = self._drop_pending()
         if target is not None:
-            self._balancer.refused(target, self._reactor.now_s)
-        self.next()
+            self._balancer.record_failure(target, self._reactor.now_s)
+        self.try_next()
 
     def _drop_pending(self) -> Target | None:
         if self._pending is None:
@@ -125,7 +127,7 @@ class Attempt:
         server, target = self._pending
         self._pending = None
         target.open -= 1
-        self._reactor.retire(server)
+        self._reactor.close_later(server)
         return target
 
     def _give_up(self) -> None:

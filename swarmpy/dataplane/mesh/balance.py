@@ -13,7 +13,7 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from swarmpy.core.network.routing import Endpoint
-from swarmpy.core.network.session_affinity import drawn
+from swarmpy.core.network.session_affinity import rendezvous_pick
 from swarmpy.dataplane.mesh.place import EVERY_PORT
 from swarmpy.dataplane.mesh.ports import family_of
 
@@ -38,10 +38,10 @@ class Target:
         self.avoided_until_s = 0.0
         self.weight = 1
 
-    def address(self, asked_port: int) -> tuple[str, int]:
+    def address(self, requested_port: int) -> tuple[str, int]:
         """Return the address to connect to, given the port that the client requested."""
         host, port = self.endpoint.host, self.endpoint.port
-        return host, asked_port if port == EVERY_PORT else port
+        return host, requested_port if port == EVERY_PORT else port
 
 
 class Balancer:
@@ -56,7 +56,7 @@ class Balancer:
         """Until this time, some target may have to be skipped."""
         self.by_client = False
         """Session affinity: the client's address selects the endpoint while that one responds."""
-        self.tells_client = False
+        self.proxy_protocol = False
         """Endpoints receive a PROXY protocol header. TCP only."""
 
     def __contains__(self, target: Target) -> bool:
@@ -79,21 +79,23 @@ class Balancer:
 
         If all targets are being avoided, one is used anyway: the failures may have been transient.
         """
-        choice = self._all
+        candidates = self._all
         if tried or now_s < self._avoids_until_s:
-            fresh = [target for target in choice if target not in tried]
-            choice = [target for target in fresh if target.avoided_until_s <= now_s] or fresh
-        count = len(choice)
+            untried = [target for target in candidates if target not in tried]
+            candidates = [
+                target for target in untried if target.avoided_until_s <= now_s
+            ] or untried
+        count = len(candidates)
         if count <= 1:
-            return choice[0] if choice else None
+            return candidates[0] if candidates else None
         if self.by_client:
-            return drawn(client, choice, lambda target: target.endpoint.task_id)
+            return rendezvous_pick(client, candidates, lambda target: target.endpoint.task_id)
         first = int(self._rng.random() * count)
         second = first - 1 - int(self._rng.random() * (count - 1))  # never the same index
-        left, right = choice[first], choice[second]
+        left, right = candidates[first], candidates[second]
         return left if left.open * right.weight <= right.open * left.weight else right
 
-    def refused(self, target: Target, now_s: float) -> None:
+    def record_failure(self, target: Target, now_s: float) -> None:
         """Avoid a target for a while, unless the client chose the port, which may just be
         closed.
         """

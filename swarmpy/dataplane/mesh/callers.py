@@ -18,7 +18,7 @@ from pyroute2.netlink.rtnl import RTM_GETADDR, RTM_GETLINK, RTM_GETNSID
 from swarmpy.dataplane.nftables.netlink import ROUTE, Message, Netlink, attribute, attributes
 from swarmpy.dataplane.overlay.namespace import DIRECTORY, inside
 
-STRANGERS_MAX: Final = 16
+MISSES_MAX: Final = 16
 """Maximum number of failed lookups until `clear_misses` is called.
 
 A sender can spoof addresses, and each scan delays traffic by a few milliseconds.
@@ -29,34 +29,34 @@ _LINK_BYTES, _NAMESPACE_BYTES = 16, 4
 _IFA_LOCAL, _IFLA_MASTER, _IFLA_LINK_NETNSID, _NETNSA_NSID, _NETNSA_FD = 2, 10, 37, 1, 3
 
 
-class Callers:
+class ClientNamespaces:
     """The namespaces attached to one bridge. None is held open, so each ends with its container."""
 
     def __init__(self, bridge: int) -> None:
         self._bridge = struct.pack("=i", bridge)
-        self._known: dict[str, tuple[Path, int]] = {}
+        self._cache: dict[str, tuple[Path, int]] = {}
         """Address -> namespace file, which is valid as long as it has this inode."""
-        self._strangers: set[str] = set()
+        self._misses: set[str] = set()
 
     def namespace_of(self, address: str) -> Path | None:
         """Return the namespace of an address, or None for the host or an unknown address.
 
         Raises OSError.
         """
-        may_look = address not in self._strangers and len(self._strangers) < STRANGERS_MAX
-        if (found := self._remembered(address)) is None and may_look:
-            self._known = dict(self._scan())
-            if (found := self._remembered(address)) is None:
-                self._strangers.add(address)
+        may_scan = address not in self._misses and len(self._misses) < MISSES_MAX
+        if (found := self._cached(address)) is None and may_scan:
+            self._cache = dict(self._scan())
+            if (found := self._cached(address)) is None:
+                self._misses.add(address)
         return found
 
-    def forget_strangers(self) -> None:
+    def clear_misses(self) -> None:
         """Allow new lookups for addresses that were not found. Thread-safe."""
-        self._strangers = set()
+        self._misses = set()
 
-    def _remembered(self, address: str) -> Path | None:
+    def _cached(self, address: str) -> Path | None:
         with suppress(KeyError, OSError):
-            path, inode = self._known[address]
+            path, inode = self._cache[address]
             if path.stat().st_ino == inode:
                 return path
         return None
@@ -64,23 +64,23 @@ class Callers:
     def _scan(self) -> Iterator[tuple[str, tuple[Path, int]]]:
         """Scan the namespaces on the bridge. Others are ignored: they can claim any address."""
         with closing(Netlink(ROUTE)) as route:
-            asked = Message(
+            request = Message(
                 RTM_GETLINK, 0, bytes(_LINK_BYTES) + attribute(_IFLA_MASTER, self._bridge)
             )
-            ports = [attributes(link[_LINK_BYTES:]) for link in route.listed(asked)]
-            plugged = {port.get(_IFLA_LINK_NETNSID) for port in ports}
+            ports = [attributes(link[_LINK_BYTES:]) for link in route.dump(request)]
+            attached = {port.get(_IFLA_LINK_NETNSID) for port in ports}
             for inode, path in _namespaces().items():
                 with suppress(OSError):  # the namespace has just been deleted
-                    if _id_of(route, path) in plugged:
+                    if _id_of(route, path) in attached:
                         yield from ((address, (path, inode)) for address in addresses_in(path))
 
 
 def addresses_in(namespace: Path | None) -> dict[str, int]:
     """Return IPv4 address -> interface index. Raises OSError."""
-    asked = Message(RTM_GETADDR, 0, _ADDRESS.pack(socket.AF_INET, 0))
+    request = Message(RTM_GETADDR, 0, _ADDRESS.pack(socket.AF_INET, 0))
     found: dict[str, int] = {}
     with inside(namespace), closing(Netlink(ROUTE)) as route:
-        for body in route.listed(asked):
+        for body in route.dump(request):
             address = socket.inet_ntoa(attributes(body[_ADDRESS.size :])[_IFA_LOCAL])
             found.setdefault(address, _ADDRESS.unpack_from(body)[1])
     return found
@@ -100,7 +100,7 @@ def _namespaces() -> dict[int, Path]:
 
 def _id_of(route: Netlink, namespace: Path) -> bytes:
     with namespace.open() as file:
-        asked = bytes(_NAMESPACE_BYTES) + attribute(_NETNSA_FD, struct.pack("=I", file.fileno()))
-        return attributes(route.ask(Message(RTM_GETNSID, 0, asked))[_NAMESPACE_BYTES:])[
+        request = bytes(_NAMESPACE_BYTES) + attribute(_NETNSA_FD, struct.pack("=I", file.fileno()))
+        return attributes(route.request(Message(RTM_GETNSID, 0, request))[_NAMESPACE_BYTES:])[
             _NETNSA_NSID
         ]

@@ -12,7 +12,7 @@ EVERY_PORT: Final = 0
 """As a listener's port: all ports of its address. As an endpoint's: the requested port."""
 
 
-class Place:
+class SocketFactory:
     """Creates non-blocking sockets in the host's namespace. Every method may raise OSError."""
 
     def __init__(self, host: str) -> None:
@@ -22,7 +22,7 @@ class Place:
         """Return a bound socket."""
         return open_port(self.host, listener)
 
-    def lead_to(self, sock: socket.socket, listener: Listener) -> None:
+    def steer_to(self, sock: socket.socket, listener: Listener) -> None:
         """Steer a listener's traffic to its socket. On the host, binding is sufficient."""
 
     def socket_for(self, client: str, family: int, kind: int) -> socket.socket:

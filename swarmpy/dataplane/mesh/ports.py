@@ -17,7 +17,7 @@ from swarmpy.observe.port_holder import port_holder
 
 KEEPALIVE_IDLE_S: Final = 30
 KEEPALIVE_INTERVAL_S: Final = 10
-SILENCE_MAX_MS: Final = 60_000
+USER_TIMEOUT_MS: Final = 60_000
 """How long sent data and keepalive probes may remain unacknowledged."""
 
 SOCKETS: Final = {
@@ -55,7 +55,7 @@ def open_port(host: str, listener: Listener) -> socket.socket:
     return sock
 
 
-def served_by_others(listeners: Collection[Listener], host: str) -> set[Listener]:
+def covered_by_wildcard(listeners: Collection[Listener], host: str) -> set[Listener]:
     """Return the listeners that need no socket because a wildcard listener covers their address.
 
     The kernel would refuse to bind that port a second time.
@@ -65,11 +65,11 @@ def served_by_others(listeners: Collection[Listener], host: str) -> set[Listener
         for listener in listeners
         if listener.address
         and replace(listener, address="") in listeners
-        and _answers_at(host, listener.address)
+        and _covers(host, listener.address)
     }
 
 
-def _answers_at(host: str, address: str) -> bool:
+def _covers(host: str, address: str) -> bool:
     is_any = ipaddress.ip_address(host).is_unspecified
     return host == address or (is_any and (":" in host or ":" not in address))
 
@@ -80,7 +80,7 @@ def keep_alive(sock: socket.socket) -> None:
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     sock.setsockopt(tcp, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
     sock.setsockopt(tcp, socket.TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S)
-    sock.setsockopt(tcp, socket.TCP_USER_TIMEOUT, SILENCE_MAX_MS)
+    sock.setsockopt(tcp, socket.TCP_USER_TIMEOUT, USER_TIMEOUT_MS)
 
 
 def family_of(host: str) -> socket.AddressFamily:
@@ -90,10 +90,10 @@ def family_of(host: str) -> socket.AddressFamily:
 def close_with_reset(sock: socket.socket, reactor: Reactor) -> None:
     """Close with a TCP reset, so that the peer sees an error instead of a clean end of stream."""
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
-    reactor.retire(sock)
+    reactor.close_later(sock)
 
 
-def why_not(listener: Listener, host: str, error: OSError) -> str:
+def describe_bind_error(listener: Listener, host: str, error: OSError) -> str:
     """Return a one-line error message for a port that could not be opened."""
     port = f"port {listener.port}/{listener.protocol}"
     match error.errno:

@@ -55,10 +55,10 @@ class Reactor:
         """A heap of (deadline, sequence number, timer). Tuples compare without Python code."""
         self._order = itertools.count()
         self._calls: deque[Callable[[], None]] = deque()
-        self._retired: list[int] = []
+        self._closing: list[int] = []
         self._stopped = False
         self._wake = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-        self.watch(self._wake, READABLE, self._woken)
+        self.watch(self._wake, READABLE, self._on_wakeup)
 
     # --- from any thread
 
@@ -82,7 +82,7 @@ class Reactor:
         """Serve until `stop`."""
         watchers = self._watchers
         while not self._stopped:
-            ready = self._epoll.poll(self._patience_s(), EVENTS_PER_TURN)
+            ready = self._epoll.poll(self._poll_timeout_s(), EVENTS_PER_TURN)
             self.now_s = self._monotonic()
             for fd, events in ready:
                 watcher = watchers.get(fd)
@@ -96,7 +96,7 @@ class Reactor:
             self._run_calls()
             self._run_timers()
             # Close last, so that no descriptor is reused while it has pending events.
-            self._bury()
+            self._close_pending()
 
     def close(self) -> None:
         """Close the reactor's descriptors, after `run` has returned and all calls have ended.
@@ -123,7 +123,7 @@ class Reactor:
         if self._watchers.pop(fd, None) is not None:
             self._epoll.unregister(fd)
 
-    def retire(self, sock: socket.socket) -> None:
+    def close_later(self, sock: socket.socket) -> None:
         """Stop watching a socket, and close it at the end of this iteration.
 
         If it were closed immediately, a new socket could reuse its descriptor and receive the
@@ -131,23 +131,23 @@ class Reactor:
         """
         fd = sock.detach()
         self._watchers.pop(fd, None)
-        self._retired.append(fd)
+        self._closing.append(fd)
 
-    def later(self, delay_s: float, callback: Callable[[], None]) -> Timer:
+    def call_later(self, delay_s: float, callback: Callable[[], None]) -> Timer:
         timer = Timer(callback)
         heapq.heappush(self._timers, (self.now_s + delay_s, next(self._order), timer))
         return timer
 
-    def _safely(self, callback: Callable[[], None]) -> None:
+    def _run_guarded(self, callback: Callable[[], None]) -> None:
         try:
             callback()
         except Exception:  # as in `run`
             log.exception("mesh_callback_crashed")
 
-    def _woken(self, _events: int) -> None:
+    def _on_wakeup(self, _events: int) -> None:
         os.eventfd_read(self._wake)
 
-    def _patience_s(self) -> float:
+    def _poll_timeout_s(self) -> float:
         if not self._timers:
             return -1
         return max(0.0, self._timers[0][0] - self.now_s)
@@ -156,13 +156,13 @@ class Reactor:
         while self._timers and self._timers[0][0] <= self.now_s:
             callback = heapq.heappop(self._timers)[2].callback
             if callback is not None:
-                self._safely(callback)
+                self._run_guarded(callback)
 
     def _run_calls(self) -> None:
         while self._calls:
-            self._safely(self._calls.popleft())
+            self._run_guarded(self._calls.popleft())
 
-    def _bury(self) -> None:
-        for fd in self._retired:
+    def _close_pending(self) -> None:
+        for fd in self._closing:
             os.close(fd)
-        self._retired.clear()
+        self._closing.clear()

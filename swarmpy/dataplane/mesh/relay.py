@@ -26,11 +26,11 @@ READ_BYTES: Final = 64 * 1024
 READS_PER_TURN: Final = 4
 """Keeps one fast stream from starving the others."""
 
-ENDED: Final = select.EPOLLRDHUP
+PEER_CLOSED: Final = select.EPOLLRDHUP
 URGENT: Final = select.EPOLLPRI
-UNFINISHED: Final = ENDED | URGENT
+UNFINISHED: Final = PEER_CLOSED | URGENT
 """Events after which another read is needed, even if the last one was short."""
-CHANGES: Final = READABLE | UNFINISHED | select.EPOLLET
+EDGE_EVENTS: Final = READABLE | UNFINISHED | select.EPOLLET
 
 
 class Side:
@@ -81,8 +81,8 @@ class Relay:
     def start(self) -> None:
         """Start relaying. The client has usually sent data already, so it is read first."""
         client, server = self._client, self._server
-        self._watch(client, server, CHANGES)
-        self._watch(server, client, CHANGES)
+        self._watch(client, server, EDGE_EVENTS)
+        self._watch(server, client, EDGE_EVENTS)
         self._ready(client, server, READABLE)
 
     def keep_alive(self) -> None:
@@ -101,21 +101,21 @@ class Relay:
             if events & WRITABLE and side.pending:
                 self._flush(side, other)
             if events & READABLE and not other.pending and not side.at_eof:
-                self._carry(side, other, events)
+                self._forward(side, other, events)
         except OSError:
             self.abort()
 
-    def _carry(self, side: Side, other: Side, events: int) -> None:
+    def _forward(self, side: Side, other: Side, events: int) -> None:
         """Forward data from `side` until it is drained or `other` would block."""
         reads = 0
-        flags = MSG_MORE if events & ENDED else 0  # send the FIN with the last bytes
+        flags = MSG_MORE if events & PEER_CLOSED else 0  # send the FIN with the last bytes
         while reads < READS_PER_TURN:
             try:
                 data = side.sock.recv(READ_BYTES)
             except BlockingIOError:
                 return
             if not data:
-                self._pass_end(side, other)
+                self._forward_eof(side, other)
                 return
             self.is_awaited = side is self._client
             try:
@@ -128,12 +128,14 @@ class Relay:
             elif length == READ_BYTES:
                 other.pending = self._reactor.pipe.move(side.sock, other.sock)
             if other.pending:
-                self._watch(other, side, CHANGES | WRITABLE)
+                self._watch(other, side, EDGE_EVENTS | WRITABLE)
                 return
             if length < READ_BYTES and not events & UNFINISHED:
                 return
             reads += 1
-        self._watch(side, other, CHANGES | WRITABLE)  # re-arm, so the remaining data is reported
+        self._watch(
+            side, other, EDGE_EVENTS | WRITABLE
+        )  # re-arm, so the remaining data is reported
 
     def _flush(self, side: Side, other: Side) -> None:
         """Write the data that `side` did not accept earlier."""
@@ -143,15 +145,15 @@ class Relay:
             return
         side.pending = side.pending[sent:]
         if not side.pending:
-            self._carry(other, side, URGENT)  # read whatever has arrived in the meantime
+            self._forward(other, side, URGENT)  # read whatever has arrived in the meantime
 
-    def _pass_end(self, side: Side, other: Side) -> None:
+    def _forward_eof(self, side: Side, other: Side) -> None:
         side.at_eof = True
         if not other.at_eof:
             other.sock.shutdown(SHUT_WR)
             return
-        self._reactor.retire(self._client.sock)
-        self._reactor.retire(self._server.sock)
+        self._reactor.close_later(self._client.sock)
+        self._reactor.close_later(self._server.sock)
         self._on_end(self)
 
     def _watch(self, side: Side, other: Side, events: int) -> None:

@@ -12,16 +12,16 @@ from typing import Final, TypeVar
 import structlog
 
 from swarmpy.core.network.routing import Listener, RoutingTable
-from swarmpy.dataplane.mesh.listener_manager import Switchboard
-from swarmpy.dataplane.mesh.place import Place
+from swarmpy.dataplane.mesh.listener_manager import ListenerManager
+from swarmpy.dataplane.mesh.place import SocketFactory
 from swarmpy.dataplane.mesh.reactor import Reactor
-from swarmpy.dataplane.resolve import Resolver
+from swarmpy.dataplane.resolve import EndpointResolver
 from swarmpy.interfaces import Clock
 
 log = structlog.get_logger()
 
 DRAIN_S: Final = 30.0
-LOOK_EVERY_S: Final = 0.05
+POLL_INTERVAL_S: Final = 0.05
 """Polling interval for pending responses, which stopping tasks wait for."""
 
 T = TypeVar("T")
@@ -43,21 +43,21 @@ class MeshRouter:
         rng: random.Random,
         *,
         drain_s: float = DRAIN_S,
-        place: Callable[[Listener], Place] | None = None,
+        factory_for: Callable[[Listener], SocketFactory] | None = None,
     ) -> None:
         """Publish ports on `listen_host`: "0.0.0.0", "::" (which includes IPv4) or one address.
 
         `drain_s` is how long open connections may continue after `close`. `factory_for` returns the
         socket factory for a listener; the default uses `listen_host`.
         """
-        self._not_kept: set[str] = set()
+        self._unenforced: set[str] = set()
         """Ids of the network policies that are not enforced, because that requires kernel rules."""
         self._clock = clock
         self._drain_s = drain_s
-        self._resolver = Resolver()
+        self._resolver = EndpointResolver()
         self._reactor = Reactor(clock)
-        self._switchboard = Switchboard(
-            self._reactor, listen_host, rng, place or (lambda _: Place(listen_host))
+        self._listeners = ListenerManager(
+            self._reactor, listen_host, rng, factory_for or (lambda _: SocketFactory(listen_host))
         )
         self._thread = threading.Thread(target=self._reactor.run, name="mesh", daemon=True)
 
@@ -75,16 +75,16 @@ class MeshRouter:
         Returns: (protocol, port) -> error, for each port that could not be opened.
         """
         guards = {guard.id for guard in table.guards}
-        if guards - self._not_kept:
+        if guards - self._unenforced:
             log.error("policies_not_kept", policies=sorted(guards), why="requires nftables")
-        self._not_kept = guards
-        resolved = await self._resolver.resolved(table)
-        return await self._ask(lambda: self._switchboard.install(resolved))
+        self._unenforced = guards
+        resolved = await self._resolver.resolve(table)
+        return await self._run_in_reactor(lambda: self._listeners.install(resolved))
 
     async def answered(self) -> None:
         """Wait until no client is waiting for a response from a removed endpoint."""
-        while await self._ask(self._switchboard.owes_answers):
-            await self._clock.sleep(LOOK_EVERY_S)
+        while await self._run_in_reactor(self._listeners.has_pending_responses):
+            await self._clock.sleep(POLL_INTERVAL_S)
 
     async def keep(self) -> None:
         """Return immediately: there is no kernel state to repair."""
@@ -99,32 +99,32 @@ class MeshRouter:
         idle = asyncio.Event()
         loop = asyncio.get_running_loop()
 
-        def tell() -> None:
+        def on_idle() -> None:
             loop.call_soon_threadsafe(idle.set)
 
-        self._reactor.call(lambda: self._switchboard.drain(tell))
+        self._reactor.call(lambda: self._listeners.drain(on_idle))
         try:
             async with asyncio.timeout(self._drain_s):
                 await idle.wait()
         except TimeoutError:
             log.warning("mesh_drain_timed_out", after_s=self._drain_s)
         finally:
-            self._reactor.call(self._switchboard.abort)
+            self._reactor.call(self._listeners.abort)
             self._reactor.stop()
             self._thread.join()
             self._reactor.close()
 
-    async def _ask(self, question: Callable[[], T]) -> T:
+    async def _run_in_reactor(self, function: Callable[[], T]) -> T:
         """Run a function in the reactor's thread, and return its result or raise its error."""
-        answer: concurrent.futures.Future[T] = concurrent.futures.Future()
+        future: concurrent.futures.Future[T] = concurrent.futures.Future()
 
-        def respond() -> None:
-            if not answer.set_running_or_notify_cancel():
+        def run() -> None:
+            if not future.set_running_or_notify_cancel():
                 return
             try:
-                answer.set_result(question())
+                future.set_result(function())
             except Exception as error:  # noqa: BLE001  # re-raised in the caller
-                answer.set_exception(error)
+                future.set_exception(error)
 
-        self._reactor.call(respond)
-        return await asyncio.wrap_future(answer)
+        self._reactor.call(run)
+        return await asyncio.wrap_future(future)

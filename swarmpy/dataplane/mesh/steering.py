@@ -31,17 +31,17 @@ class Steering:
 
     def __init__(self, namespace: int) -> None:
         """`namespace` is a file descriptor of the namespace."""
-        with ExitStack() as held:
+        with ExitStack() as resources:
             self._map = _bpf(_MAP_CREATE, "4I", _SOCKET_HASH, _KEY.size, _VALUE.size, SOCKETS_MAX)
-            held.callback(os.close, self._map)
+            resources.callback(os.close, self._map)
             code = _program(self._map)
-            said = _LOOKUP_PROGRAM, len(code), b"".join(code), b"Apache-2.0", _LOOKUP_HOOK
-            program = _bpf(_PROGRAM_LOAD, "2I2Q44xI", *said)
-            held.callback(os.close, program)
-            held.callback(os.close, _bpf(_LINK_CREATE, "3I", program, namespace, _LOOKUP_HOOK))
-            self._held = held.pop_all()
+            attr = _LOOKUP_PROGRAM, len(code), b"".join(code), b"Apache-2.0", _LOOKUP_HOOK
+            program = _bpf(_PROGRAM_LOAD, "2I2Q44xI", *attr)
+            resources.callback(os.close, program)
+            resources.callback(os.close, _bpf(_LINK_CREATE, "3I", program, namespace, _LOOKUP_HOOK))
+            self._resources = resources.pop_all()
 
-    def lead_to(self, sock: socket.socket) -> None:
+    def steer_to(self, sock: socket.socket) -> None:
         """Steer all ports of its address and protocol to a socket. A TCP socket must be
         listening.
         """
@@ -49,7 +49,7 @@ class Steering:
         _bpf(_MAP_UPDATE, "I4x2Q", self._map, key, _VALUE.pack(sock.fileno()))
 
     def close(self) -> None:
-        self._held.close()
+        self._resources.close()
 
 
 def _program(sockets: int) -> list[bytes]:
@@ -83,10 +83,12 @@ def _program(sockets: int) -> list[bytes]:
 
 def _bpf(command: int, layout: str, *fields: int | bytes) -> int:
     """Call bpf(2) and return its result. Fields of type bytes are passed as pointers."""
-    kept = [
+    buffers = [
         ctypes.create_string_buffer(field) if isinstance(field, bytes) else field
         for field in fields
     ]
-    numbers = (buffer if isinstance(buffer, int) else ctypes.addressof(buffer) for buffer in kept)
-    said = ctypes.create_string_buffer(struct.pack(f"={layout}", *numbers))
-    return syscall("bpf", command, said, len(said))
+    numbers = (
+        buffer if isinstance(buffer, int) else ctypes.addressof(buffer) for buffer in buffers
+    )
+    attr = ctypes.create_string_buffer(struct.pack(f"={layout}", *numbers))
+    return syscall("bpf", command, attr, len(attr))

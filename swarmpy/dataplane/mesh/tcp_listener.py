@@ -7,9 +7,9 @@ from typing import Final
 
 from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.balance import Balancer
-from swarmpy.dataplane.mesh.place import Place
+from swarmpy.dataplane.mesh.place import SocketFactory
 from swarmpy.dataplane.mesh.reactor import READABLE, Reactor
-from swarmpy.dataplane.mesh.traffic import Traffic
+from swarmpy.dataplane.mesh.traffic import ConnectionTable
 
 BACKLOG: Final = 1024
 ACCEPTS_PER_TURN: Final = 64
@@ -27,31 +27,31 @@ class TcpListener:
         self,
         reactor: Reactor,
         balancer: Balancer,
-        place: Place,
+        factory: SocketFactory,
         listener: Listener,
-        traffic: Traffic,
+        connections: ConnectionTable,
     ) -> None:
         """Open the port. Raises OSError."""
         self.balancer = balancer
         self._reactor = reactor
-        self._traffic = traffic
-        self._place = place
+        self._connections = connections
+        self._factory = factory
         self._listener = listener
         self._listening = False
-        self._sock = place.open(listener)
+        self._sock = factory.open(listener)
 
     def refresh(self) -> None:
         """Listen while there are endpoints. Raises OSError if another process took the port."""
-        wanted = len(self.balancer) > 0
-        if wanted and not self._listening:
+        should_listen = len(self.balancer) > 0
+        if should_listen and not self._listening:
             self._sock.listen(BACKLOG)
-            self._place.lead_to(self._sock, self._listener)
+            self._factory.steer_to(self._sock, self._listener)
             self._reactor.watch(self._sock.fileno(), READABLE, self._accept)
-        elif self._listening and not wanted:
+        elif self._listening and not should_listen:
             self._reactor.unwatch(self._sock.fileno())
             self._sock.close()
-            self._sock = self._place.open(self._listener)
-        self._listening = wanted
+            self._sock = self._factory.open(self._listener)
+        self._listening = should_listen
 
     def close(self) -> None:
         """Release the port immediately. Open connections continue."""
@@ -61,7 +61,7 @@ class TcpListener:
 
     def _accept(self, _events: int) -> None:
         for _ in range(ACCEPTS_PER_TURN):
-            if self._traffic.full():
+            if self._connections.is_full():
                 self._pause()
                 return
             try:
@@ -75,15 +75,15 @@ class TcpListener:
                 continue  # this client disconnected before it was accepted
             client.setblocking(False)
             port = self._listener.port or client.getsockname()[1]
-            caller = client, address[0].removeprefix("::ffff:"), port, self._place
-            self._traffic.begin(caller, self.balancer)
+            accepted = client, address[0].removeprefix("::ffff:"), port, self._factory
+            self._connections.add(accepted, self.balancer)
 
     def _pause(self) -> None:
         sock = self._sock
         self._reactor.unwatch(sock.fileno())
 
-        def go_on() -> None:
+        def resume() -> None:
             if self._listening and self._sock is sock:
                 self._reactor.watch(sock.fileno(), READABLE, self._accept)
 
-        self._reactor.later(PAUSE_S, go_on)
+        self._reactor.call_later(PAUSE_S, resume)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from swarmpy.core.network.routing import Endpoint
-from swarmpy.dataplane.mesh.attempt import Attempt, Caller, Found
+from swarmpy.dataplane.mesh.attempt import AcceptedClient, ConnectAttempt, Upstream
 from swarmpy.dataplane.mesh.balance import Balancer
 from swarmpy.dataplane.mesh.reactor import Reactor
 from swarmpy.dataplane.mesh.relay import Relay
@@ -21,39 +21,39 @@ _CARRIED: Final = MESH_CONNECTIONS.labels("carried")
 _REFUSED: Final = MESH_CONNECTIONS.labels("no endpoint answered")
 
 
-class Traffic:
+class ConnectionTable:
     """Owns the connections, and releases a target's count when its connection closes."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
-        self._attempts: set[Attempt] = set()
+        self._attempts: set[ConnectAttempt] = set()
         self._relays: dict[Relay, None] = {}
         """The oldest first."""
-        self._looks = False
+        self._sweep_scheduled = False
         """True from the first connection until a sweep finds none."""
-        self._looked_s = 0.0
+        self._swept_s = 0.0
         """Time of the last sweep."""
-        self._carried = 0
+        self._established = 0
         """Connections established since the last sweep."""
-        self._were_open = 0
+        self._open_at_sweep = 0
         """Connections open at the last sweep."""
         self._when_idle: Callable[[], None] | None = None
 
-    def full(self) -> bool:
+    def is_full(self) -> bool:
         return len(self._attempts) + len(self._relays) >= CONNECTIONS_MAX
 
-    def begin(self, caller: Caller, balancer: Balancer) -> None:
+    def add(self, accepted: AcceptedClient, balancer: Balancer) -> None:
         """Take ownership of an accepted client."""
-        attempt = Attempt(self._reactor, balancer, caller, self._found)
+        attempt = ConnectAttempt(self._reactor, balancer, accepted, self._on_connected)
         self._attempts.add(attempt)
-        if not self._looks:
-            self._look_later()
-        attempt.next()
+        if not self._sweep_scheduled:
+            self._schedule_sweep()
+        attempt.try_next()
 
     def when_idle(self, callback: Callable[[], None]) -> None:
         """Call `callback` once no connections remain."""
         self._when_idle = callback
-        self._look_whether_idle()
+        self._notify_if_idle()
 
     def awaited(self) -> Iterator[Endpoint]:
         """Yield the endpoint of each connection whose client may be waiting for a response."""
@@ -65,48 +65,48 @@ class Traffic:
             attempt.abort()
         for relay in list(self._relays):
             relay.abort()
-        self._count()
+        self._update_metrics()
 
-    def _found(self, attempt: Attempt, found: Found | None) -> None:
+    def _on_connected(self, attempt: ConnectAttempt, upstream: Upstream | None) -> None:
         self._attempts.discard(attempt)
-        if found is None:
+        if upstream is None:
             _REFUSED.inc()
-            self._look_whether_idle()
+            self._notify_if_idle()
             return
-        self._carried += 1
-        relay = Relay(self._reactor, attempt.client, *found, self._ended)
+        self._established += 1
+        relay = Relay(self._reactor, attempt.client, *upstream, self._on_closed)
         self._relays[relay] = None
         relay.start()
 
-    def _ended(self, relay: Relay) -> None:
+    def _on_closed(self, relay: Relay) -> None:
         relay.target.open -= 1
         del self._relays[relay]
-        self._look_whether_idle()
+        self._notify_if_idle()
 
-    def _look_whether_idle(self) -> None:
+    def _notify_if_idle(self) -> None:
         if self._when_idle is not None and not self._attempts and not self._relays:
             self._when_idle()
 
-    def _look_later(self) -> None:
-        self._looks = True
-        self._looked_s = self._reactor.now_s
-        self._reactor.later(SWEEP_INTERVAL_S, self._look)
+    def _schedule_sweep(self) -> None:
+        self._sweep_scheduled = True
+        self._swept_s = self._reactor.now_s
+        self._reactor.call_later(SWEEP_INTERVAL_S, self._sweep)
 
-    def _look(self) -> None:
+    def _sweep(self) -> None:
         """Do periodic work, which short connections therefore never pay for."""
-        last_s, self._looks = self._looked_s, False
+        last_s, self._sweep_scheduled = self._swept_s, False
         if self._attempts or self._relays:
-            self._look_later()
-        self._count()
+            self._schedule_sweep()
+        self._update_metrics()
         for relay in reversed(self._relays):
             if relay.began_s < last_s:
                 break  # the last sweep handled this connection and all older ones
             relay.keep_alive()
         for attempt in list(self._attempts):
-            attempt.look()
+            attempt.check_timeout()
 
-    def _count(self) -> None:
+    def _update_metrics(self) -> None:
         """Update the metrics."""
-        _CARRIED.inc(self._carried)
-        MESH_CONNECTIONS_OPEN.inc(len(self._relays) - self._were_open)
-        self._carried, self._were_open = 0, len(self._relays)
+        _CARRIED.inc(self._established)
+        MESH_CONNECTIONS_OPEN.inc(len(self._relays) - self._open_at_sweep)
+        self._established, self._open_at_sweep = 0, len(self._relays)

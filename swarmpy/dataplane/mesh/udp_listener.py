@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias
 
 from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.balance import Balancer, Target
-from swarmpy.dataplane.mesh.place import EVERY_PORT, Place
+from swarmpy.dataplane.mesh.place import EVERY_PORT, SocketFactory
 from swarmpy.dataplane.mesh.reactor import READABLE, Reactor
 
 IDLE_S: Final = 30.0
@@ -54,16 +54,16 @@ class UdpListener:
     """One port."""
 
     def __init__(
-        self, reactor: Reactor, balancer: Balancer, place: Place, listener: Listener
+        self, reactor: Reactor, balancer: Balancer, factory: SocketFactory, listener: Listener
     ) -> None:
         """Open the port. Raises OSError."""
         self.balancer = balancer
         self._reactor = reactor
         self._buffer = memoryview(bytearray(DATAGRAM_MAX_BYTES))
         self._associations: OrderedDict[Client, Association] = OrderedDict()
-        self._place = place
+        self._factory = factory
         self._listener = listener
-        self._sock = place.open(listener)
+        self._sock = factory.open(listener)
         if listener.port == EVERY_PORT:
             self._sock.setsockopt(socket.IPPROTO_IP, IP_ORIGDSTADDR, 1)
         if self._sock.family == socket.AF_INET6:
@@ -71,20 +71,20 @@ class UdpListener:
         else:
             self._sock.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
         reactor.watch(self._sock.fileno(), READABLE, self._receive)
-        self._timer = reactor.later(SWEEP_S, self._sweep)
+        self._timer = reactor.call_later(SWEEP_S, self._sweep)
 
     def refresh(self) -> None:
         """Drop the clients of removed endpoints. Their next datagram picks a new one."""
-        self._place.lead_to(self._sock, self._listener)
+        self._factory.steer_to(self._sock, self._listener)
         for client, association in list(self._associations.items()):
             if association.target not in self.balancer:
-                self._forget(client)
+                self._drop(client)
 
     def close(self) -> None:
         """Release the port immediately, and drop all clients."""
         self._timer.cancel()
         for client in list(self._associations):
-            self._forget(client)
+            self._drop(client)
         self._reactor.unwatch(self._sock.fileno())
         self._sock.close()
 
@@ -96,7 +96,11 @@ class UdpListener:
                 )
             except OSError:
                 return
-            client = (address, _own_address(ancillary), self._listener.port or _port(ancillary))
+            client = (
+                address,
+                _reply_pktinfo(ancillary),
+                self._listener.port or _original_port(ancillary),
+            )
             association = self._associations.get(client) or self._associate(client)
             if association is None:
                 continue
@@ -107,7 +111,7 @@ class UdpListener:
             except BlockingIOError:
                 continue  # datagrams may be lost
             except OSError:
-                self._refused(client, association)
+                self._on_failure(client, association)
 
     def _associate(self, client: Client) -> Association | None:
         now_s = self._reactor.now_s
@@ -116,9 +120,9 @@ class UdpListener:
         if target is None:
             return None
         if len(self._associations) >= CLIENTS_MAX:
-            self._forget(next(iter(self._associations)))
+            self._drop(next(iter(self._associations)))
         try:
-            sock = self._place.socket_for(host, target.family, socket.SOCK_DGRAM)
+            sock = self._factory.socket_for(host, target.family, socket.SOCK_DGRAM)
         except OSError:  # no file descriptor left
             return None
         association = Association(sock, self._sock, target, now_s)
@@ -127,14 +131,14 @@ class UdpListener:
         try:
             sock.connect(target.address(port))
             if self._listener.port == EVERY_PORT:
-                association.reply_sock = self._place.open(replace(self._listener, port=port))
+                association.reply_sock = self._factory.open(replace(self._listener, port=port))
         except OSError:
-            self._refused(client, association)
+            self._on_failure(client, association)
             return None
-        self._reactor.watch(sock.fileno(), READABLE, self._answerer(client, association))
+        self._reactor.watch(sock.fileno(), READABLE, self._reply_handler(client, association))
         return association
 
-    def _answerer(self, client: Client, association: Association) -> Callable[[int], None]:
+    def _reply_handler(self, client: Client, association: Association) -> Callable[[int], None]:
         address, own_address, _ = client
         if self._sock.family == socket.AF_INET6:
             ancillary = (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, own_address)
@@ -148,7 +152,7 @@ class UdpListener:
                 except BlockingIOError:
                     return
                 except OSError:
-                    self._refused(client, association)
+                    self._on_failure(client, association)
                     return
                 association.last_s = self._reactor.now_s
                 try:
@@ -158,26 +162,26 @@ class UdpListener:
 
         return answer
 
-    def _refused(self, client: Client, association: Association) -> None:
-        self.balancer.refused(association.target, self._reactor.now_s)
-        self._forget(client)
+    def _on_failure(self, client: Client, association: Association) -> None:
+        self.balancer.record_failure(association.target, self._reactor.now_s)
+        self._drop(client)
 
-    def _forget(self, client: Client) -> None:
+    def _drop(self, client: Client) -> None:
         association = self._associations.pop(client)
         association.target.open -= 1
-        self._reactor.retire(association.sock)
+        self._reactor.close_later(association.sock)
         if association.reply_sock is not self._sock:
             association.reply_sock.close()
 
     def _sweep(self) -> None:
-        silent_since_s = self._reactor.now_s - IDLE_S
+        idle_since_s = self._reactor.now_s - IDLE_S
         for client, association in list(self._associations.items()):
-            if association.last_s <= silent_since_s:
-                self._forget(client)
-        self._timer = self._reactor.later(SWEEP_S, self._sweep)
+            if association.last_s <= idle_since_s:
+                self._drop(client)
+        self._timer = self._reactor.call_later(SWEEP_S, self._sweep)
 
 
-def _own_address(ancillary: list[tuple[int, int, bytes]]) -> bytes:
+def _reply_pktinfo(ancillary: list[tuple[int, int, bytes]]) -> bytes:
     """Return the pktinfo for replies: the local address, and any interface."""
     for level, kind, data in ancillary:
         if level == socket.IPPROTO_IP and kind == IP_PKTINFO:
@@ -188,6 +192,6 @@ def _own_address(ancillary: list[tuple[int, int, bytes]]) -> bytes:
     return b""
 
 
-def _port(ancillary: list[tuple[int, int, bytes]]) -> int:
+def _original_port(ancillary: list[tuple[int, int, bytes]]) -> int:
     """Return the original destination port of a datagram."""
     return next(int.from_bytes(data[2:4]) for _, kind, data in ancillary if kind == IP_ORIGDSTADDR)

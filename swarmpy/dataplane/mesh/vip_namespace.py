@@ -20,33 +20,33 @@ from pyroute2 import IPRoute
 
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.core.network.routing import Listener
-from swarmpy.dataplane.mesh.callers import Callers, addresses_in
-from swarmpy.dataplane.mesh.place import EVERY_PORT, Place
+from swarmpy.dataplane.mesh.callers import ClientNamespaces, addresses_in
+from swarmpy.dataplane.mesh.place import EVERY_PORT, SocketFactory
 from swarmpy.dataplane.mesh.steering import Steering
-from swarmpy.dataplane.overlay.namespace import inside, unnamed
+from swarmpy.dataplane.overlay.namespace import create_anonymous, inside
 from swarmpy.linux import claim
 
 log = structlog.get_logger()
 
 INNER = "eth0"
 ARP_REQUEST = bytes.fromhex("0001 0800 06 04 0001")
-TO_ALL = (INNER, 0x0806, 0, 0, b"\xff" * 6)
+BROADCAST = (INNER, 0x0806, 0, 0, b"\xff" * 6)
 
 
-class Annex(Place):
+class VipNamespace(SocketFactory):
     """One network's VIP namespace. If several nodes share a host, only one of them owns it."""
 
-    def __init__(self, subnet: str, held: socket.socket) -> None:
+    def __init__(self, subnet: str, claim_socket: socket.socket) -> None:
         super().__init__("")
         self._subnet = subnet
-        self._claim = held
-        self._namespace = unnamed()
+        self._claim = claim_socket
+        self._namespace = create_anonymous()
         self._mark = sha256(subnet.encode()).digest()[:5]
         self._outer = f"swa{self._mark.hex()}"
-        self._plugged: tuple[int, int] | None = None
+        self._attached: tuple[int, int] | None = None
         """Interface indexes of the veth's outer end and of the bridge."""
         self._addresses: set[str] = set()
-        self._callers: Callers | None = None
+        self._clients: ClientNamespaces | None = None
         self._steering: Steering | None = None
         try:
             self._steering = Steering(self._namespace)
@@ -56,36 +56,36 @@ class Annex(Place):
             )
 
     @classmethod
-    def claimed(cls, subnet: str) -> Self | None:
+    def try_claim(cls, subnet: str) -> Self | None:
         """Return a network's namespace, or None while another node owns it. Raises OSError."""
         try:
-            held = claim(f"annex {subnet}")
+            claim_socket = claim(f"annex {subnet}")
         except OSError:
             return None
-        return cls(subnet, held)
+        return cls(subnet, claim_socket)
 
     def open(self, listener: Listener) -> socket.socket:
         with self._inside():
             return super().open(listener)
 
-    def lead_to(self, sock: socket.socket, listener: Listener) -> None:
+    def steer_to(self, sock: socket.socket, listener: Listener) -> None:
         if listener.port == EVERY_PORT and self._steering is not None:
-            self._steering.lead_to(sock)
+            self._steering.steer_to(sock)
 
     def socket_for(self, client: str, family: int, kind: int) -> socket.socket:
-        with inside(self._callers.namespace_of(client) if self._callers else None):
+        with inside(self._clients.namespace_of(client) if self._clients else None):
             return super().socket_for(client, family, kind)
 
-    def keep(self, addresses: Collection[str]) -> None:
+    def set_addresses(self, addresses: Collection[str]) -> None:
         """Assign exactly these VIPs, once the bridge exists. Raises OSError or NetlinkError."""
         bridge = addresses_in(None).get(gateway_of(self._subnet))
         if bridge is None:
             return
-        if self._callers is None or (self._outer_index(), bridge) != self._plugged:
-            self._callers = Callers(bridge)
+        if self._clients is None or (self._outer_index(), bridge) != self._attached:
+            self._clients = ClientNamespaces(bridge)
             with IPRoute() as route:
-                self._plug(route, bridge)
-        self._callers.forget_strangers()
+                self._attach(route, bridge)
+        self._clients.clear_misses()
         if changed := self._addresses.symmetric_difference(addresses):
             with self._inside(), IPRoute() as route:
                 index = socket.if_nametoindex(INNER)
@@ -100,7 +100,7 @@ class Annex(Place):
         """Release the namespace, which must have no open ports. Raises as `set_addresses`."""
         try:
             with IPRoute() as route:
-                self._unplug(route)
+                self._detach(route)
         finally:
             if self._steering is not None:
                 self._steering.close()
@@ -115,26 +115,26 @@ class Annex(Place):
             return socket.if_nametoindex(self._outer)
         return None
 
-    def _plug(self, route: IPRoute, bridge: int) -> None:
+    def _attach(self, route: IPRoute, bridge: int) -> None:
         """Attach the namespace to the bridge.
 
         The inner end has the same MAC address for every owner, because containers cache it. The
         outer end has a high one, because a bridge may adopt the lowest MAC address of its ports.
         """
-        self._unplug(route)
-        [of_bridge] = route.get_links(bridge)
-        mtu, mark = of_bridge.get_attr("IFLA_MTU"), self._mark.hex(":")
+        self._detach(route)
+        [bridge_link] = route.get_links(bridge)
+        mtu, mark = bridge_link.get_attr("IFLA_MTU"), self._mark.hex(":")
         inner = {"ifname": INNER, "net_ns_fd": self._namespace, "address": f"06:{mark}", "mtu": mtu}
         route.link(
             "add", ifname=self._outer, kind="veth", peer=inner, address=f"fe:{mark}", mtu=mtu
         )
         [outer] = route.link_lookup(ifname=self._outer)
         route.link("set", index=outer, master=bridge, state="up")
-        with self._inside(), IPRoute() as there:
-            there.link("set", index=socket.if_nametoindex(INNER), state="up")
-        self._plugged, self._addresses = (outer, bridge), set()
+        with self._inside(), IPRoute() as inner_route:
+            inner_route.link("set", index=socket.if_nametoindex(INNER), state="up")
+        self._attached, self._addresses = (outer, bridge), set()
 
-    def _unplug(self, route: IPRoute) -> None:
+    def _detach(self, route: IPRoute) -> None:
         """Delete the veth, including one left by a daemon that has just died."""
         if index := self._outer_index():
             route.link("del", index=index)
@@ -142,17 +142,17 @@ class Annex(Place):
 
 def _announce(addresses: Collection[str]) -> None:
     """Send gratuitous ARP to update failed or stale neighbour entries. Source: RFC 5227, 2.3."""
-    with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as cable:
-        cable.bind((INNER, 0))
-        mac = cable.getsockname()[4]
+    with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as sock:
+        sock.bind((INNER, 0))
+        mac = sock.getsockname()[4]
         for packed in map(socket.inet_aton, addresses):
-            cable.sendto(ARP_REQUEST + mac + packed + bytes(6) + packed, TO_ALL)
+            sock.sendto(ARP_REQUEST + mac + packed + bytes(6) + packed, BROADCAST)
 
 
-def may_build() -> bool:
+def can_create_vip_namespace() -> bool:
     """Return whether this process has the privileges to create a VIP namespace."""
     try:
-        os.close(unnamed())
+        os.close(create_anonymous())
     except OSError:
         return False
     return True

@@ -17,27 +17,27 @@ from typing import Final, TypeAlias
 import structlog
 from pyroute2 import NetlinkError
 
-from swarmpy.core.model.diff import Derived
-from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
-from swarmpy.core.network.session_affinity import ByClient
-from swarmpy.dataplane.mesh.listener_manager import CARRIED
+from swarmpy.core.model.diff import DerivedMapping
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Vip, VirtualPort
+from swarmpy.core.network.session_affinity import AffinityTable
+from swarmpy.dataplane.mesh.listener_manager import SUPPORTED_PROTOCOLS
 from swarmpy.dataplane.mesh.place import EVERY_PORT
 from swarmpy.dataplane.mesh.router import MeshRouter
-from swarmpy.dataplane.mesh.vip_namespace import Annex
+from swarmpy.dataplane.mesh.vip_namespace import VipNamespace
 from swarmpy.dataplane.sync import Ports
 from swarmpy.interfaces import Clock
 
 log = structlog.get_logger()
 
-KEEP_EVERY_S: Final = 2.0
+SYNC_INTERVAL_S: Final = 2.0
 """How quickly another node takes over from one that has exited."""
 DRAIN_S: Final = 0.2
 """Drain time at shutdown. No node accepts new VIP connections during it."""
 
-Leads: TypeAlias = tuple[tuple[str, int], ...]
+Targets: TypeAlias = tuple[tuple[str, int], ...]
 
 
-class VirtualMeshRouter(MeshRouter):
+class VipMeshRouter(MeshRouter):
     """Runs a second router that listens in the VIP namespaces and connects from the clients'."""
 
     carries_virtual_ports = True
@@ -46,96 +46,111 @@ class VirtualMeshRouter(MeshRouter):
         self, listen_host: str, clock: Clock, rng: random.Random, *, drain_s: float
     ) -> None:
         super().__init__(listen_host, clock, rng, drain_s=drain_s)
-        self._second = MeshRouter(listen_host, clock, rng, drain_s=DRAIN_S, place=self._place)
-        self._thread_of_annexes = ThreadPoolExecutor(1, "vip-namespaces")
+        self._vip_router = MeshRouter(
+            listen_host, clock, rng, drain_s=DRAIN_S, factory_for=self._factory_for
+        )
+        self._namespace_thread = ThreadPoolExecutor(1, "vip-namespaces")
         self._lock = asyncio.Lock()
         self._table = RoutingTable()
-        self._annexes: dict[str, Annex] = {}
+        self._namespaces: dict[str, VipNamespace] = {}
         """By subnet."""
         self._subnets: Mapping[str, str] = {}
         """VIP -> subnet."""
-        self._named = Derived[VirtualPort, Leads, Ports](_named_port)
-        self._whole = Derived[Virtual, tuple[str, ...], Ports](_every_port)
+        self._declared_ports = DerivedMapping[VirtualPort, Targets, Ports](_named_port)
+        self._all_ports = DerivedMapping[Vip, tuple[str, ...], Ports](_every_port)
 
     async def start(self) -> None:
         await super().start()
-        await self._second.start()
+        await self._vip_router.start()
 
     async def install(self, table: RoutingTable) -> Mapping[tuple[str, int], str]:
         self._table = table
-        return {**await super().install(table), **await self._follow()}
+        return {**await super().install(table), **await self._sync()}
 
     async def answered(self) -> None:
         await super().answered()
-        await self._second.answered()
+        await self._vip_router.answered()
 
     async def keep(self) -> None:
         """Take over networks whose bridge has appeared or whose owner has exited, until
         cancelled.
         """
         while True:
-            await self._clock.sleep(KEEP_EVERY_S)
-            await self._follow()
+            await self._clock.sleep(SYNC_INTERVAL_S)
+            await self._sync()
 
     async def close(self) -> None:
-        await self._second.close()
-        await self._in_thread(self._give_up, set(self._annexes))
-        self._thread_of_annexes.shutdown()
+        await self._vip_router.close()
+        await self._in_thread(self._release, set(self._namespaces))
+        self._namespace_thread.shutdown()
         await super().close()
 
-    async def _follow(self) -> Mapping[tuple[str, int], str]:
+    async def _sync(self) -> Mapping[tuple[str, int], str]:
         async with self._lock:
             table = self._table
-            if not (table.virtual or self._annexes):
+            if not (table.virtual or self._namespaces):
                 return {}
             self._subnets = {vip.address: vip.subnet for vip in table.virtual}
-            wanted = set(self._subnets.values())
-            await self._in_thread(self._build, wanted)
-            unopened = await self._second.install(self._ours(table))
-            await self._in_thread(self._give_up, self._annexes.keys() - wanted)
-            return unopened
+            desired = set(self._subnets.values())
+            await self._in_thread(self._build, desired)
+            errors = await self._vip_router.install(self._vip_table(table))
+            await self._in_thread(self._release, self._namespaces.keys() - desired)
+            return errors
 
     async def _in_thread(self, work: Callable[[str], None], subnets: Iterable[str]) -> None:
         for subnet in subnets:
             try:
-                await asyncio.wrap_future(self._thread_of_annexes.submit(work, subnet))
+                await asyncio.wrap_future(self._namespace_thread.submit(work, subnet))
             except (OSError, NetlinkError) as error:
                 log.warning("vip_namespace_failed", subnet=subnet, error=str(error))
 
     def _build(self, subnet: str) -> None:
-        if annex := self._annexes.get(subnet) or Annex.claimed(subnet):
-            self._annexes[subnet] = annex
-            annex.keep({address for address, its in self._subnets.items() if its == subnet})
+        if namespace := self._namespaces.get(subnet) or VipNamespace.try_claim(subnet):
+            self._namespaces[subnet] = namespace
+            namespace.set_addresses(
+                {address for address, vip_subnet in self._subnets.items() if vip_subnet == subnet}
+            )
 
-    def _give_up(self, subnet: str) -> None:
-        self._annexes.pop(subnet).close()
+    def _release(self, subnet: str) -> None:
+        self._namespaces.pop(subnet).close()
 
-    def _ours(self, table: RoutingTable) -> RoutingTable:
+    def _vip_table(self, table: RoutingTable) -> RoutingTable:
         """Return the ports in this node's VIP namespaces as a table of published ports."""
-        each = (*self._named.of(table.ports).values(), *self._whole.of(table.virtual).values())
+        parts = (
+            *self._declared_ports.update(table.ports).values(),
+            *self._all_ports.update(table.virtual).values(),
+        )
         ports = {
-            listener: behind
-            for some in each
-            for listener, behind in some.items()
-            if self._subnets[listener.address] in self._annexes
+            listener: endpoints
+            for part in parts
+            for listener, endpoints in part.items()
+            if self._subnets[listener.address] in self._namespaces
         }
-        sticky = (port for port, leads in table.ports.items() if isinstance(leads, ByClient))
+        sticky = (
+            port for port, targets in table.ports.items() if isinstance(targets, AffinityTable)
+        )
         return RoutingTable(ports, by_client=frozenset(map(_listener, sticky)))
 
-    def _place(self, listener: Listener) -> Annex:
-        return self._annexes[self._subnets[listener.address]]
+    def _factory_for(self, listener: Listener) -> VipNamespace:
+        return self._namespaces[self._subnets[listener.address]]
 
 
 def _listener(port: VirtualPort) -> Listener:
     return replace(port.listener, address=port.address)
 
 
-def _named_port(port: VirtualPort, leads: Leads) -> Ports:
-    return {_listener(port): tuple(Endpoint(at, to, at) for at, to in leads)}
-
-
-def _every_port(virtual: Virtual, tasks: tuple[str, ...]) -> Ports:
-    behind = tuple(Endpoint(at, EVERY_PORT, at) for at in tasks)
+def _named_port(port: VirtualPort, targets: Targets) -> Ports:
     return {
-        Listener(protocol, EVERY_PORT, virtual.address): behind for protocol in CARRIED if behind
+        _listener(port): tuple(
+            Endpoint(address, target_port, address) for address, target_port in targets
+        )
+    }
+
+
+def _every_port(virtual: Vip, tasks: tuple[str, ...]) -> Ports:
+    endpoints = tuple(Endpoint(address, EVERY_PORT, address) for address in tasks)
+    return {
+        Listener(protocol, EVERY_PORT, virtual.address): endpoints
+        for protocol in SUPPORTED_PROTOCOLS
+        if endpoints
     }

@@ -14,7 +14,7 @@ def chain(name: str, rules: Iterable[str]) -> Iterator[str]:
     yield from (f"add rule {TABLE} {name} {rule}" for rule in rules)
 
 
-def elements(verb: str, name: str, each: Iterable[str]) -> Iterator[str]:
-    listed = ", ".join(each)
+def elements(verb: str, name: str, items: Iterable[str]) -> Iterator[str]:
+    listed = ", ".join(items)
     if listed:
         yield f"{verb} element {TABLE} {name} {{ {listed} }}"

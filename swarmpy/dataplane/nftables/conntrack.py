@@ -20,11 +20,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from swarmpy.core.model.protocol import OF_NUMBER, SCTP, TCP, UDP
+from swarmpy.core.model.protocol import PROTOCOL_BY_NUMBER, SCTP, TCP, UDP
 from swarmpy.core.network.routing import Listener, VirtualPort
 from swarmpy.dataplane.nftables.netlink import NESTED, Message, Netlink, attribute, attributes
 from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, PUBLISHED_MARK, VIRTUAL_MARK
-from swarmpy.dataplane.nftables.wanted import Moved, Rules
+from swarmpy.dataplane.nftables.wanted import ChangedEntries, Rules
 
 ANY_MARK: Final = 0
 _GET: Final = (1 << 8) | 1  # NFNL_SUBSYS_CTNETLINK, IPCTNL_MSG_CT_GET
@@ -36,9 +36,9 @@ _PROTO_NUMBER, _PROTO_DESTINATION_PORT = 1, 3
 _STATE, _STATE_OF_SCTP, _SCTP_STATE = 4, 3, 1
 _SCTP_ESTABLISHED: Final = 4
 """Lower states mean that there is no association. Higher states are those of a shutdown."""
-_LASTING: Final = frozenset({UDP, SCTP})
+_LONG_LIVED: Final = frozenset({UDP, SCTP})
 _STATUS, _STATUS_MASK, _SEEN_REPLY = 3, 26, 2
-_LISTS_BY_STATUS: Final = tuple(map(int, os.uname().release.split(".")[:2])) >= (5, 15)
+_HAS_STATUS_FILTER: Final = tuple(map(int, os.uname().release.split(".")[:2])) >= (5, 15)
 """Older kernels ignore the status filter and would dump every connection."""
 _FAMILY: Final = struct.pack("=BBH", socket.AF_INET, 0, 0)
 
@@ -58,7 +58,7 @@ class _Flow:
 
 
 @dataclass(frozen=True, slots=True)
-class _Wanted:
+class _ValidEndpoints:
     """The valid task addresses for each original destination."""
 
     virtual: Mapping[str, frozenset[str]]
@@ -66,10 +66,10 @@ class _Wanted:
     published: Mapping[Listener, frozenset[str]]
 
     @property
-    def is_nothing(self) -> bool:
+    def is_empty(self) -> bool:
         return not self.virtual and not self.ports and not self.published
 
-    def is_stray(self, flow: _Flow) -> bool:
+    def is_stale(self, flow: _Flow) -> bool:
         listener = Listener(flow.protocol, flow.port)
         port = VirtualPort(flow.address, listener)
         if port in self.ports:
@@ -79,7 +79,9 @@ class _Wanted:
         return listener in self.published and flow.task not in self.published[listener]
 
 
-def forget_strays(netfilter: Netlink, rules: Rules, moved: Moved, of_mark: int = FLOW_MARK) -> bool:
+def delete_stale_flows(
+    netfilter: Netlink, rules: Rules, changed: ChangedEntries, of_mark: int = FLOW_MARK
+) -> bool:
     """Delete the UDP and SCTP flows of changed entries whose endpoint is no longer in `rules`.
 
     Returns: whether stale associations are still open. If so, call again to delete them once they
@@ -87,78 +89,82 @@ def forget_strays(netfilter: Netlink, rules: Rules, moved: Moved, of_mark: int =
 
     Raises OSError.
     """
-    wanted = _wanted(rules, moved, _LASTING)
-    if wanted.is_nothing:
+    valid = _valid_endpoints(rules, changed, _LONG_LIVED)
+    if valid.is_empty:
         return False
-    strays = [flow for flow in _flows(netfilter, of_mark, _LASTING) if wanted.is_stray(flow)]
-    ended = [flow for flow in strays if not flow.is_open]
-    _forget(netfilter, ended)
-    return len(ended) < len(strays)
+    stale = [flow for flow in _flows(netfilter, of_mark, _LONG_LIVED) if valid.is_stale(flow)]
+    ended = [flow for flow in stale if not flow.is_open]
+    _delete_flows(netfilter, ended)
+    return len(ended) < len(stale)
 
 
-def forget_unanswered(netfilter: Netlink, rules: Rules, moved: Moved) -> None:
+def delete_unreplied_flows(netfilter: Netlink, rules: Rules, changed: ChangedEntries) -> None:
     """Delete the stale TCP connections that have had no reply. Raises OSError.
 
     The client retransmits after a second and then reaches another task.
     """
-    wanted = _wanted(rules, moved, {TCP})
-    if wanted.is_nothing or not _LISTS_BY_STATUS:
+    valid = _valid_endpoints(rules, changed, {TCP})
+    if valid.is_empty or not _HAS_STATUS_FILTER:
         return
-    unanswered = _number(_STATUS, 0) + _number(_STATUS_MASK, _SEEN_REPLY)
+    unreplied = _u32_attribute(_STATUS, 0) + _u32_attribute(_STATUS_MASK, _SEEN_REPLY)
     for mark in (VIRTUAL_MARK, PUBLISHED_MARK):
-        flows = list(_flows(netfilter, mark, {TCP}, unanswered))
-        _forget(netfilter, (flow for flow in flows if wanted.is_stray(flow) and not flow.is_open))
+        flows = list(_flows(netfilter, mark, {TCP}, unreplied))
+        _delete_flows(
+            netfilter, (flow for flow in flows if valid.is_stale(flow) and not flow.is_open)
+        )
 
 
-def _wanted(rules: Rules, moved: Moved, protocols: Collection[str]) -> _Wanted:
-    return _Wanted(
-        virtual={vip.address: frozenset(rules.virtual.get(vip, ())) for vip in moved.virtual},
+def _valid_endpoints(
+    rules: Rules, changed: ChangedEntries, protocols: Collection[str]
+) -> _ValidEndpoints:
+    return _ValidEndpoints(
+        virtual={vip.address: frozenset(rules.virtual.get(vip, ())) for vip in changed.virtual},
         ports={
-            port: frozenset(at for at, _ in rules.ports.get(port, ()))
-            for port in moved.ports
+            port: frozenset(address for address, _ in rules.ports.get(port, ()))
+            for port in changed.ports
             if port.listener.protocol in protocols
         },
         published={
             listener: frozenset(hop.address for hop in rules.published.get(listener, ()))
-            for listener in moved.listeners
+            for listener in changed.listeners
             if listener.protocol in protocols
         },
     )
 
 
-def _forget(netfilter: Netlink, flows: Iterable[_Flow]) -> None:
+def _delete_flows(netfilter: Netlink, flows: Iterable[_Flow]) -> None:
     deletions = [
         Message(_DELETE, 0, _FAMILY + attribute(_TUPLE_ORIGINAL | NESTED, flow.raw))
         for flow in flows
     ]
-    netfilter.do(deletions, may_be_gone=True)
+    netfilter.execute(deletions, missing_ok=True)
 
 
 def _flows(
-    netfilter: Netlink, of_mark: int, protocols: Collection[str], only: bytes = b""
+    netfilter: Netlink, of_mark: int, protocols: Collection[str], filters: bytes = b""
 ) -> Iterator[_Flow]:
     """Yield the flows that have a mark. `filters` are additional attributes to match."""
-    marked = _number(_MARK, of_mark) + _number(_MARK_MASK, of_mark)
-    for body in netfilter.listed(Message(_GET, 0, _FAMILY + marked + only)):
+    marked = _u32_attribute(_MARK, of_mark) + _u32_attribute(_MARK_MASK, of_mark)
+    for body in netfilter.dump(Message(_GET, 0, _FAMILY + marked + filters)):
         entry = attributes(body[4:])
-        asked, answered = attributes(entry[_TUPLE_ORIGINAL]), attributes(entry[_TUPLE_REPLY])
-        protocol = attributes(asked[_TUPLE_PROTO])
-        spoken = OF_NUMBER.get(protocol[_PROTO_NUMBER][0])
-        if spoken is None or spoken not in protocols:
+        original, reply = attributes(entry[_TUPLE_ORIGINAL]), attributes(entry[_TUPLE_REPLY])
+        protocol = attributes(original[_TUPLE_PROTO])
+        protocol_name = PROTOCOL_BY_NUMBER.get(protocol[_PROTO_NUMBER][0])
+        if protocol_name is None or protocol_name not in protocols:
             continue
         if _PROTO_DESTINATION_PORT not in protocol:  # the kernel does not track its ports
             continue
         yield _Flow(
             raw=entry[_TUPLE_ORIGINAL],
-            protocol=spoken,
-            address=socket.inet_ntoa(attributes(asked[_TUPLE_IP])[_V4_DESTINATION]),
+            protocol=protocol_name,
+            address=socket.inet_ntoa(attributes(original[_TUPLE_IP])[_V4_DESTINATION]),
             port=int.from_bytes(protocol[_PROTO_DESTINATION_PORT], "big"),
-            task=socket.inet_ntoa(attributes(answered[_TUPLE_IP])[_V4_SOURCE]),
-            is_open=_is_open(spoken, entry),
+            task=socket.inet_ntoa(attributes(reply[_TUPLE_IP])[_V4_SOURCE]),
+            is_open=_is_open(protocol_name, entry),
         )
 
 
-def _number(kind: int, value: int) -> bytes:
+def _u32_attribute(kind: int, value: int) -> bytes:
     return attribute(kind, struct.pack(">I", value))
 
 

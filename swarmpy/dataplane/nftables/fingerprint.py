@@ -10,7 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from swarmpy.dataplane.nftables.netlink import Message, Netlink, attribute, attributes, each_of
+from swarmpy.dataplane.nftables.netlink import (
+    Message,
+    Netlink,
+    attribute,
+    attributes,
+    iter_attributes,
+)
 
 _NFTABLES: Final = 10 << 8
 _GET_TABLE, _GET_CHAIN, _GET_RULE, _GET_SET, _GET_ELEMENTS, _GET_GENERATION = 1, 4, 7, 10, 13, 16
@@ -21,8 +27,8 @@ _FAMILIES: Final = {"inet": 1, "ip": 2, "ip6": 10}
 
 def generation(netfilter: Netlink) -> int:
     """Return the ruleset generation, which every change increments. Raises OSError."""
-    answer = netfilter.ask(Message(_NFTABLES | _GET_GENERATION, 0, bytes(4)))
-    return int.from_bytes(attributes(answer[4:])[_GENERATION], "big")
+    reply = netfilter.request(Message(_NFTABLES | _GET_GENERATION, 0, bytes(4)))
+    return int.from_bytes(attributes(reply[4:])[_GENERATION], "big")
 
 
 def fingerprint(netfilter: Netlink, table: str) -> int:
@@ -37,16 +43,18 @@ def _parts(netfilter: Netlink, family: str, table: str) -> Iterator[object]:
     name = f"{table}\0".encode()
     of_table = bytes([_FAMILIES[family], 0, 0, 0]) + attribute(_TABLE, name)
 
-    def listed(what: int, only: bytes = b"") -> list[dict[int, bytes]]:
-        bodies = netfilter.listed(Message(_NFTABLES | what, 0, of_table + only))
-        return [said for body in bodies if (said := attributes(body[4:]))[_TABLE] == name]
+    def listed(message_type: int, filters: bytes = b"") -> list[dict[int, bytes]]:
+        bodies = netfilter.dump(Message(_NFTABLES | message_type, 0, of_table + filters))
+        return [attrs for body in bodies if (attrs := attributes(body[4:]))[_TABLE] == name]
 
-    itself = listed(_GET_TABLE)
-    if not itself:
+    tables = listed(_GET_TABLE)
+    if not tables:
         return
     sets = listed(_GET_SET)
-    for part in (*itself, *listed(_GET_CHAIN), *listed(_GET_RULE), *sets):
+    for part in (*tables, *listed(_GET_CHAIN), *listed(_GET_RULE), *sets):
         yield tuple(part.items())
     for nft_set in sets:
-        for some in listed(_GET_ELEMENTS, attribute(_SET, nft_set[_SET])):
-            yield from ((nft_set[_SET], element) for _, element in each_of(some[_ELEMENTS]))
+        for batch in listed(_GET_ELEMENTS, attribute(_SET, nft_set[_SET])):
+            yield from (
+                (nft_set[_SET], element) for _, element in iter_attributes(batch[_ELEMENTS])
+            )

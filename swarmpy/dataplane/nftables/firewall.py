@@ -28,7 +28,7 @@ ATTEMPTS: Final = 3
 """Docker may reorder `FORWARD` between our listing and our change."""
 
 
-def let_through() -> None:
+def ensure_accept_rule() -> None:
     """Put the ACCEPT rule in its place. Without iptables there is nothing to do.
 
     Docker inserts rules above it whenever it creates a network, so callers repeat this.
@@ -68,7 +68,7 @@ def has_user_chain() -> bool:
     return _iptables("-S", USER_CHAIN)
 
 
-def take_away() -> None:
+def remove_accept_rule() -> None:
     """Remove the rule from wherever it is."""
     if shutil.which("iptables") is not None:
         _delete_all(USER_CHAIN)
@@ -125,7 +125,7 @@ def _output(program: str, *argv: str, stdin: str = "") -> str | None:
     The child is spawned with vfork, so no gRPC code runs in it.
     """
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [program, "-w", "5", *argv],
             input=stdin.encode(),
             capture_output=True,
@@ -134,4 +134,4 @@ def _output(program: str, *argv: str, stdin: str = "") -> str | None:
         )
     except (OSError, subprocess.TimeoutExpired):
         return None
-    return None if done.returncode else done.stdout.decode(errors="replace")
+    return None if result.returncode else result.stdout.decode(errors="replace")

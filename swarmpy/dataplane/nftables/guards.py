@@ -21,11 +21,11 @@ from swarmpy.pb.dispatcher_pb2 import Guard, Opening
 TABLE: Final = "inet swarmpy-policies"
 REMOVAL: Final = f"add table {TABLE}\ndelete table {TABLE}\n"
 FAMILIES: Final = ("ip", "ip6")
-TO_FIND_NEIGHBOURS: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
+ALLOW_NEIGHBOUR_DISCOVERY: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
 """Neighbour discovery, IPv6's equivalent of ARP. Allowed traffic depends on it."""
 
 
-def guard_commands(guards: Sequence[Guard]) -> str:
+def policy_commands(guards: Sequence[Guard]) -> str:
     """Return the commands that replace the table, or delete it if there are no policies."""
     lines = list(_table(guards)) if guards else []
     return REMOVAL + "".join(f"{line}\n" for line in lines)
@@ -35,69 +35,73 @@ def _table(guards: Sequence[Guard]) -> Iterator[str]:
     yield f"add table {TABLE}"
     incoming = [(guard.addresses, guard.ingress) for guard in guards if guard.limits_ingress]
     outgoing = [(guard.addresses, guard.egress) for guard in guards if guard.limits_egress]
-    yield from _side("leaving", "saddr", "daddr", outgoing, priority=-2)
-    yield from _side("arriving", "daddr", "saddr", incoming, priority=-1)
+    yield from _direction("leaving", "saddr", "daddr", outgoing, priority=-2)
+    yield from _direction("arriving", "daddr", "saddr", incoming, priority=-1)
 
 
-def _side(
+def _direction(
     name: str,
-    guarded: str,
-    other: str,
+    subject_field: str,
+    peer_field: str,
     limits: Sequence[tuple[Sequence[str], Sequence[Opening]]],
     *,
     priority: int,
 ) -> Iterator[str]:
     """Yield the chains for one direction. Addresses with the same policies share a chain."""
-    at: dict[str, list[int]] = defaultdict(list)
+    policies_by_address: dict[str, list[int]] = defaultdict(list)
     for number, (addresses, _) in enumerate(limits):
         for address in addresses:
-            at[address].append(number)
-    if not at:
+            policies_by_address[address].append(number)
+    if not policies_by_address:
         return
     chains: dict[tuple[int, ...], int] = {}
     verdicts: dict[str, list[str]] = {family: [] for family in FAMILIES}
-    for address, several in sorted(at.items()):
-        key = tuple(several)
+    for address, policies in sorted(policies_by_address.items()):
+        key = tuple(policies)
         if key not in chains:
             chains[key] = len(chains)
             chain = f"{name}/{chains[key]}"
             yield f"add chain {TABLE} {chain}"
-            for opening in (opening for number in several for opening in limits[number][1]):
-                yield from (f"add rule {TABLE} {chain} {rule}" for rule in _rules(opening, other))
+            for opening in (opening for number in policies for opening in limits[number][1]):
+                yield from (
+                    f"add rule {TABLE} {chain} {rule}" for rule in _rules(opening, peer_field)
+                )
             yield f"add rule {TABLE} {chain} drop"
         verdicts[_family(address)].append(f"{address} : goto {name}/{chains[key]}")
     yield f"add chain {TABLE} {name} {{ type filter hook forward priority {priority}; }}"
     yield f"add rule {TABLE} {name} ct state established,related accept"
-    yield f"add rule {TABLE} {name} {TO_FIND_NEIGHBOURS}"
+    yield f"add rule {TABLE} {name} {ALLOW_NEIGHBOUR_DISCOVERY}"
     for family, to_chains in verdicts.items():
         if to_chains:
-            of_it = (address for address in sorted(at) if _family(address) == family)
-            themselves = ", ".join(f"{address} . {address}" for address in of_it)
-            yield (
-                f"add rule {TABLE} {name} {family} saddr . {family} daddr {{ {themselves} }} accept"
+            members = (
+                address for address in sorted(policies_by_address) if _family(address) == family
             )
-            yield f"add rule {TABLE} {name} {family} {guarded} vmap {{ {', '.join(to_chains)} }}"
+            self_pairs = ", ".join(f"{address} . {address}" for address in members)
+            yield (
+                f"add rule {TABLE} {name} {family} saddr . {family} daddr {{ {self_pairs} }} accept"
+            )
+            yield f"add rule {TABLE} {name} {family} {subject_field} vmap {{ {', '.join(to_chains)} }}"
 
 
-def _rules(opening: Opening, other: str) -> Iterator[str]:
+def _rules(opening: Opening, peer_field: str) -> Iterator[str]:
     for family in FAMILIES:
         if subnets := [subnet for subnet in opening.subnets if _family(subnet) == family]:
-            yield from _to_ports(opening, f"{family} {other} {{ {', '.join(subnets)} }}")
+            yield from _to_ports(opening, f"{family} {peer_field} {{ {', '.join(subnets)} }}")
 
 
 def _family(address: str) -> str:
     return FAMILIES[":" in address]
 
 
-def _to_ports(opening: Opening, whom: str) -> Iterator[str]:
+def _to_ports(opening: Opening, match: str) -> Iterator[str]:
     """Yield one rule for each protocol."""
     if not opening.ports:
-        yield f"{whom} accept"
+        yield f"{match} accept"
     for protocol, number in PROTOCOLS.items():
         ranges = sorted((p.first, p.last) for p in opening.ports if p.protocol == number)
         if ranges:
             spans = ", ".join(f"{first}-{last}" for first, last in _merged(ranges))
-            yield f"{whom} {protocol} dport {{ {spans} }} accept"
+            yield f"{match} {protocol} dport {{ {spans} }} accept"
 
 
 def _merged(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:

@@ -13,7 +13,7 @@ from swarmpy.dataplane.nftables.netlink import Netlink
 log = structlog.get_logger()
 
 
-class KeptTable:
+class ManagedTable:
     """Both methods may raise Unavailable or OSError. The next `write` then rewrites the table."""
 
     def __init__(
@@ -29,7 +29,7 @@ class KeptTable:
         self._written: str | None = None
         """The commands last written, or None if the table's state is unknown."""
         self._fingerprint = 0
-        self._right_at: int | None = None
+        self._verified_generation: int | None = None
         """The ruleset generation at which the table was last known to be correct."""
 
     def write(self, commands: str) -> None:
@@ -42,15 +42,18 @@ class KeptTable:
             self._fingerprint = fingerprint(netfilter, self._name)
         self._written = commands
 
-    def mend(self) -> bool:
+    def repair(self) -> bool:
         """Restore the table if it was changed externally, and return whether it was."""
         commands = self._written
         if commands is None:
             return False
         with self._netfilter() as netfilter:
-            now = generation(netfilter)
-            if now == self._right_at or fingerprint(netfilter, self._name) == self._fingerprint:
-                self._right_at = now
+            current = generation(netfilter)
+            if (
+                current == self._verified_generation
+                or fingerprint(netfilter, self._name) == self._fingerprint
+            ):
+                self._verified_generation = current
                 return False
         self._written = None
         self.write(commands)

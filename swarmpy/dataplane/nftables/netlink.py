@@ -50,39 +50,39 @@ class Netlink:
     def close(self) -> None:
         self._socket.close()
 
-    def do(self, messages: Iterable[Message], *, may_be_gone: bool = False) -> None:
+    def execute(self, messages: Iterable[Message], *, missing_ok: bool = False) -> None:
         """Send requests and wait for their acks. `missing_ok` ignores ENOENT and ESRCH."""
-        waiting = list(messages)
-        for start in range(0, len(waiting), _BATCH):
-            self._do(waiting[start : start + _BATCH], may_be_gone=may_be_gone)
+        pending = list(messages)
+        for start in range(0, len(pending), _BATCH):
+            self._execute_batch(pending[start : start + _BATCH], missing_ok=missing_ok)
 
-    def _do(self, messages: Sequence[Message], *, may_be_gone: bool) -> None:
+    def _execute_batch(self, messages: Sequence[Message], *, missing_ok: bool) -> None:
         self._send(messages, F_REQUEST | F_ACK)
         errors = []
         for _ in messages:
-            kind, body = next(self._answers())
+            kind, body = next(self._replies())
             assert kind == _ERROR, "requests other than dumps are acknowledged"
             (code,) = struct.unpack_from("=i", body)
-            forgiven = {0, -2, -3} if may_be_gone else {0}  # ENOENT, ESRCH
-            if code not in forgiven:
+            ignored = {0, -2, -3} if missing_ok else {0}  # ENOENT, ESRCH
+            if code not in ignored:
                 errors.append(-code)
         if errors:
             raise OSError(errors[0], os.strerror(errors[0]))
 
-    def ask(self, message: Message) -> bytes:
+    def request(self, message: Message) -> bytes:
         """Send a request and return its single reply."""
         self._send([message], F_REQUEST)
-        kind, body = next(self._answers())
+        kind, body = next(self._replies())
         if kind == _ERROR:
             code = -struct.unpack_from("=i", body)[0]
             raise OSError(code, os.strerror(code))
         return body
 
-    def listed(self, message: Message) -> Iterator[bytes]:
+    def dump(self, message: Message) -> Iterator[bytes]:
         """Send a dump request and yield every reply. The caller must consume them all."""
         self._send([message], F_REQUEST | F_DUMP)
         while True:
-            for kind, body in self._received():
+            for kind, body in self._receive():
                 if kind == _DONE:
                     return
                 if kind == _ERROR:
@@ -106,12 +106,12 @@ class Netlink:
             )
         )
 
-    def _answers(self) -> Iterator[tuple[int, bytes]]:
+    def _replies(self) -> Iterator[tuple[int, bytes]]:
         while not self._pending:
-            self._pending = list(self._received())
+            self._pending = list(self._receive())
         yield self._pending.pop(0)
 
-    def _received(self) -> Iterator[tuple[int, bytes]]:
+    def _receive(self) -> Iterator[tuple[int, bytes]]:
         data = self._socket.recv(_RECEIVE_BYTES)
         offset = 0
         while offset + _HEADER.size <= len(data):
@@ -127,10 +127,10 @@ def attribute(kind: int, value: bytes) -> bytes:
 
 def attributes(data: bytes) -> dict[int, bytes]:
     """Return attribute type -> value."""
-    return dict(each_of(data))
+    return dict(iter_attributes(data))
 
 
-def each_of(data: bytes) -> Iterator[tuple[int, bytes]]:
+def iter_attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the type and value of each attribute."""
     offset, last = 0, len(data) - 4
     while offset <= last:

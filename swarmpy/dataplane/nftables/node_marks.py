@@ -21,11 +21,11 @@ def mark_of(node: str, tunnel_mark: int = NODE_MARK) -> int:
     return tunnel_mark | int(IPv4Address(node)) & NODE_BITS
 
 
-def others(nodes: Collection[str], own: str) -> frozenset[str]:
+def uniquely_marked_peers(nodes: Collection[str], own: str) -> frozenset[str]:
     """Return the other nodes whose marks are unique; none if this node's own mark is not."""
-    held = Counter(map(mark_of, nodes))
-    known = {node for node in nodes if held[mark_of(node)] == 1}
-    return frozenset(known - {own}) if own in known else frozenset()
+    counts = Counter(map(mark_of, nodes))
+    unique = {node for node in nodes if counts[mark_of(node)] == 1}
+    return frozenset(unique - {own}) if own in unique else frozenset()
 
 
 def from_nodes(old: Collection[str], new: Collection[str]) -> Iterator[str]:

@@ -11,50 +11,50 @@ from typing import Final
 
 import structlog
 
-from swarmpy.dataplane.nftables.tunnel_routes import try_nodes
+from swarmpy.dataplane.nftables.tunnel_routes import probe_nodes
 from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Clock
 
 log = structlog.get_logger()
 
-ASK_NEW_EVERY_S: Final = 1.0
-ASK_ALL_EVERY_S: Final = 30.0
+PROBE_UNREACHABLE_INTERVAL_S: Final = 1.0
+PROBE_ALL_INTERVAL_S: Final = 30.0
 """The longest time for which traffic is still sent through a tunnel that has become blocked."""
 
 
-class Reach:
+class Reachability:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self.nodes: frozenset[str] = frozenset()
         """Addresses of all candidate nodes. Set by the router."""
-        self.answering: frozenset[str] = frozenset()
+        self.reachable: frozenset[str] = frozenset()
         """Addresses of the nodes that responded to their last probe."""
 
-    async def changed(self) -> None:
+    async def wait_for_change(self) -> None:
         """Wait until the set of reachable nodes changes."""
-        asked_all_s, before = self._clock.monotonic(), self.answering
-        while self.answering == before:
-            await self._clock.sleep(ASK_NEW_EVERY_S)
-            if self._clock.monotonic() < asked_all_s + ASK_ALL_EVERY_S:
-                await self.ask(self.nodes - self.answering)
+        probed_all_s, before = self._clock.monotonic(), self.reachable
+        while self.reachable == before:
+            await self._clock.sleep(PROBE_UNREACHABLE_INTERVAL_S)
+            if self._clock.monotonic() < probed_all_s + PROBE_ALL_INTERVAL_S:
+                await self.probe(self.nodes - self.reachable)
             else:
-                asked_all_s = self._clock.monotonic()
-                await self.ask(self.nodes)
+                probed_all_s = self._clock.monotonic()
+                await self.probe(self.nodes)
 
-    async def ask(self, nodes: Collection[str]) -> Mapping[str, float | None]:
+    async def probe(self, nodes: Collection[str]) -> Mapping[str, float | None]:
         """Probe nodes, and return each round-trip time in seconds, or None if there was
         no reply.
         """
         if not nodes:
             return {}
         try:
-            took = await asyncio.to_thread(try_nodes, nodes)
+            round_trips = await asyncio.to_thread(probe_nodes, nodes)
         except (Unavailable, OSError) as error:
             log.warning("node_probe_failed", error=str(error))
             return {}
-        answer = {node for node, seconds in took.items() if seconds is not None}
-        now = (self.answering - took.keys() | answer) & self.nodes
-        if now != self.answering:
-            log.info("reachable_nodes_changed", nodes=sorted(now))
-            self.answering = now
-        return took
+        responded = {node for node, seconds in round_trips.items() if seconds is not None}
+        reachable = (self.reachable - round_trips.keys() | responded) & self.nodes
+        if reachable != self.reachable:
+            log.info("reachable_nodes_changed", nodes=sorted(reachable))
+            self.reachable = reachable
+        return round_trips

@@ -39,43 +39,43 @@ _RTA_DESTINATION, _RTA_INTERFACE = 1, 4
 PROC: Final = Path("/proc/sys/net")
 
 
-class Routes:
+class VipRoutes:
     """Used by one thread. Every method may raise Unavailable or OSError."""
 
     def __init__(self) -> None:
         self._netlink = IPRoute()
-        self._quick = Netlink(ROUTE)
+        self._raw = Netlink(ROUTE)
         self._loopback = socket.if_nametoindex("lo")
 
     def close(self) -> None:
         self._netlink.close()
-        self._quick.close()
+        self._raw.close()
 
-    def answered(self) -> set[str]:
+    def installed(self) -> set[str]:
         """Return the VIPs for which a local route is installed."""
-        asked = Message(_GET_ROUTE, 0, bytes([socket.AF_INET]).ljust(_HEADER_BYTES, b"\0"))
+        request = Message(_GET_ROUTE, 0, bytes([socket.AF_INET]).ljust(_HEADER_BYTES, b"\0"))
         return {
             socket.inet_ntoa(attributes(route[_HEADER_BYTES:])[_RTA_DESTINATION])
-            for route in self._quick.listed(asked)
+            for route in self._raw.dump(request)
             if route[4:6] == bytes([TABLE_LOCAL, PROTOCOL])
         }
 
-    def answer(self, addresses: Iterable[str]) -> None:
+    def add(self, addresses: Iterable[str]) -> None:
         """Add local routes for these VIPs."""
         flags = F_CREATE | F_REPLACE
-        self._quick.do(Message(_NEW_ROUTE, flags, self._route(address)) for address in addresses)
+        self._raw.execute(Message(_NEW_ROUTE, flags, self._route(address)) for address in addresses)
 
-    def stop_answering(self, addresses: Iterable[str]) -> None:
+    def delete(self, addresses: Iterable[str]) -> None:
         routes = (Message(_DELETE_ROUTE, 0, self._route(address)) for address in addresses)
-        self._quick.do(routes, may_be_gone=True)
+        self._raw.execute(routes, missing_ok=True)
 
     def _route(self, address: str) -> bytes:
         header = struct.pack(
             "=BBBBBBBBI",
             socket.AF_INET, 32, 0, 0, TABLE_LOCAL, PROTOCOL, SCOPE_HOST, RTN_LOCAL, 0,
         )  # fmt: skip
-        to = attribute(_RTA_DESTINATION, socket.inet_aton(address))
-        return header + to + attribute(_RTA_INTERFACE, struct.pack("=I", self._loopback))
+        destination = attribute(_RTA_DESTINATION, socket.inet_aton(address))
+        return header + destination + attribute(_RTA_INTERFACE, struct.pack("=I", self._loopback))
 
     def prepare_bridges(self, subnets: Collection[str]) -> set[str]:
         """Let tasks on these networks reach themselves through a VIP.
@@ -85,12 +85,12 @@ class Routes:
 
         Returns: the names of the bridges.
         """
-        wanted = {ipaddress.IPv4Network(subnet) for subnet in subnets}
+        networks = {ipaddress.IPv4Network(subnet) for subnet in subnets}
         found: set[str] = set()
-        with refusals():
-            for address in self._netlink.get_addr(family=socket.AF_INET) if wanted else ():
-                held = f"{address.get_attr('IFA_ADDRESS')}/{address['prefixlen']}"
-                if ipaddress.IPv4Interface(held).network in wanted:
+        with translate_netlink_errors():
+            for address in self._netlink.get_addr(family=socket.AF_INET) if networks else ():
+                cidr = f"{address.get_attr('IFA_ADDRESS')}/{address['prefixlen']}"
+                if ipaddress.IPv4Interface(cidr).network in networks:
                     found.update(self._prepare(int(address["index"])))
         return found
 
@@ -100,9 +100,9 @@ class Routes:
             return
         name = str(bridge.get_attr("IFLA_IFNAME"))
         set_sysctl(f"ipv4/conf/{name}/accept_local", "1")
-        for told in ("all", name):  # checking for ICMP redirects costs time on every packet
-            set_sysctl(f"ipv4/conf/{told}/send_redirects", "0")
-        if _strict_about_ways(name):
+        for scope in ("all", name):  # checking for ICMP redirects costs time on every packet
+            set_sysctl(f"ipv4/conf/{scope}/send_redirects", "0")
+        if _has_strict_rp_filter(name):
             set_sysctl(f"ipv4/conf/{name}/rp_filter", "2")
         for port in self._netlink.get_links(master=index):
             if _kind(port) == "veth":
@@ -120,7 +120,7 @@ def mtu_of(netlink: IPRoute, address: str) -> int | None:
 
 
 @contextlib.contextmanager
-def refusals() -> Iterator[None]:
+def translate_netlink_errors() -> Iterator[None]:
     """Translate netlink errors to Unavailable."""
     try:
         yield
@@ -139,7 +139,7 @@ def set_sysctl(name: str, value: str) -> bool:
     return True
 
 
-def _strict_about_ways(interface: str) -> bool:
+def _has_strict_rp_filter(interface: str) -> bool:
     """Return whether strict reverse path filtering is in effect on an interface."""
     values = [(PROC / f"ipv4/conf/{name}/rp_filter").read_text() for name in ("all", interface)]
     return max(int(value) for value in values) == 1

@@ -17,24 +17,24 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from swarmpy.core.network.routing import Virtual
+from swarmpy.core.network.routing import Vip
 from swarmpy.dataplane.nftables.commands import chain, elements
 from swarmpy.dataplane.nftables.node_marks import from_nodes, to_nodes
 from swarmpy.dataplane.nftables.skeleton import TABLE, Options, skeleton
 from swarmpy.dataplane.nftables.spread import PUBLISHED, VIRTUAL, VIRTUAL_PORTS
-from swarmpy.dataplane.nftables.wanted import Moved, Rules, moved
+from swarmpy.dataplane.nftables.wanted import ChangedEntries, Rules, changed_entries
 
 
-def whole(rules: Rules, options: Options) -> str:
+def full_ruleset(rules: Rules, options: Options) -> str:
     """Return the commands that replace the entire table."""
     lines = [f"add table {TABLE}", f"delete table {TABLE}", *skeleton(options)]
-    lines += _steps(Rules(), rules, moved(Rules(), rules))
+    lines += _steps(Rules(), rules, changed_entries(Rules(), rules))
     return "\n".join(lines) + "\n"
 
 
-def changes(old: Rules, new: Rules, news: Moved) -> str:
+def changes(old: Rules, new: Rules, changed: ChangedEntries) -> str:
     """Return the commands that turn `old` into `new` in one transaction; "" if they are equal."""
-    lines = list(_steps(old, new, news))
+    lines = list(_steps(old, new, changed))
     return "\n".join(lines) + "\n" if lines else ""
 
 
@@ -43,24 +43,24 @@ def removal() -> str:
     return f"add table {TABLE}\ndelete table {TABLE}\n"
 
 
-def _steps(old: Rules, new: Rules, news: Moved) -> Iterator[str]:
+def _steps(old: Rules, new: Rules, changed: ChangedEntries) -> Iterator[str]:
     yield from _own(old.own, new.own)
     yield from elements("delete", "in_our_name", map(PUBLISHED.key, sorted(old.snat - new.snat)))
     yield from elements("add", "in_our_name", map(PUBLISHED.key, sorted(new.snat - old.snat)))
     yield from from_nodes(old.nodes, new.nodes)
-    yield from to_nodes(old.answering, new.answering)
+    yield from to_nodes(old.reachable, new.reachable)
     yield from elements("delete", "external", sorted(old.external - new.external))
     yield from elements("add", "external", sorted(new.external - old.external))
-    yield from _virtual_addresses(old, new, news.virtual)
-    yield from VIRTUAL.steps(old.virtual, new.virtual, news.virtual)
-    yield from VIRTUAL_PORTS.steps(old.ports, new.ports, news.ports)
-    yield from PUBLISHED.steps(old.published, new.published, news.listeners)
+    yield from _virtual_addresses(old, new, changed.virtual)
+    yield from VIRTUAL.steps(old.virtual, new.virtual, changed.virtual)
+    yield from VIRTUAL_PORTS.steps(old.ports, new.ports, changed.ports)
+    yield from PUBLISHED.steps(old.published, new.published, changed.listeners)
 
 
 def _own(old: Collection[str], new: Collection[str]) -> Iterator[str]:
-    gone, added = sorted(set(old) - set(new)), sorted(set(new) - set(old))
-    yield from elements("delete", "own", gone)
-    yield from elements("delete", "hairpin", (f"{address} . {address}" for address in gone))
+    removed, added = sorted(set(old) - set(new)), sorted(set(new) - set(old))
+    yield from elements("delete", "own", removed)
+    yield from elements("delete", "hairpin", (f"{address} . {address}" for address in removed))
     yield from elements("add", "own", added)
     yield from elements("add", "hairpin", (f"{address} . {address}" for address in added))
 
@@ -79,17 +79,17 @@ def _networks(old: set[str], new: set[str]) -> Iterator[str]:
         yield from chain(
             "networks",
             (
-                f"ip saddr {subnet} ip daddr {subnet} ip daddr {looked_up}"
+                f"ip saddr {subnet} ip daddr {subnet} ip daddr {lookup}"
                 for subnet in sorted(new)
-                for looked_up in ("vmap @virtual", ". meta l4proto . th dport vmap @virtual_ports")
+                for lookup in ("vmap @virtual", ". meta l4proto . th dport vmap @virtual_ports")
             ),
         )
 
 
-def _virtual_addresses(old: Rules, new: Rules, changed: Collection[Virtual]) -> Iterator[str]:
-    gone = [vip.address for vip in changed if vip not in new.virtual]
+def _virtual_addresses(old: Rules, new: Rules, changed: Collection[Vip]) -> Iterator[str]:
+    removed = [vip.address for vip in changed if vip not in new.virtual]
     added = [vip.address for vip in changed if vip not in old.virtual]
-    if gone or added:
+    if removed or added:
         yield from _networks(_subnets(old), _subnets(new))
-    yield from elements("delete", "virtual_addresses", gone)
+    yield from elements("delete", "virtual_addresses", removed)
     yield from elements("add", "virtual_addresses", added)

@@ -15,10 +15,10 @@ from typing import Final
 from swarmpy.core.model.diff import without
 from swarmpy.core.model.protocol import SCTP
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
-from swarmpy.dataplane.mesh.ports import open_port, served_by_others, why_not
+from swarmpy.dataplane.mesh.ports import covered_by_wildcard, describe_bind_error, open_port
 
 CONNTRACK: Final = Path("/proc/sys/net/netfilter")
-EVERYWHERE: Final = "0.0.0.0"  # noqa: S104  rules are for IPv4
+ANY_ADDRESS: Final = "0.0.0.0"  # noqa: S104  rules are for IPv4
 
 
 class SctpPorts:
@@ -26,11 +26,11 @@ class SctpPorts:
 
     def __init__(self, published_address: str = "", conntrack: Path = CONNTRACK) -> None:
         """`conntrack` is the directory of the kernel's conntrack sysctls."""
-        self._host = published_address or EVERYWHERE
+        self._host = published_address or ANY_ADDRESS
         self._conntrack = conntrack
-        self._held: dict[Listener, socket.socket] = {}
+        self._sockets: dict[Listener, socket.socket] = {}
 
-    def hold(self, table: RoutingTable) -> tuple[RoutingTable, Mapping[tuple[str, int], str]]:
+    def reserve(self, table: RoutingTable) -> tuple[RoutingTable, Mapping[tuple[str, int], str]]:
         """Reserve exactly the published SCTP ports in a table.
 
         Returns: the part of the table that this kernel supports, and (protocol, port) -> error for
@@ -38,44 +38,48 @@ class SctpPorts:
         """
         published = [endpoint for endpoint in table.endpoints if endpoint.protocol == SCTP]
         virtual = [port.listener for port in table.ports if port.listener.protocol == SCTP]
-        held = set(published) - served_by_others(published, self._host)
-        for listener in self._held.keys() - held:
-            self._held.pop(listener).close()
+        reserved = set(published) - covered_by_wildcard(published, self._host)
+        for listener in self._sockets.keys() - reserved:
+            self._sockets.pop(listener).close()
         if not published and not virtual:
             return table, {}
-        if why := self._why_unable():
-            closed = {(SCTP, o.port): f"port {o.port}/sctp: {why}" for o in published + virtual}
-            ports = {port: to for port, to in table.ports.items() if port.listener.protocol != SCTP}
-            return replace(table, endpoints=without_sctp(table.endpoints), ports=ports), closed
-        return table, self._open(held)
+        if reason := self._unsupported_reason():
+            errors = {(SCTP, o.port): f"port {o.port}/sctp: {reason}" for o in published + virtual}
+            ports = {
+                port: targets
+                for port, targets in table.ports.items()
+                if port.listener.protocol != SCTP
+            }
+            return replace(table, endpoints=without_sctp(table.endpoints), ports=ports), errors
+        return table, self._open(reserved)
 
     def close(self) -> None:
         """Release all ports."""
-        for sock in self._held.values():
+        for sock in self._sockets.values():
             sock.close()
-        self._held.clear()
+        self._sockets.clear()
 
     def _open(self, listeners: set[Listener]) -> dict[tuple[str, int], str]:
-        closed = {}
-        for listener in listeners - self._held.keys():
+        errors = {}
+        for listener in listeners - self._sockets.keys():
             if ":" in listener.address:
-                why = f"port {listener.port}/sctp cannot listen on {listener.address}: IPv4 only"
-                closed[SCTP, listener.port] = why
+                reason = f"port {listener.port}/sctp cannot listen on {listener.address}: IPv4 only"
+                errors[SCTP, listener.port] = reason
                 continue
             try:
-                self._held[listener] = open_port(self._host, listener)
+                self._sockets[listener] = open_port(self._host, listener)
             except OSError as error:
-                closed[SCTP, listener.port] = why_not(listener, self._host, error)
-        return closed
+                errors[SCTP, listener.port] = describe_bind_error(listener, self._host, error)
+        return errors
 
-    def _why_unable(self) -> str:
+    def _unsupported_reason(self) -> str:
         """Return why this kernel cannot forward SCTP, or "" if it can."""
         try:
             socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_SCTP).close()
         except OSError:
             return "this kernel does not support SCTP; run modprobe sctp"
-        follows = (self._conntrack / "nf_conntrack_sctp_timeout_established").exists()
-        if not follows and (self._conntrack / "nf_conntrack_max").exists():
+        tracks_sctp = (self._conntrack / "nf_conntrack_sctp_timeout_established").exists()
+        if not tracks_sctp and (self._conntrack / "nf_conntrack_max").exists():
             return "this kernel has no conntrack support for SCTP (CONFIG_NF_CT_PROTO_SCTP)"
         return ""
 

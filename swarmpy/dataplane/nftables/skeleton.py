@@ -24,14 +24,14 @@ FLOWS: Final = "meta l4proto { udp, sctp }"
 NODE_MARK: Final = 0x00800000
 """Conntrack mark bit of connections through the node tunnel. `NODE_BITS` identify the peer."""
 NODE_BITS: Final = 0x000FFFFF
-OURS_MARK: Final = 0x01000000
+SNAT_MARK: Final = 0x01000000
 """Conntrack mark bit of connections whose source is translated to this node's address."""
 TUNNEL: Final = "swarmpy-nodes"
 """The interface of the tunnel between nodes: see `tunnel_routes`."""
 
 DSTNAT: Final = -110
 """Before the DNAT of Docker and others, which has priority -100."""
-TRANSLATED: Final = -90
+AFTER_DSTNAT: Final = -90
 SRCNAT: Final = 90
 """Before their SNAT, which has priority 100."""
 
@@ -92,14 +92,14 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
     ]
     to_external = "ip daddr @external ip daddr . meta l4proto . th dport vmap @virtual_ports"
     to_published = "meta l4proto . th dport vmap @published"
-    in_our_name = (
-        f"{_local(options)} meta l4proto . th dport @in_our_name ct mark set ct mark | {OURS_MARK}"
+    mark_snat = (
+        f"{_local(options)} meta l4proto . th dport @in_our_name ct mark set ct mark | {SNAT_MARK}"
     )
     refused = "ct state new ip daddr @virtual_addresses"
     return {
         "prerouting": (
             f"nat hook prerouting priority {DSTNAT}",
-            [*to_virtual, to_external, in_our_name, f"{_local(options)} {to_published}"],
+            [*to_virtual, to_external, mark_snat, f"{_local(options)} {to_published}"],
         ),
         # Connections from the host itself. Those to 127.0.0.1 would leave with that source address,
         # so they are left to the local listener.
@@ -111,7 +111,7 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
                 f"ip daddr != 127.0.0.0/8 {_local(options)} {to_published}",
             ],
         ),
-        "postrouting": (f"nat hook postrouting priority {SRCNAT}", _in_our_name(options)),
+        "postrouting": (f"nat hook postrouting priority {SRCNAT}", _masquerade_rules(options)),
         # A packet to a VIP that reaches the host itself has no endpoint.
         "input": (
             "filter hook input priority 0",
@@ -142,10 +142,10 @@ def _between_nodes() -> Mapping[str, tuple[str, Sequence[str]]]:
     Two kinds of client are masqueraded instead: containers, whose addresses the remote node does
     not know, and the task's own node, whose replies would not return through this one.
     """
-    here, both = f"ct mark & {NODE_MARK | PUBLISHED_MARK}", NODE_MARK | PUBLISHED_MARK
-    way = f"meta mark set ct mark & {NODE_MARK | NODE_BITS}"
-    back = f"ct direction reply {here} == {NODE_MARK} {way}"
-    from_client = f'{_marked(PUBLISHED_MARK)} ct mark & {OURS_MARK} == 0 meta iifkind != "bridge"'
+    masked, both = f"ct mark & {NODE_MARK | PUBLISHED_MARK}", NODE_MARK | PUBLISHED_MARK
+    set_route_mark = f"meta mark set ct mark & {NODE_MARK | NODE_BITS}"
+    route_reply = f"ct direction reply {masked} == {NODE_MARK} {set_route_mark}"
+    from_client = f'{_marked(PUBLISHED_MARK)} ct mark & {SNAT_MARK} == 0 meta iifkind != "bridge"'
     return {
         "from_nodes": (
             "filter hook prerouting priority -150",
@@ -158,17 +158,17 @@ def _between_nodes() -> Mapping[str, tuple[str, Sequence[str]]]:
             ],
         ),
         "to_nodes": (
-            f"filter hook prerouting priority {TRANSLATED}",
+            f"filter hook prerouting priority {AFTER_DSTNAT}",
             [
                 f"ct state != new ct mark & {NODE_MARK} == 0 accept",  # nearly all packets
                 f"ct state new {from_client} ip saddr . ip daddr != @hairpin "
                 "ct mark set ip daddr map @to_nodes",
-                f"ct state new {here} == {both} {FLOWS} ct mark set ct mark | {FLOW_MARK}",
-                f"ct direction original {here} == {both} {way}",
-                back,
+                f"ct state new {masked} == {both} {FLOWS} ct mark set ct mark | {FLOW_MARK}",
+                f"ct direction original {masked} == {both} {set_route_mark}",
+                route_reply,
             ],
         ),
-        "own_answers": (f"route hook output priority {TRANSLATED}", [back]),
+        "own_answers": (f"route hook output priority {AFTER_DSTNAT}", [route_reply]),
         "into_tunnel": (
             "filter hook postrouting priority 300",
             [
@@ -186,12 +186,12 @@ def _local(options: Options) -> str:
     return f"ip daddr {own}" if own else "fib daddr type local"
 
 
-def _in_our_name(options: Options) -> list[str]:
+def _masquerade_rules(options: Options) -> list[str]:
     """Return the masquerade rules, for replies that would otherwise bypass this node."""
     rules = [
         "ct status dnat ip saddr . ip daddr @hairpin masquerade",
         "ct status dnat ip saddr @virtual_addresses masquerade",  # sent by the host itself
-        f"{_marked(OURS_MARK)} masquerade",
+        f"{_marked(SNAT_MARK)} masquerade",
         f'{_marked(PUBLISHED_MARK)} ip daddr != @own oifname != "{TUNNEL}" masquerade',
     ]
     if not options.bridged:

@@ -20,8 +20,8 @@ from math import ceil
 from typing import Final, Generic, TypeVar
 
 from swarmpy.core.model.protocol import PROTOCOLS
-from swarmpy.core.network.routing import Listener, Virtual, VirtualPort
-from swarmpy.core.network.session_affinity import SLOTS, ByClient
+from swarmpy.core.network.routing import Listener, Vip, VirtualPort
+from swarmpy.core.network.session_affinity import SLOTS, AffinityTable
 from swarmpy.dataplane.nftables.commands import chain, elements
 from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, FLOWS, PUBLISHED_MARK
 from swarmpy.dataplane.nftables.wanted import Hop
@@ -34,7 +34,7 @@ V = TypeVar("V")
 
 
 @dataclass(frozen=True)
-class Spread(Generic[K, V]):
+class BalancingMap(Generic[K, V]):
     """One of the three load-balancing maps, from a key K to its endpoints V."""
 
     name: str
@@ -48,52 +48,54 @@ class Spread(Generic[K, V]):
     """Builds a chain's rules from the expressions that each draw a slot."""
 
     def steps(
-        self, old: Mapping[K, Sequence[V]], new: Mapping[K, Sequence[V]], moved: Iterable[K]
+        self, old: Mapping[K, Sequence[V]], new: Mapping[K, Sequence[V]], changed: Iterable[K]
     ) -> Iterator[str]:
         """Yield the commands that turn `old` into `new`, which differ in the `changed` keys."""
-        gone, added = defaultdict[str, list[str]](list), defaultdict[str, list[str]](list)
-        ways: set[str] = set()
-        for key in moved:
-            had, has = old.get(key, ()), new.get(key, ())
+        removed, added = defaultdict[str, list[str]](list), defaultdict[str, list[str]](list)
+        pickers: set[str] = set()
+        for key in changed:
+            before, after = old.get(key, ()), new.get(key, ())
             name, head = self.slots(key)
-            gone[name] += [f"{head} . {slot}" for slot in _unlike(had, has)]
-            added[name] += [f"{head} . {n} : {self.value(has[n])}" for n in _unlike(has, had)]
-            was, way = _way(had), _way(has)
-            if had and was != way:
-                gone[self.name].append(self.key(key))
-            if has and was != way:
-                added[self.name].append(f"{self.key(key)} : goto {self.name}/{way}")
-                ways.add(way)
-        for way in sorted(ways and ways - _some_ways(old)):
-            yield from chain(f"{self.name}/{way}", self.rules(_draws(way)))
-        for verb, maps in (("delete", gone), ("add", added)):
-            for name, each in maps.items():
-                yield from elements(verb, name, each)
+            removed[name] += [f"{head} . {slot}" for slot in _differing_slots(before, after)]
+            added[name] += [
+                f"{head} . {n} : {self.value(after[n])}" for n in _differing_slots(after, before)
+            ]
+            old_picker, picker = _picker(before), _picker(after)
+            if before and old_picker != picker:
+                removed[self.name].append(self.key(key))
+            if after and old_picker != picker:
+                added[self.name].append(f"{self.key(key)} : goto {self.name}/{picker}")
+                pickers.add(picker)
+        for picker in sorted(pickers and pickers - _existing_pickers(old)):
+            yield from chain(f"{self.name}/{picker}", self.rules(_draws(picker)))
+        for verb, maps in (("delete", removed), ("add", added)):
+            for name, items in maps.items():
+                yield from elements(verb, name, items)
 
 
-def _unlike(ours: Sequence[V], theirs: Sequence[V]) -> list[int]:
+def _differing_slots(these: Sequence[V], others: Sequence[V]) -> list[int]:
     """Return the slots of `these` in which `others` differs or has no entry."""
-    both = enumerate(zip(ours, theirs, strict=False))
-    return [*(slot for slot, (a, b) in both if a != b), *range(len(theirs), len(ours))]
+    both = enumerate(zip(these, others, strict=False))
+    return [*(slot for slot, (a, b) in both if a != b), *range(len(others), len(these))]
 
 
-def _way(slots: Sized) -> str:
+def _picker(slots: Sized) -> str:
     """Return the name of the chain that picks among these slots, such as "16" or "client"."""
-    if slots and isinstance(slots, ByClient):
+    if slots and isinstance(slots, AffinityTable):
         return "client"
     return str(ceil(len(slots) / DRAWS) * DRAWS)
 
 
-def _some_ways(written: Mapping[K, Sized]) -> set[str]:
+def _existing_pickers(written: Mapping[K, Sized]) -> set[str]:
     """Return pickers whose chain is known to exist, checking one entry per slot count."""
-    unlike = dict(zip(map(len, written.values()), written.values(), strict=True))
-    return set(map(_way, unlike.values()))
+    by_size = dict(zip(map(len, written.values()), written.values(), strict=True))
+    return set(map(_picker, by_size.values()))
 
 
-def _draws(way: str) -> list[str]:
-    if way == "client":
+def _draws(picker: str) -> list[str]:
+    if picker == "client":
         return [f"jhash ip saddr mod {SLOTS} seed 0x5350"]  # the same on every node
-    return [f"numgen random mod {int(way) - missed}" for missed in range(DRAWS)]
+    return [f"numgen random mod {int(picker) - missed}" for missed in range(DRAWS)]
 
 
 def _to_hops(draws: Sequence[str]) -> Iterator[str]:
@@ -110,27 +112,27 @@ def _to_targets(draws: Sequence[str]) -> Iterator[str]:
         yield f"dnat ip to ip daddr . {protocol} dport . {slot} map @{protocol}_targets"
 
 
-VIRTUAL: Final = Spread[Virtual, str](
+VIRTUAL: Final = BalancingMap[Vip, str](
     "virtual",
     key=lambda vip: vip.address,
     slots=lambda vip: ("tasks", vip.address),
     value=str,
     rules=lambda draws: (f"dnat to ip daddr . {slot} map @tasks" for slot in draws),
 )
-PUBLISHED: Final = Spread[Listener, Hop](
+PUBLISHED: Final = BalancingMap[Listener, Hop](
     "published",
     key=lambda listener: f"{listener.protocol} . {listener.port}",
     slots=lambda listener: (f"{listener.protocol}_hops", str(listener.port)),
     value=lambda hop: f"{hop.address} . {hop.port}",
     rules=_to_hops,
 )
-VIRTUAL_PORTS: Final = Spread[VirtualPort, tuple[str, int]](
+VIRTUAL_PORTS: Final = BalancingMap[VirtualPort, tuple[str, int]](
     "virtual_ports",
     key=lambda port: f"{port.address} . {PUBLISHED.key(port.listener)}",
     slots=lambda port: (
         f"{port.listener.protocol}_targets",
         f"{port.address} . {port.listener.port}",
     ),
-    value=lambda lead: f"{lead[0]} . {lead[1]}",
+    value=lambda target: f"{target[0]} . {target[1]}",
     rules=_to_targets,
 )

@@ -24,13 +24,13 @@ from pyroute2.netlink.rtnl.ndmsg import NTF_SELF, NUD_NOARP, NUD_PERMANENT
 
 from swarmpy.core.network.overlay import mac_of
 from swarmpy.dataplane.nftables.node_marks import mark_of
-from swarmpy.dataplane.nftables.routes import mtu_of, refusals, set_sysctl
+from swarmpy.dataplane.nftables.routes import mtu_of, set_sysctl, translate_netlink_errors
 from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, TUNNEL
 from swarmpy.dataplane.overlay.difference import OVERHEAD_BYTES, VXLAN_PORT
 from swarmpy.dataplane.overlay.echo import echo
-from swarmpy.dataplane.overlay.namespace import inside, place_of
+from swarmpy.dataplane.overlay.namespace import inside, namespace_path
 
-END: Final = "169.254.83.83"
+TUNNEL_ADDRESS: Final = "169.254.83.83"
 """The tunnel's address on every node. The kernel distrusts an interface without an address."""
 MTU_BYTES: Final = 1500
 """Used if no interface has the node's address."""
@@ -55,7 +55,7 @@ class Device:
 CLIENTS: Final = Device(TUNNEL, 4096, NODE_MARK, 8300)
 
 
-class Ways:
+class TunnelRoutes:
     """Manages one tunnel device and its routes. Used by one thread; methods may raise
     Unavailable.
     """
@@ -74,7 +74,9 @@ class Ways:
         self._device = device
         self._underlay = underlay
         self._overhead_bytes = OVERHEAD_BYTES + underlay_overhead_bytes
-        self._sparing, self._leading, self._beyond = range(device.priority, device.priority + 3)
+        self._skip_priority, self._node_priority, self._end_priority = range(
+            device.priority, device.priority + 3
+        )
         self._netlink = IPRoute()
 
     def close(self) -> None:
@@ -86,14 +88,18 @@ class Ways:
 
         A device left by an earlier daemon is reused, unless the node's address has changed.
         """
-        if (index := self._tunnel()) and self._has_own_address(index):
+        if (index := self._link_index()) and self._has_own_address(index):
             return index
         self.remove()
         name = self._device.interface
-        with refusals():
+        with translate_netlink_errors():
             mtu_bytes = (mtu_of(self._netlink, self._address) or MTU_BYTES) - self._overhead_bytes
             # A VXLAN device sends and receives in the namespace where it was created.
-            with place_of(None).open() as here, inside(self._underlay), IPRoute() as netlink:
+            with (
+                namespace_path(None).open() as current_netns,
+                inside(self._underlay),
+                IPRoute() as netlink,
+            ):
                 netlink.link(
                     "add",
                     ifname=name,
@@ -104,18 +110,18 @@ class Ways:
                     vxlan_port=VXLAN_PORT,
                     vxlan_local=self._address,
                     vxlan_learning=False,
-                    **({"net_ns_fd": here.fileno()} if self._underlay else {}),
+                    **({"net_ns_fd": current_netns.fileno()} if self._underlay else {}),
                 )
             set_sysctl(f"ipv6/conf/{name}/disable_ipv6", "1")
             set_sysctl(f"ipv4/conf/{name}/rp_filter", "2")
-            index = self._tunnel()
+            index = self._link_index()
             self._netlink.addr(
-                "add", index=index, address=END, prefixlen=32, scope=rt_scope["link"]
+                "add", index=index, address=TUNNEL_ADDRESS, prefixlen=32, scope=rt_scope["link"]
             )
             self._netlink.link("set", index=index, state="up")
         return index
 
-    def lead_to(
+    def set_nodes(
         self, nodes: Collection[str], data_addresses: Mapping[str, str] | None = None
     ) -> None:
         """Install routes to exactly these nodes, restoring any that were removed externally.
@@ -125,49 +131,49 @@ class Ways:
         lookup.
         """
         index = self.open()
-        ends = {node: (data_addresses or {}).get(node, node) for node in nodes}
-        with refusals():
-            there = self._reached(index)
-            for node in there.keys() - ends.keys():
-                self._forget(index, node, there[node])
-            for node, end in ends.items():
-                if there.get(node) != mac_of(end):
+        remotes = {node: (data_addresses or {}).get(node, node) for node in nodes}
+        with translate_netlink_errors():
+            installed = self._routed_nodes(index)
+            for node in installed.keys() - remotes.keys():
+                self._remove_node(index, node, installed[node])
+            for node, remote in remotes.items():
+                if installed.get(node) != mac_of(remote):
                     # Some of its entries may still exist.
-                    self._forget(index, node, there.get(node, mac_of(end)))
-                    self._lead_to(index, node, end)
+                    self._remove_node(index, node, installed.get(node, mac_of(remote)))
+                    self._add_node(index, node, remote)
             if nodes:
-                self._spare_others()
+                self._add_skip_rules()
             else:
                 self._remove_rules()
 
     def remove(self) -> None:
         """Remove the routing rules and the device."""
-        with refusals():
+        with translate_netlink_errors():
             self._remove_rules()
-            if index := self._tunnel():
+            if index := self._link_index():
                 self._netlink.link("del", index=index)
 
-    def _tunnel(self) -> int:
+    def _link_index(self) -> int:
         """Return the device's interface index, or 0 if it does not exist."""
         return next(iter(self._netlink.link_lookup(ifname=self._device.interface)), 0)
 
     def _has_own_address(self, index: int) -> bool:
         """Return whether the interface was created for this address, judging by its MAC address."""
-        with refusals():
+        with translate_netlink_errors():
             links = self._netlink.get_links(index)
         return any(link.get_attr("IFLA_ADDRESS") == mac_of(self._address) for link in links)
 
-    def _spare_others(self) -> None:
+    def _add_skip_rules(self) -> None:
         """Add the rules that let unmarked packets skip the per-node rules."""
-        there = self._priorities()
-        if self._beyond not in there:
-            self._netlink.rule("add", priority=self._beyond, action="FR_ACT_NOP")
-        if self._sparing not in there:
+        installed = self._priorities()
+        if self._end_priority not in installed:
+            self._netlink.rule("add", priority=self._end_priority, action="FR_ACT_NOP")
+        if self._skip_priority not in installed:
             self._netlink.rule(
                 "add",
-                priority=self._sparing,
+                priority=self._skip_priority,
                 action="FR_ACT_GOTO",
-                goto=self._beyond,
+                goto=self._end_priority,
                 flags=INVERTED,
                 fwmark=self._device.mark,
                 fwmask=self._device.mark,
@@ -180,28 +186,32 @@ class Ways:
     def _priorities(self) -> list[int]:
         """Return the priorities of this tunnel's installed routing rules."""
         rules = self._netlink.get_rules(family=socket.AF_INET)
-        held = [rule.get_attr("FRA_PRIORITY") for rule in rules]
-        return [entry for entry in held if entry in {self._sparing, self._leading, self._beyond}]
+        priorities = [rule.get_attr("FRA_PRIORITY") for rule in rules]
+        return [
+            entry
+            for entry in priorities
+            if entry in {self._skip_priority, self._node_priority, self._end_priority}
+        ]
 
-    def _reached(self, index: int) -> dict[str, str]:
+    def _routed_nodes(self, index: int) -> dict[str, str]:
         """Return the MAC address of each node that has a route."""
         marks = {
             rule.get_attr("FRA_FWMARK")
             for rule in self._netlink.get_rules(family=socket.AF_INET)
-            if rule.get_attr("FRA_PRIORITY") == self._leading
+            if rule.get_attr("FRA_PRIORITY") == self._node_priority
         }
-        known = {
+        neighbours = {
             str(entry.get_attr("NDA_DST")): str(entry.get_attr("NDA_LLADDR"))
             for entry in self._netlink.get_neighbours(family=socket.AF_INET, ifindex=index)
             if entry["state"] & NUD_PERMANENT
         }
-        return {node: mac for node, mac in known.items() if self._mark_of(node) in marks}
+        return {node: mac for node, mac in neighbours.items() if self._mark_of(node) in marks}
 
-    def _lead_to(self, index: int, node: str, end: str) -> None:
-        mac, mark = mac_of(end), self._mark_of(node)
+    def _add_node(self, index: int, node: str, remote: str) -> None:
+        mac, mark = mac_of(remote), self._mark_of(node)
         fixed = NUD_PERMANENT | NUD_NOARP
         self._netlink.fdb(
-            "replace", ifindex=index, lladdr=mac, dst=end, flags=NTF_SELF, state=fixed
+            "replace", ifindex=index, lladdr=mac, dst=remote, flags=NTF_SELF, state=fixed
         )
         self._netlink.neigh("replace", ifindex=index, dst=node, lladdr=mac, state=NUD_PERMANENT)
         self._netlink.route(
@@ -209,15 +219,15 @@ class Ways:
         )
         self._netlink.rule("add", **self._rule(mark))
 
-    def _forget(self, index: int, node: str, mac: str) -> None:
+    def _remove_node(self, index: int, node: str, mac: str) -> None:
         mark = self._mark_of(node)
-        end = socket.inet_ntoa(bytes.fromhex(mac.replace(":", ""))[2:])
+        remote = socket.inet_ntoa(bytes.fromhex(mac.replace(":", ""))[2:])
         with contextlib.suppress(NetlinkError):
             self._netlink.rule("del", **self._rule(mark))
         with contextlib.suppress(NetlinkError):
             self._netlink.neigh("del", ifindex=index, dst=node)
         with contextlib.suppress(NetlinkError):
-            self._netlink.fdb("del", ifindex=index, lladdr=mac, dst=end, flags=NTF_SELF)
+            self._netlink.fdb("del", ifindex=index, lladdr=mac, dst=remote, flags=NTF_SELF)
         self._netlink.flush_routes(table=mark)
 
     def _mark_of(self, node: str) -> int:
@@ -226,15 +236,15 @@ class Ways:
     def _rule(self, mark: int) -> Mapping[str, int]:
         """Return the routing rule for a node. Deleting it requires the same attributes."""
         mask = self._device.mark | NODE_BITS
-        return {"priority": self._leading, "table": mark, "fwmark": mark, "fwmask": mask}
+        return {"priority": self._node_priority, "table": mark, "fwmark": mark, "fwmask": mask}
 
 
-def try_nodes(nodes: Collection[str]) -> dict[str, float | None]:
+def probe_nodes(nodes: Collection[str]) -> dict[str, float | None]:
     """Return each node's round-trip time in seconds for a full-size packet, or None.
 
     Raises Unavailable or OSError.
     """
-    with refusals(), IPRoute() as netlink:
+    with translate_netlink_errors(), IPRoute() as netlink:
         mtu = next((link.get_attr("IFLA_MTU") for link in netlink.get_links(ifname=TUNNEL)), 0)
-    took = echo({node: mark_of(node) for node in nodes}, mtu) if mtu else {}
-    return {node: took.get(node) for node in nodes}
+    round_trips = echo({node: mark_of(node) for node in nodes}, mtu) if mtu else {}
+    return {node: round_trips.get(node) for node in nodes}

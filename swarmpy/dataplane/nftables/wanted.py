@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from swarmpy.core.model.diff import Derived, changed_keys, patched, without
-from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
-from swarmpy.core.network.session_affinity import ByClient, by_client
+from swarmpy.core.model.diff import DerivedMapping, changed_keys, patched, without
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Vip, VirtualPort
+from swarmpy.core.network.session_affinity import AffinityTable, affinity_table
 from swarmpy.pb.dispatcher_pb2 import Guard
 
 
@@ -17,7 +17,7 @@ class Hop:
 
     address: str
     port: int
-    is_own: bool
+    is_local: bool
     """The address is a local task's, so replies pass through this node without SNAT."""
 
 
@@ -26,7 +26,7 @@ class Rules:
     """The desired kernel state. Ports without endpoints are omitted."""
 
     published: Mapping[Listener, tuple[Hop, ...]] = field(default_factory=dict)
-    virtual: Mapping[Virtual, tuple[str, ...]] = field(default_factory=dict)
+    virtual: Mapping[Vip, tuple[str, ...]] = field(default_factory=dict)
     own: frozenset[str] = frozenset()
     """Addresses of this node's tasks."""
     ports: Mapping[VirtualPort, tuple[tuple[str, int], ...]] = field(default_factory=dict)
@@ -39,36 +39,36 @@ class Rules:
     """Listeners whose tasks see this node's address instead of the client's."""
     nodes: frozenset[str] = frozenset()
     """Addresses of the nodes that may tunnel client traffic to this one."""
-    answering: frozenset[str] = frozenset()
+    reachable: frozenset[str] = frozenset()
     """The subset of `nodes` that this node can reach through the tunnel."""
 
 
 @dataclass(frozen=True, slots=True)
-class Moved:
+class ChangedEntries:
     """The entries whose endpoints have changed. Existing flows may still use the old ones."""
 
-    virtual: frozenset[Virtual] = frozenset()
+    virtual: frozenset[Vip] = frozenset()
     ports: frozenset[VirtualPort] = frozenset()
     listeners: frozenset[Listener] = frozenset()
 
-    def and_also(self, other: Moved) -> Moved:
-        return Moved(
+    def union(self, other: ChangedEntries) -> ChangedEntries:
+        return ChangedEntries(
             self.virtual | other.virtual,
             self.ports | other.ports,
             self.listeners | other.listeners,
         )
 
 
-def moved(old: Rules, new: Rules) -> Moved:
+def changed_entries(old: Rules, new: Rules) -> ChangedEntries:
     """Return the entries whose endpoints differ."""
-    return Moved(
+    return ChangedEntries(
         frozenset(changed_keys(old.virtual, new.virtual)),
         frozenset(changed_keys(old.ports, new.ports)),
         frozenset(changed_keys(old.published, new.published)),
     )
 
 
-class RulesOf:
+class RulesBuilder:
     """Builds the rules for successive routing tables whose hosts are IP addresses.
 
     Some ports are left to the mesh router: those without an IPv4 endpoint, those on an IPv6
@@ -76,62 +76,64 @@ class RulesOf:
     """
 
     def __init__(self) -> None:
-        self._hops = Derived[Listener, tuple[Endpoint, ...], tuple[Hop, ...]](_hops)
-        self._own = Derived[Listener, tuple[Hop, ...], set[str]](_own)
+        self._hops = DerivedMapping[Listener, tuple[Endpoint, ...], tuple[Hop, ...]](_hops)
+        self._own = DerivedMapping[Listener, tuple[Hop, ...], set[str]](_own)
 
     def __call__(
         self,
         table: RoutingTable,
         nodes: frozenset[str] = frozenset(),
-        answering: frozenset[str] = frozenset(),
+        reachable: frozenset[str] = frozenset(),
     ) -> Rules:
         """Return the rules for a table. `nodes` and `reachable` are as in `Rules`."""
-        hops = self._hops.of(table.endpoints, table.by_client, table.proxy_protocol)
+        hops = self._hops.update(table.endpoints, table.by_client, table.proxy_protocol)
         external = [listener for listener in hops if listener.address]
-        ports = ((VirtualPort(o.address, replace(o, address="")), ways(hops[o])) for o in external)
+        ports = (
+            (VirtualPort(o.address, replace(o, address="")), hop_targets(hops[o])) for o in external
+        )
         return Rules(
             without(hops, external),
             table.virtual,
-            table.own.union(*self._own.of(hops).values()),
+            table.own.union(*self._own.update(hops).values()),
             patched(table.ports, ports),
             frozenset(listener.address for listener in external),
             table.guards,
             table.snat,
             nodes,
-            answering & nodes,
+            reachable & nodes,
         )
 
 
-def ways(hops: tuple[Hop, ...]) -> tuple[tuple[str, int], ...]:
+def hop_targets(hops: tuple[Hop, ...]) -> tuple[tuple[str, int], ...]:
     """Return the address and port of each hop, preserving weights and session affinity."""
-    leads = ((hop.address, hop.port) for hop in hops)
-    return ByClient(leads) if isinstance(hops, ByClient) else tuple(leads)
+    targets = ((hop.address, hop.port) for hop in hops)
+    return AffinityTable(targets) if isinstance(hops, AffinityTable) else tuple(targets)
 
 
 def _hops(
     listener: Listener,
-    behind: tuple[Endpoint, ...],
+    endpoints: tuple[Endpoint, ...],
     sticky: frozenset[Listener],
     proxied: frozenset[Listener],
 ) -> tuple[Hop, ...] | None:
     hops = [
         (_hop(endpoint), endpoint.task_id)
-        for endpoint in behind
+        for endpoint in endpoints
         if endpoint.address or ":" not in endpoint.host
     ]
     if not hops or listener in proxied or ":" in listener.address:
         return None
     if listener in sticky:
         tasks = dict(hops)  # hash by task id, because each node has different hops for a task
-        return by_client(tasks, tasks.get)
+        return affinity_table(tasks, tasks.get)
     return tuple(sorted(hop for hop, _ in hops))
 
 
 def _hop(endpoint: Endpoint) -> Hop:
     if endpoint.address:
-        return Hop(endpoint.address, endpoint.target, is_own=True)
-    return Hop(endpoint.host, endpoint.port, is_own=False)
+        return Hop(endpoint.address, endpoint.target, is_local=True)
+    return Hop(endpoint.host, endpoint.port, is_local=False)
 
 
 def _own(_listener: Listener, hops: tuple[Hop, ...]) -> set[str] | None:
-    return {hop.address for hop in hops if hop.is_own} or None
+    return {hop.address for hop in hops if hop.is_local} or None

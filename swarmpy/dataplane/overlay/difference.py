@@ -13,7 +13,7 @@ from ipaddress import IPv4Interface, IPv6Interface
 from typing import TypeAlias
 
 from swarmpy.core.model.diff import changed_keys
-from swarmpy.core.network.dual_stack import twin_in
+from swarmpy.core.network.dual_stack import ipv6_counterpart
 from swarmpy.core.network.overlay import OverlayNetwork, mac_of
 
 VXLAN_PORT = 7948
@@ -21,7 +21,7 @@ VXLAN_PORT = 7948
 OVERHEAD_BYTES = 50
 """VXLAN over IPv4: IP 20, UDP 8, VXLAN 8, and the inner Ethernet header 14 (RFC 7348)."""
 
-OWNERS = "swarmpy:"
+OWNER_PREFIX = "swarmpy:"
 """Prefix of the interface alias that records which node owns an interface."""
 INTERNAL_GROUP = 0x5350
 """The interface group of internal networks' bridges, which `isolation` matches on."""
@@ -37,7 +37,7 @@ def vxlan_name(vxlan_id: int) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class DesiredOverlay:
     """The desired state of one overlay, with the host-specific values filled in."""
 
     network_id: str
@@ -64,7 +64,7 @@ class Wanted:
         """Return a task's IPv6 address, or "" if the network has no IPv6."""
         if not self.ipv6_subnet:
             return ""
-        return twin_in(address, str(IPv4Interface(self.gateway).network), self.ipv6_subnet)
+        return ipv6_counterpart(address, str(IPv4Interface(self.gateway).network), self.ipv6_subnet)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,14 +80,14 @@ class Link:
     is_internal: bool = False
     master: str = ""
     addresses: frozenset[str] = frozenset()
-    is_quiet: bool = False
+    is_static_port: bool = False
     """A bridge port with flooding and learning disabled, and neighbour suppression enabled."""
     vxlan: tuple[int, str, int, bool] = (0, "", 0, False)
     """VXLAN id, local address, port, and whether it sends through the encrypted tunnel."""
 
 
 @dataclass(frozen=True, slots=True)
-class Installed:
+class InstalledOverlay:
     """The observed interfaces and entries for one VXLAN id."""
 
     bridge: Link | None = None
@@ -105,23 +105,23 @@ class RemoveLink:
 
 
 @dataclass(frozen=True, slots=True)
-class MakeBridge:
-    wanted: Wanted
+class CreateBridge:
+    desired: DesiredOverlay
 
 
 @dataclass(frozen=True, slots=True)
-class MendBridge:
-    wanted: Wanted
+class RepairBridge:
+    desired: DesiredOverlay
 
 
 @dataclass(frozen=True, slots=True)
-class MakeVxlan:
-    wanted: Wanted
+class CreateVxlan:
+    desired: DesiredOverlay
 
 
 @dataclass(frozen=True, slots=True)
-class MendVxlan:
-    wanted: Wanted
+class RepairVxlan:
+    desired: DesiredOverlay
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,13 +141,13 @@ class RemovePeer:
 
 
 Action: TypeAlias = (
-    RemoveLink | MakeBridge | MendBridge | MakeVxlan | MendVxlan | AddPeer | RemovePeer
+    RemoveLink | CreateBridge | RepairBridge | CreateVxlan | RepairVxlan | AddPeer | RemovePeer
 )
 
 
 def owner_of(node_id: str, network_id: str) -> str:
     """Return the alias of this node's interfaces for a network."""
-    return f"{OWNERS}{node_id}:{network_id}"
+    return f"{OWNER_PREFIX}{node_id}:{network_id}"
 
 
 def network_of(owner: str, node_id: str) -> str:
@@ -156,44 +156,44 @@ def network_of(owner: str, node_id: str) -> str:
     return owner.removeprefix(prefix) if owner.startswith(prefix) else ""
 
 
-def bridges_of(there: Iterable[Installed]) -> list[str]:
+def bridges_of(observed: Iterable[InstalledOverlay]) -> list[str]:
     """Return the overlay bridges of all nodes on this host."""
-    bridges = [overlay.bridge for overlay in there if overlay.bridge is not None]
-    return sorted(bridge.name for bridge in bridges if bridge.owner.startswith(OWNERS))
+    bridges = [overlay.bridge for overlay in observed if overlay.bridge is not None]
+    return sorted(bridge.name for bridge in bridges if bridge.owner.startswith(OWNER_PREFIX))
 
 
-def as_found(
-    vxlan_id: int, network_id: str, there: Installed, keys: Mapping[str, bytes]
+def network_from_installed(
+    vxlan_id: int, network_id: str, observed: InstalledOverlay, keys: Mapping[str, bytes]
 ) -> OverlayNetwork:
     """Reconstruct a network from its installed state."""
-    assert there.bridge is not None
-    is_encrypted = there.vxlan is not None and there.vxlan.vxlan[-1]
+    assert observed.bridge is not None
+    is_encrypted = observed.vxlan is not None and observed.vxlan.vxlan[-1]
     peers = {
-        address: there.tunnels[mac]
-        for address, mac in there.neighbours.items()
-        if mac in there.tunnels and ":" not in address
+        address: observed.tunnels[mac]
+        for address, mac in observed.neighbours.items()
+        if mac in observed.tunnels and ":" not in address
     }
-    addresses = sorted(there.bridge.addresses, key=lambda cidr: ":" in cidr)
+    addresses = sorted(observed.bridge.addresses, key=lambda cidr: ":" in cidr)
     ipv6 = next((address for address in addresses if ":" in address), "")
     return OverlayNetwork(
         network_id=network_id,
         vxlan_id=vxlan_id,
         gateway=next((address for address in addresses if ":" not in address), ""),
         ipv6_subnet=str(IPv6Interface(ipv6).network) if ipv6 else "",
-        is_internal=there.bridge.is_internal,
-        mtu_bytes=there.bridge.mtu_bytes,
+        is_internal=observed.bridge.is_internal,
+        mtu_bytes=observed.bridge.mtu_bytes,
         peers=peers,
         is_encrypted=is_encrypted,
         keys={node: keys[node] for node in peers.values() if is_encrypted and node in keys},
     )
 
 
-def leftovers(
-    there: Mapping[int, Installed], wanted: Iterable[Wanted], node_id: str
+def stale_links(
+    observed: Mapping[int, InstalledOverlay], desired: Iterable[DesiredOverlay], node_id: str
 ) -> Iterator[RemoveLink]:
     """Yield the steps that remove this node's interfaces for networks that it no longer needs."""
-    kept = {overlay.vxlan_id: owner_of(node_id, overlay.network_id) for overlay in wanted}
-    for vxlan_id, installed in there.items():
+    kept = {overlay.vxlan_id: owner_of(node_id, overlay.network_id) for overlay in desired}
+    for vxlan_id, installed in observed.items():
         for link in (installed.vxlan, installed.bridge):
             if (
                 link is not None
@@ -203,7 +203,9 @@ def leftovers(
                 yield RemoveLink(link.name)
 
 
-def foreign(installed: Installed, wanted: Wanted, node_id: str) -> str:
+def conflicting_interface(
+    installed: InstalledOverlay, desired: DesiredOverlay, node_id: str
+) -> str:
     """Return the name of a foreign interface that conflicts with this network, or "" if none.
 
     A bridge that the engine recreated after a reboot is not foreign.
@@ -211,81 +213,89 @@ def foreign(installed: Installed, wanted: Wanted, node_id: str) -> str:
     for link in (installed.bridge, installed.vxlan):
         if link is None or network_of(link.owner, node_id):
             continue
-        is_engines = link.kind == "bridge" and not link.owner and wanted.gateway in link.addresses
-        if not is_engines:
+        is_engine_bridge = (
+            link.kind == "bridge" and not link.owner and desired.gateway in link.addresses
+        )
+        if not is_engine_bridge:
             return link.name
     return ""
 
 
-def difference(installed: Installed, wanted: Wanted, node_id: str) -> Iterator[Action]:
+def diff_overlay(
+    installed: InstalledOverlay, desired: DesiredOverlay, node_id: str
+) -> Iterator[Action]:
     """Yield, in order, the steps that bring one network to its desired state."""
-    yield from _bridge_steps(installed, wanted, node_id)
+    yield from _bridge_steps(installed, desired, node_id)
     is_new = False
-    for step in _vxlan_steps(installed, wanted, node_id):
-        is_new = is_new or isinstance(step, MakeVxlan)
+    for step in _vxlan_steps(installed, desired, node_id):
+        is_new = is_new or isinstance(step, CreateVxlan)
         yield step
-    yield from _peer_steps(Installed() if is_new else installed, wanted)
+    yield from _peer_steps(InstalledOverlay() if is_new else installed, desired)
 
 
-def moves(before: Mapping[str, str], wanted: Wanted) -> Iterator[Action]:
+def diff_peers(before: Mapping[str, str], desired: DesiredOverlay) -> Iterator[Action]:
     """Yield the steps for a network that differs from its desired state only in its peers."""
-    for address in changed_keys(before, wanted.peers):
-        ipv6 = wanted.ipv6_of(address)
-        if address in wanted.peers:
-            yield AddPeer(wanted.vxlan_id, address, wanted.peers[address], ipv6)
+    for address in changed_keys(before, desired.peers):
+        ipv6 = desired.ipv6_of(address)
+        if address in desired.peers:
+            yield AddPeer(desired.vxlan_id, address, desired.peers[address], ipv6)
         else:
             for ip in filter(None, (address, ipv6)):
-                yield RemovePeer(wanted.vxlan_id, ip, mac_of(address))
+                yield RemovePeer(desired.vxlan_id, ip, mac_of(address))
 
 
-def _bridge_steps(installed: Installed, wanted: Wanted, node_id: str) -> Iterator[Action]:
+def _bridge_steps(
+    installed: InstalledOverlay, desired: DesiredOverlay, node_id: str
+) -> Iterator[Action]:
     bridge = installed.bridge
     if bridge is None:
-        yield MakeBridge(wanted)
+        yield CreateBridge(desired)
     elif (
-        bridge.owner != owner_of(node_id, wanted.network_id)
-        or bridge.mtu_bytes != wanted.mtu_bytes
-        or bridge.is_internal != wanted.is_internal
+        bridge.owner != owner_of(node_id, desired.network_id)
+        or bridge.mtu_bytes != desired.mtu_bytes
+        or bridge.is_internal != desired.is_internal
         or not bridge.is_up
-        or not wanted.gateways <= bridge.addresses
+        or not desired.gateways <= bridge.addresses
     ):
-        yield MendBridge(wanted)
+        yield RepairBridge(desired)
 
 
-def _vxlan_steps(installed: Installed, wanted: Wanted, node_id: str) -> Iterator[Action]:
+def _vxlan_steps(
+    installed: InstalledOverlay, desired: DesiredOverlay, node_id: str
+) -> Iterator[Action]:
     vxlan = installed.vxlan
-    sends = (wanted.vxlan_id, wanted.local, VXLAN_PORT, wanted.is_encrypted)
-    if vxlan is not None and vxlan.vxlan != sends:
+    settings = (desired.vxlan_id, desired.local, VXLAN_PORT, desired.is_encrypted)
+    if vxlan is not None and vxlan.vxlan != settings:
         yield RemoveLink(vxlan.name)
         vxlan = None
     if vxlan is None:
-        yield MakeVxlan(wanted)
+        yield CreateVxlan(desired)
     elif (
-        vxlan.owner != owner_of(node_id, wanted.network_id)
-        or vxlan.mtu_bytes != wanted.mtu_bytes
-        or not (vxlan.is_up and vxlan.is_quiet)
-        or vxlan.master != bridge_name(wanted.vxlan_id)
+        vxlan.owner != owner_of(node_id, desired.network_id)
+        or vxlan.mtu_bytes != desired.mtu_bytes
+        or not (vxlan.is_up and vxlan.is_static_port)
+        or vxlan.master != bridge_name(desired.vxlan_id)
         or installed.bridge is None
     ):
-        yield MendVxlan(wanted)
+        yield RepairVxlan(desired)
 
 
-def _peer_steps(installed: Installed, wanted: Wanted) -> Iterator[Action]:
-    macs = {mac_of(address): address for address in wanted.peers}
-    ipv6_of = {address: wanted.ipv6_of(address) for address in wanted.peers}
+def _peer_steps(installed: InstalledOverlay, desired: DesiredOverlay) -> Iterator[Action]:
+    macs = {mac_of(address): address for address in desired.peers}
+    ipv6_of = {address: desired.ipv6_of(address) for address in desired.peers}
     known = {*ipv6_of, *ipv6_of.values()}
     for address, mac in installed.neighbours.items():
         if address not in known:
-            yield RemovePeer(wanted.vxlan_id, address, mac)
+            yield RemovePeer(desired.vxlan_id, address, mac)
     for mac in sorted((installed.forwarding | installed.tunnels.keys()) - macs.keys()):
         if mac not in installed.neighbours.values():
-            yield RemovePeer(wanted.vxlan_id, mac=mac)
+            yield RemovePeer(desired.vxlan_id, mac=mac)
     for mac, address in macs.items():
-        node, ipv6 = wanted.peers[address], ipv6_of[address]
+        node, ipv6 = desired.peers[address], ipv6_of[address]
         if (
             installed.neighbours.get(address) != mac
             or (ipv6 and installed.neighbours.get(ipv6) != mac)
             or mac not in installed.forwarding
             or installed.tunnels.get(mac) != node
         ):
-            yield AddPeer(wanted.vxlan_id, address, node, ipv6)
+            yield AddPeer(desired.vxlan_id, address, node, ipv6)

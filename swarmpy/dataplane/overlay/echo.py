@@ -10,7 +10,7 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
-ANSWER_S: Final = 1.0
+TIMEOUT_S: Final = 1.0
 HEAD: Final = struct.Struct(">BBHHH")
 ECHO_REQUEST, ECHO_REPLY = 8, 0
 ECHO_REQUEST_6, ECHO_REPLY_6 = 128, 129
@@ -29,37 +29,37 @@ def echo(addresses: Mapping[str, int], mtu_bytes: int) -> dict[str, float]:
     is_ipv6 = any(":" in address for address in addresses)
     family = socket.AF_INET6 if is_ipv6 else socket.AF_INET
     protocol = socket.IPPROTO_ICMPV6 if is_ipv6 else socket.IPPROTO_ICMP
-    number = int.from_bytes(os.urandom(2))
-    request = _request(is_ipv6, number, mtu_bytes)
-    took: dict[str, float] = {}
-    with socket.socket(family, socket.SOCK_RAW, protocol) as asking:
-        began = time.monotonic()
+    identifier = int.from_bytes(os.urandom(2))
+    request = _request(is_ipv6, identifier, mtu_bytes)
+    round_trips: dict[str, float] = {}
+    with socket.socket(family, socket.SOCK_RAW, protocol) as sock:
+        started_s = time.monotonic()
         for address, mark in addresses.items():
             if mark:
-                asking.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
-            asking.sendto(request, (address, 0))
-        while len(took) < len(addresses):
-            left_s = began + ANSWER_S - time.monotonic()
-            if left_s <= 0 or not select.select([asking], [], [], left_s)[0]:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
+            sock.sendto(request, (address, 0))
+        while len(round_trips) < len(addresses):
+            left_s = started_s + TIMEOUT_S - time.monotonic()
+            if left_s <= 0 or not select.select([sock], [], [], left_s)[0]:
                 break
-            answer, source = asking.recvfrom(1 << 16)
+            reply, source = sock.recvfrom(1 << 16)
             if not is_ipv6:
-                answer = answer[HEAD_BYTES:]
-            if _is_reply(answer, is_ipv6, number) and source[0] in addresses:
-                took.setdefault(source[0], time.monotonic() - began)
-    return took
+                reply = reply[HEAD_BYTES:]
+            if _is_reply(reply, is_ipv6, identifier) and source[0] in addresses:
+                round_trips.setdefault(source[0], time.monotonic() - started_s)
+    return round_trips
 
 
-def _request(is_ipv6: bool, number: int, mtu_bytes: int) -> bytes:
-    filled = bytes(mtu_bytes - HEAD.size - (HEAD_BYTES_6 if is_ipv6 else HEAD_BYTES))
+def _request(is_ipv6: bool, identifier: int, mtu_bytes: int) -> bytes:
+    padding = bytes(mtu_bytes - HEAD.size - (HEAD_BYTES_6 if is_ipv6 else HEAD_BYTES))
     kind = ECHO_REQUEST_6 if is_ipv6 else ECHO_REQUEST
-    total = (kind << 8) + number  # all other fields are 0
+    total = (kind << 8) + identifier  # all other fields are 0
     checksum = ~((total & 0xFFFF) + (total >> 16)) & 0xFFFF
-    return HEAD.pack(kind, 0, checksum, number, 0) + filled
+    return HEAD.pack(kind, 0, checksum, identifier, 0) + padding
 
 
-def _is_reply(answer: bytes, is_ipv6: bool, number: int) -> bool:
-    if len(answer) < HEAD.size:
+def _is_reply(reply: bytes, is_ipv6: bool, identifier: int) -> bool:
+    if len(reply) < HEAD.size:
         return False
-    kind, _, _, told, _ = HEAD.unpack_from(answer)
-    return (kind, told) == (ECHO_REPLY_6 if is_ipv6 else ECHO_REPLY, number)
+    kind, _, _, reply_id, _ = HEAD.unpack_from(reply)
+    return (kind, reply_id) == (ECHO_REPLY_6 if is_ipv6 else ECHO_REPLY, identifier)

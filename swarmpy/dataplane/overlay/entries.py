@@ -41,18 +41,18 @@ class Entries(NamedTuple):
 
 def read(netlink: Netlink, into: Mapping[int, Entries]) -> None:
     """Fill in the entries of the interfaces in `into`, keyed by index. Raises OSError."""
-    for asked in (socket.AF_UNSPEC, socket.AF_BRIDGE):
-        for body in netlink.listed(Message(RTM_GETNEIGH, 0, _HEADER.pack(asked, 0, 0, 0))):
+    for family in (socket.AF_UNSPEC, socket.AF_BRIDGE):
+        for body in netlink.dump(Message(RTM_GETNEIGH, 0, _HEADER.pack(family, 0, 0, 0))):
             _, index, state, _ = _HEADER.unpack_from(body)
             if index not in into:
                 continue
-            said = attributes(body[_HEADER.size :])
-            mac, to = said.get(_MAC, b"").hex(":"), said.get(_DESTINATION)
-            if to and asked == socket.AF_BRIDGE:
-                into[index].tunnels[mac] = _text(to)
-            elif to and state & NUD_PERMANENT:
-                into[index].neighbours[_text(to)] = mac
-            elif _MASTER in said and state == NUD_NOARP:
+            attrs = attributes(body[_HEADER.size :])
+            mac, destination = attrs.get(_MAC, b"").hex(":"), attrs.get(_DESTINATION)
+            if destination and family == socket.AF_BRIDGE:
+                into[index].tunnels[mac] = _text(destination)
+            elif destination and state & NUD_PERMANENT:
+                into[index].neighbours[_text(destination)] = mac
+            elif _MASTER in attrs and state == NUD_NOARP:
                 into[index].forwarding.add(mac)
 
 
@@ -64,8 +64,8 @@ def additions(peer: AddPeer, bridge: int, vxlan: int) -> Iterator[Message]:
     """
     mac = _mac(mac_of(peer.address))
     for body in (
-        _forwarding(vxlan, NUD_PERMANENT | NUD_NOARP, NTF_SELF) + _to(peer.node),
-        _forwarding(vxlan, NUD_NOARP, NTF_MASTER),
+        _fdb_entry(vxlan, NUD_PERMANENT | NUD_NOARP, NTF_SELF) + _destination(peer.node),
+        _fdb_entry(vxlan, NUD_NOARP, NTF_MASTER),
         *(_neighbour(bridge, ip) for ip in (peer.address, peer.ipv6) if ip),
     ):
         yield Message(RTM_NEWNEIGH, F_CREATE | F_REPLACE, body + mac)
@@ -75,19 +75,19 @@ def removals(peer: RemovePeer, bridge: int, vxlan: int) -> Iterator[Message]:
     """Yield the messages that remove a peer's entries."""
     if peer.address:
         yield Message(RTM_DELNEIGH, 0, _neighbour(bridge, peer.address))
-    for whose in (NTF_SELF, NTF_MASTER):
-        yield Message(RTM_DELNEIGH, 0, _forwarding(vxlan, NUD_NOARP, whose) + _mac(peer.mac))
+    for flags in (NTF_SELF, NTF_MASTER):
+        yield Message(RTM_DELNEIGH, 0, _fdb_entry(vxlan, NUD_NOARP, flags) + _mac(peer.mac))
 
 
-def _forwarding(index: int, state: int, whose: int) -> bytes:
-    return _HEADER.pack(socket.AF_BRIDGE, index, state, whose)
+def _fdb_entry(index: int, state: int, flags: int) -> bytes:
+    return _HEADER.pack(socket.AF_BRIDGE, index, state, flags)
 
 
 def _neighbour(index: int, address: str) -> bytes:
-    return _HEADER.pack(family_of(address), index, NUD_PERMANENT, 0) + _to(address)
+    return _HEADER.pack(family_of(address), index, NUD_PERMANENT, 0) + _destination(address)
 
 
-def _to(address: str) -> bytes:
+def _destination(address: str) -> bytes:
     return attribute(_DESTINATION, socket.inet_pton(family_of(address), address))
 
 

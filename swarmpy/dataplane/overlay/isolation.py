@@ -18,7 +18,7 @@ from typing import Final
 
 import structlog
 
-from swarmpy.dataplane.nftables.kept_table import KeptTable
+from swarmpy.dataplane.nftables.kept_table import ManagedTable
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.skeleton import PUBLISHED_MARK
@@ -41,7 +41,7 @@ def table_of(family: str) -> str:
     return f"{family} swarmpy-networks"
 
 
-def isolation(family: str, bridges: Collection[str]) -> str:
+def isolation_commands(family: str, bridges: Collection[str]) -> str:
     """Return the commands that isolate these bridges, or delete the table if none. Pure."""
     table = table_of(family)
     lines = [f"add table {table}", f"delete table {table}"]
@@ -55,10 +55,10 @@ def isolation(family: str, bridges: Collection[str]) -> str:
 
 
 def _rules(family: str, bridges: Collection[str]) -> Iterator[str]:
-    ours, within = _set(bridges), _set(f"{bridge} . {bridge}" for bridge in bridges)
-    yield f"iifname . oifname {within} accept"
+    all_bridges, same_bridge = _set(bridges), _set(f"{bridge} . {bridge}" for bridge in bridges)
+    yield f"iifname . oifname {same_bridge} accept"
     yield from EXCEPTIONS[family]
-    yield f"iifname {ours} oifname {ours} drop"
+    yield f"iifname {all_bridges} oifname {all_bridges} drop"
     yield f"iifgroup {INTERNAL_GROUP} drop"
     yield f"oifgroup {INTERNAL_GROUP} drop"
 
@@ -72,33 +72,34 @@ class Isolation:
 
     def __init__(self, netns: str | None = None) -> None:
         self._netns = netns
-        self._tables: Mapping[str, KeptTable] = {}
-        self._fault = ""
+        self._tables: Mapping[str, ManagedTable] = {}
+        self._last_error = ""
 
-    def keep(self, bridges: Collection[str], *, look: bool) -> None:
+    def apply(self, bridges: Collection[str], *, repair: bool) -> None:
         """Isolate exactly these bridges. With `repair`, also undo external changes.
 
         A failure is logged once, and only the engine's rules apply then.
         """
-        fault = ""
+        reason = ""
         try:
             self._tables = self._tables or self._open()
             for family, table in self._tables.items():
-                table.write(isolation(family, bridges))
-                if look:
-                    table.mend()
+                table.write(isolation_commands(family, bridges))
+                if repair:
+                    table.repair()
         except (Unavailable, OSError) as error:
-            fault = str(error)
-        if bridges and fault != self._fault:
-            self._fault = fault
-            if fault:
-                log.warning("networks_not_isolated", why=fault, instead="the engine's own rules")
+            reason = str(error)
+        if bridges and reason != self._last_error:
+            self._last_error = reason
+            if reason:
+                log.warning("networks_not_isolated", why=reason, instead="the engine's own rules")
 
-    def _open(self) -> Mapping[str, KeptTable]:
+    def _open(self) -> Mapping[str, ManagedTable]:
         with inside(self._netns):
             nft = Libnftables()
         return {
-            family: KeptTable(table_of(family), self._netfilter, nft.run) for family in EXCEPTIONS
+            family: ManagedTable(table_of(family), self._netfilter, nft.run)
+            for family in EXCEPTIONS
         }
 
     def _netfilter(self) -> contextlib.closing[Netlink]:
@@ -106,15 +107,17 @@ class Isolation:
             return contextlib.closing(Netlink(NETFILTER))
 
 
-def isolation_fault(netns: str | None = None) -> str:
+def isolation_error(netns: str | None = None) -> str:
     """Return why the kernel rejects the isolation rules, or "" if it accepts them. Blocks."""
     try:
         with inside(netns):
             nft = Libnftables()
         for family in EXCEPTIONS:
             table = table_of(family)
-            trial = f"{isolation(family, ['trial'])}delete table {table}\n"
-            nft.run(trial.replace(table, f"{table}-trial"))  # one transaction, so it never exists
+            commands = f"{isolation_commands(family, ['trial'])}delete table {table}\n"
+            nft.run(
+                commands.replace(table, f"{table}-trial")
+            )  # one transaction, so it never exists
     except (Unavailable, OSError) as error:
         return str(error)
     return ""

@@ -21,37 +21,37 @@ from swarmpy.dataplane.overlay.difference import (
     VXLAN_PORT,
     Action,
     AddPeer,
-    Installed,
+    CreateBridge,
+    CreateVxlan,
+    DesiredOverlay,
+    InstalledOverlay,
     Link,
-    MakeBridge,
-    MakeVxlan,
-    MendBridge,
-    MendVxlan,
     RemoveLink,
     RemovePeer,
-    Wanted,
+    RepairBridge,
+    RepairVxlan,
     bridge_name,
     owner_of,
     vxlan_name,
 )
 from swarmpy.dataplane.overlay.entries import Entries
-from swarmpy.dataplane.overlay.namespace import inside, place_of
+from swarmpy.dataplane.overlay.namespace import inside, namespace_path
 
 FAMILIES = (socket.AF_INET, socket.AF_INET6)
-NO_DUPLICATES = 0x02
+NO_DAD = 0x02
 """IFA_F_NODAD: every node has the gateway address, so duplicate address detection is disabled."""
 TTL = 64
-QUIET = {
+STATIC_PORT_FLAGS = {
     "neigh_suppress": 1,
     "learning": 0,
     "unicast_flood": 0,
     "mcast_flood": 0,
     "bcast_flood": 0,
 }
-GONE = frozenset({errno.ENOENT, errno.ENODEV, errno.EADDRNOTAVAIL})
+MISSING_ERRNOS = frozenset({errno.ENOENT, errno.ENODEV, errno.EADDRNOTAVAIL})
 
 
-class Kernel:
+class OverlayKernel:
     """All calls block, and raise NetlinkError or OSError if the kernel rejects a request."""
 
     def __init__(self, node_id: str, tunnel: str, netns: str | None = None) -> None:
@@ -64,7 +64,7 @@ class Kernel:
         self._tunnel = tunnel
         with inside(netns):
             self._route = IPRoute()
-            self._quick = Netlink(ROUTE)
+            self._raw = Netlink(ROUTE)
         self._pairs: dict[int, tuple[int, int]] = {}
 
     def __enter__(self) -> Self:
@@ -72,7 +72,7 @@ class Kernel:
 
     def __exit__(self, *_: object) -> None:
         self._route.close()
-        self._quick.close()
+        self._raw.close()
 
     # Reading
 
@@ -80,16 +80,16 @@ class Kernel:
         """Return the MTU of the interface that has an address, or None if there is none."""
         return mtu_of(self._route, address)
 
-    def hidden_by(self, gateway: str) -> str:
+    def overlapping_address(self, gateway: str) -> str:
         """Return the first host address that lies in this gateway's subnet, or "" if none."""
         subnet = IPv4Interface(gateway).network
-        held = (
+        addresses = (
             entry.get_attr("IFA_LOCAL") for entry in self._route.get_addr(family=socket.AF_INET)
         )
-        own = (entry for entry in held if entry != gateway.partition("/")[0])
+        own = (entry for entry in addresses if entry != gateway.partition("/")[0])
         return next((port for port in own if IPv4Address(port) in subnet), "")
 
-    def installed(self) -> dict[int, Installed]:
+    def installed(self) -> dict[int, InstalledOverlay]:
         """Return the state of the interfaces with overlay names, by VXLAN id."""
         messages = list(self._route.get_links())
         names = {message["index"]: str(message.get_attr("IFLA_IFNAME")) for message in messages}
@@ -98,12 +98,16 @@ class Kernel:
             name = names[message["index"]]
             number = name[3:]
             if name[:3] in {"swb", "swx"} and number.isdigit():
-                of_id = links.setdefault(int(number), {})
-                of_id[name[:3]] = message["index"], self._link(message, names)
-        found = {index: Entries({}, set(), {}) for of in links.values() for index, _ in of.values()}
+                pair = links.setdefault(int(number), {})
+                pair[name[:3]] = message["index"], self._link(message, names)
+        found = {
+            index: Entries({}, set(), {})
+            for by_kind in links.values()
+            for index, _ in by_kind.values()
+        }
         if found:
-            entries.read(self._quick, found)
-        return {vxlan_id: _installed(of_id, found) for vxlan_id, of_id in links.items()}
+            entries.read(self._raw, found)
+        return {vxlan_id: _installed(pair, found) for vxlan_id, pair in links.items()}
 
     def _link(self, message: Any, names: dict[int, str]) -> Link:
         info = message.get_attr("IFLA_LINKINFO")
@@ -128,8 +132,10 @@ class Kernel:
             is_internal=message.get_attr("IFLA_GROUP") == INTERNAL_GROUP,
             master=names.get(message.get_attr("IFLA_MASTER"), ""),
             addresses=frozenset(self._addresses(message["index"])),
-            is_quiet=port is not None
-            and all(port.get_attr(f"IFLA_BRPORT_{k.upper()}") == v for k, v in QUIET.items()),
+            is_static_port=port is not None
+            and all(
+                port.get_attr(f"IFLA_BRPORT_{k.upper()}") == v for k, v in STATIC_PORT_FLAGS.items()
+            ),
             vxlan=vxlan,
         )
 
@@ -141,7 +147,7 @@ class Kernel:
 
     # Changing
 
-    def do(self, action: Action) -> None:
+    def apply(self, action: Action) -> None:
         """Apply one step. Steps are idempotent."""
         if not isinstance(action, AddPeer | RemovePeer):
             self._pairs.clear()
@@ -149,23 +155,23 @@ class Kernel:
             case RemoveLink(name):
                 index = self._index(name)
                 if index:
-                    with _unless_gone():
+                    with _ignore_missing():
                         self._route.link("del", index=index)
-            case MakeBridge(wanted):
-                name, mac = bridge_name(wanted.vxlan_id), self._mac(wanted)
+            case CreateBridge(desired):
+                name, mac = bridge_name(desired.vxlan_id), self._mac(desired)
                 self._route.link("add", ifname=name, kind="bridge", address=mac)
-                self._mend_bridge(wanted)
-            case MendBridge(wanted):
-                self._mend_bridge(wanted)
-            case MakeVxlan(wanted):
-                self._make_vxlan(wanted)
-                self._mend_vxlan(wanted)
-            case MendVxlan(wanted):
-                self._mend_vxlan(wanted)
+                self._configure_bridge(desired)
+            case RepairBridge(desired):
+                self._configure_bridge(desired)
+            case CreateVxlan(desired):
+                self._create_vxlan(desired)
+                self._configure_vxlan(desired)
+            case RepairVxlan(desired):
+                self._configure_vxlan(desired)
             case AddPeer(vxlan_id):
-                self._quick.do(entries.additions(action, *self._pair(vxlan_id)))
+                self._raw.execute(entries.additions(action, *self._pair(vxlan_id)))
             case RemovePeer(vxlan_id):
-                self._quick.do(entries.removals(action, *self._pair(vxlan_id)), may_be_gone=True)
+                self._raw.execute(entries.removals(action, *self._pair(vxlan_id)), missing_ok=True)
 
     def _pair(self, vxlan_id: int) -> tuple[int, int]:
         """Return the interface indexes of an overlay's bridge and VXLAN device."""
@@ -174,64 +180,66 @@ class Kernel:
             self._pairs[vxlan_id] = self._index(bridge), self._index(vxlan)
         return self._pairs[vxlan_id]
 
-    def _mac(self, wanted: Wanted) -> str:
+    def _mac(self, desired: DesiredOverlay) -> str:
         """Return a MAC address that is unique to this node and that no container uses."""
-        name = f"{self._node_id}/{wanted.network_id}"
+        name = f"{self._node_id}/{desired.network_id}"
         return ":".join(f"{byte:02x}" for byte in (0x06, *sha256(name.encode()).digest()[:5]))
 
-    def _mend_bridge(self, wanted: Wanted) -> None:
-        index = self._index(bridge_name(wanted.vxlan_id))
+    def _configure_bridge(self, desired: DesiredOverlay) -> None:
+        index = self._index(bridge_name(desired.vxlan_id))
         self._route.link(
             "set",
             index=index,
-            ifalias=owner_of(self._node_id, wanted.network_id),
-            group=INTERNAL_GROUP if wanted.is_internal else 0,
-            mtu=wanted.mtu_bytes,
+            ifalias=owner_of(self._node_id, desired.network_id),
+            group=INTERNAL_GROUP if desired.is_internal else 0,
+            mtu=desired.mtu_bytes,
             state="up",
         )
-        if wanted.ipv6_subnet:
+        if desired.ipv6_subnet:
             with inside(self._netns):
-                set_sysctl(f"ipv6/conf/{bridge_name(wanted.vxlan_id)}/disable_ipv6", "0")
-        for gateway in sorted(wanted.gateways):
+                set_sysctl(f"ipv6/conf/{bridge_name(desired.vxlan_id)}/disable_ipv6", "0")
+        for gateway in sorted(desired.gateways):
             address, _, bits = gateway.partition("/")
             family, flags = (
-                (socket.AF_INET6, {"flags": NO_DUPLICATES})
-                if ":" in address
-                else (socket.AF_INET, {})
+                (socket.AF_INET6, {"flags": NO_DAD}) if ":" in address else (socket.AF_INET, {})
             )
             self._route.addr(
                 "replace", index=index, address=address, prefixlen=int(bits), family=family, **flags
             )
 
-    def _make_vxlan(self, wanted: Wanted) -> None:
-        local = "vxlan_local6" if ":" in wanted.local else "vxlan_local"
+    def _create_vxlan(self, desired: DesiredOverlay) -> None:
+        local = "vxlan_local6" if ":" in desired.local else "vxlan_local"
         request = {
-            "ifname": vxlan_name(wanted.vxlan_id),
+            "ifname": vxlan_name(desired.vxlan_id),
             "kind": "vxlan",
-            "vxlan_id": wanted.vxlan_id,
+            "vxlan_id": desired.vxlan_id,
             "vxlan_port": VXLAN_PORT,
             "vxlan_learning": False,
             "vxlan_ttl": TTL,
-            local: wanted.local,
+            local: desired.local,
         }
-        if not wanted.is_encrypted:
+        if not desired.is_encrypted:
             self._route.link("add", **request)
             return
         # The device lives here, but sends and receives in the namespace where it is created.
-        with place_of(self._netns).open() as here, inside(self._tunnel), IPRoute() as route:
-            route.link("add", net_ns_fd=here.fileno(), **request)
+        with (
+            namespace_path(self._netns).open() as target_netns,
+            inside(self._tunnel),
+            IPRoute() as route,
+        ):
+            route.link("add", net_ns_fd=target_netns.fileno(), **request)
 
-    def _mend_vxlan(self, wanted: Wanted) -> None:
-        index = self._index(vxlan_name(wanted.vxlan_id))
+    def _configure_vxlan(self, desired: DesiredOverlay) -> None:
+        index = self._index(vxlan_name(desired.vxlan_id))
         self._route.link(
             "set",
             index=index,
-            ifalias=owner_of(self._node_id, wanted.network_id),
-            mtu=wanted.mtu_bytes,
-            master=self._index(bridge_name(wanted.vxlan_id)),
+            ifalias=owner_of(self._node_id, desired.network_id),
+            mtu=desired.mtu_bytes,
+            master=self._index(bridge_name(desired.vxlan_id)),
         )
         # Disable flooding before the link is up, so that no frame is ever flooded.
-        self._route.brport("set", index=index, **QUIET)
+        self._route.brport("set", index=index, **STATIC_PORT_FLAGS)
         self._route.link("set", index=index, state="up")
 
     def _index(self, name: str) -> int:
@@ -239,21 +247,23 @@ class Kernel:
         return next(iter(self._route.link_lookup(ifname=name)), 0)
 
 
-def _installed(links: dict[str, tuple[int, Link]], found: dict[int, Entries]) -> Installed:
-    (of_bridge, bridge), (of_vxlan, vxlan) = (links.get(kind, (0, None)) for kind in ("swb", "swx"))
-    return Installed(
+def _installed(links: dict[str, tuple[int, Link]], found: dict[int, Entries]) -> InstalledOverlay:
+    (bridge_index, bridge), (vxlan_index, vxlan) = (
+        links.get(kind, (0, None)) for kind in ("swb", "swx")
+    )
+    return InstalledOverlay(
         bridge=bridge,
         vxlan=vxlan,
-        neighbours=found[of_bridge].neighbours if bridge else {},
-        forwarding=frozenset(found[of_vxlan].forwarding if vxlan else ()),
-        tunnels=found[of_vxlan].tunnels if vxlan else {},
+        neighbours=found[bridge_index].neighbours if bridge else {},
+        forwarding=frozenset(found[vxlan_index].forwarding if vxlan else ()),
+        tunnels=found[vxlan_index].tunnels if vxlan else {},
     )
 
 
 @contextlib.contextmanager
-def _unless_gone() -> Iterator[None]:
+def _ignore_missing() -> Iterator[None]:
     try:
         yield
     except NetlinkError as error:
-        if error.code not in GONE:
+        if error.code not in MISSING_ERRNOS:
             raise

@@ -25,7 +25,7 @@ from swarmpy.pb.objects_pb2 import NodeSubnet
 
 log = structlog.get_logger()
 
-WIDE_BITS: Final = 12
+PREFIX_MIN_BITS: Final = 12
 """Routes with a shorter prefix are ignored, like a default route: they locate no specific host.
 
 A higher value reserves less of a large LAN. A lower one leaves no free subnets on a host whose VPN
@@ -46,13 +46,13 @@ def read_subnets(netns: str | None = None) -> list[NodeSubnet]:
         with inside(netns), IPRoute() as netlink:
             names = {link["index"]: link.get_attr("IFLA_IFNAME") for link in netlink.get_links()}
             addresses = [
-                (names.get(entry["index"], ""), f"{_own(entry)}/{entry['prefixlen']}")
+                (names.get(entry["index"], ""), f"{_local_address(entry)}/{entry['prefixlen']}")
                 for entry in netlink.get_addr()
             ]
             routes = [
-                (names.get(route.get_attr("RTA_OIF"), ""), f"{to}/{route['dst_len']}")
+                (names.get(route.get_attr("RTA_OIF"), ""), f"{destination}/{route['dst_len']}")
                 for route in netlink.get_routes(table=TABLE_MAIN)
-                if route["type"] == UNICAST and (to := route.get_attr("RTA_DST"))
+                if route["type"] == UNICAST and (destination := route.get_attr("RTA_DST"))
             ]
     except (NetlinkError, OSError) as error:
         log.warning("subnets_not_read", error=str(error))
@@ -66,14 +66,16 @@ def read_interface_networks() -> list[IPv4Network | IPv6Network]:
         return []
     try:
         with IPRoute() as netlink:
-            cidrs = [f"{_own(entry)}/{entry['prefixlen']}" for entry in netlink.get_addr()]
+            cidrs = [
+                f"{_local_address(entry)}/{entry['prefixlen']}" for entry in netlink.get_addr()
+            ]
     except (NetlinkError, OSError) as error:
         log.warning("subnets_not_read", error=str(error))
         return []
     return [ip_network(cidr, strict=False) for cidr in cidrs]
 
 
-def _own(message: Any) -> str:
+def _local_address(message: Any) -> str:
     """Return an interface's local address. For IPv4, IFA_ADDRESS is the peer's, if it has one."""
     return str(message.get_attr("IFA_LOCAL") or message.get_attr("IFA_ADDRESS"))
 
@@ -85,19 +87,19 @@ def subnets_of(
 
     Both are (interface, CIDR). The interfaces of the swarm's own networks are omitted.
     """
-    ours = {name for name, address in addresses if _is_ours(name, address)}
-    ways = [(ip_network(address.partition("/")[0]), name) for name, address in addresses]
-    ways += [(ip_network(to), name) for name, to in routes]
+    swarm_bridges = {name for name, address in addresses if _is_swarm_bridge(name, address)}
+    candidates = [(ip_network(address.partition("/")[0]), name) for name, address in addresses]
+    candidates += [(ip_network(destination), name) for name, destination in routes]
     found: list[tuple[int, NodeSubnet]] = []
-    for subnet, name in sorted(ways, key=lambda pair: (get_mixed_type_key(pair[0]), pair[1])):
-        is_known = bool(found) and overlap(found[-1][1].subnet, str(subnet))
-        if name not in ours and _counts(subnet) and not is_known:
+    for subnet, name in sorted(candidates, key=lambda pair: (get_mixed_type_key(pair[0]), pair[1])):
+        is_nested = bool(found) and overlap(found[-1][1].subnet, str(subnet))
+        if name not in swarm_bridges and _is_relevant(subnet) and not is_nested:
             found.append((subnet.prefixlen, NodeSubnet(subnet=str(subnet), interface=name)))
     found.sort(key=itemgetter(0))
     return [entry for _, entry in found[:SUBNETS_MAX]]
 
 
-def _is_ours(interface: str, address: str) -> bool:
+def _is_swarm_bridge(interface: str, address: str) -> bool:
     """Return whether a bridge belongs to a swarm network.
 
     An engine bridge is recognized by SwarmPy's gateway address, which differs from the engine's
@@ -107,10 +109,10 @@ def _is_ours(interface: str, address: str) -> bool:
         return True
     if not ENGINE_BRIDGE.fullmatch(interface) or ":" in address:
         return False
-    held = IPv4Interface(address)
-    return str(held.ip) == gateway_of(str(held.network))
+    parsed = IPv4Interface(address)
+    return str(parsed.ip) == gateway_of(str(parsed.network))
 
 
-def _counts(subnet: IPv4Network | IPv6Network) -> bool:
-    is_everywhere = subnet.is_loopback or subnet.is_link_local or subnet.is_multicast
-    return subnet.prefixlen >= WIDE_BITS and not is_everywhere
+def _is_relevant(subnet: IPv4Network | IPv6Network) -> bool:
+    is_special = subnet.is_loopback or subnet.is_link_local or subnet.is_multicast
+    return subnet.prefixlen >= PREFIX_MIN_BITS and not is_special

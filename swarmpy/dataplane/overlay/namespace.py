@@ -15,7 +15,7 @@ from swarmpy.linux import libc
 CLONE_NEWNET: Final = 0x4000_0000
 MS_BIND: Final = 4096
 MNT_DETACH: Final = 2
-HERE: Final = Path("/proc/thread-self/ns/net")
+CURRENT: Final = Path("/proc/thread-self/ns/net")
 DIRECTORY: Final = Path("/run/netns")
 """Where `ip netns` stores named namespaces."""
 
@@ -32,14 +32,14 @@ def inside(name: str | Path | None) -> Iterator[None]:
     if name is None:
         yield
         return
-    with (DIRECTORY / name).open() as there, _back_again():
-        libc("setns", there.fileno(), CLONE_NEWNET)
+    with (DIRECTORY / name).open() as target, _restore_namespace():
+        libc("setns", target.fileno(), CLONE_NEWNET)
         yield
 
 
-def place_of(name: str | None) -> Path:
+def namespace_path(name: str | None) -> Path:
     """Return the file of a named namespace, or of this thread's namespace for None."""
-    return HERE if name is None else DIRECTORY / name
+    return CURRENT if name is None else DIRECTORY / name
 
 
 def exists(name: str) -> bool:
@@ -58,36 +58,36 @@ def create(name: str) -> None:
         OSError: permission is denied.
     """
     DIRECTORY.mkdir(exist_ok=True)
-    place = DIRECTORY / name
-    place.touch(mode=0o444)
-    with _back_again():
+    path = DIRECTORY / name
+    path.touch(mode=0o444)
+    with _restore_namespace():
         libc("unshare", CLONE_NEWNET)
-        libc("mount", bytes(HERE), bytes(place), b"none", MS_BIND, None)
+        libc("mount", bytes(CURRENT), bytes(path), b"none", MS_BIND, None)
 
 
-def unnamed() -> int:
+def create_anonymous() -> int:
     """Return the descriptor of a new namespace, which lives until it and its sockets are closed.
 
     Raises:
         OSError: permission is denied.
     """
-    with _back_again():
+    with _restore_namespace():
         libc("unshare", CLONE_NEWNET)
-        return os.open(HERE, os.O_RDONLY)
+        return os.open(CURRENT, os.O_RDONLY)
 
 
 def remove(name: str) -> None:
     """Delete a namespace and everything in it. Does nothing if it does not exist."""
-    place = DIRECTORY / name
+    path = DIRECTORY / name
     with contextlib.suppress(OSError):
-        libc("umount2", bytes(place), MNT_DETACH)
-    place.unlink(missing_ok=True)
+        libc("umount2", bytes(path), MNT_DETACH)
+    path.unlink(missing_ok=True)
 
 
 @contextlib.contextmanager
-def _back_again() -> Iterator[None]:
-    with HERE.open() as here:
+def _restore_namespace() -> Iterator[None]:
+    with CURRENT.open() as original:
         try:
             yield
         finally:
-            libc("setns", here.fileno(), CLONE_NEWNET)
+            libc("setns", original.fileno(), CLONE_NEWNET)

@@ -11,13 +11,13 @@ from pyroute2 import IPRoute, NetlinkError
 from swarmpy.dataplane.overlay.namespace import inside
 
 
-def vxlan_fault(netns: str | None = None) -> str:
+def vxlan_error(netns: str | None = None) -> str:
     """Return why the kernel cannot create a VXLAN device, or "" if it can. Blocks."""
     # The device binds its UDP port only when it is up, so it conflicts with nothing.
-    return link_fault("vxlan", netns, vxlan_id=os.getpid(), vxlan_port=1)
+    return link_error("vxlan", netns, vxlan_id=os.getpid(), vxlan_port=1)
 
 
-def link_fault(kind: str, netns: str | None = None, **options: Any) -> str:
+def link_error(kind: str, netns: str | None = None, **options: Any) -> str:
     """Return why the kernel cannot create this type of interface, or "" if it can. Blocks."""
     name = f"swp{os.getpid()}"
     try:

@@ -18,8 +18,8 @@ from typing import Final, TypeAlias
 
 from swarmpy.core.network.overlay import mac_of
 from swarmpy.core.network.task_ports import Peer, TaskPorts
-from swarmpy.dataplane.nftables.node_marks import mark_of, others
-from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, SRCNAT, TRANSLATED, TUNNEL
+from swarmpy.dataplane.nftables.node_marks import mark_of, uniquely_marked_peers
+from swarmpy.dataplane.nftables.skeleton import AFTER_DSTNAT, NODE_BITS, NODE_MARK, SRCNAT, TUNNEL
 
 TABLE: Final = "ip swarmpy-task-ports"
 REMOVAL: Final = f"add table {TABLE}\ndelete table {TABLE}\n"
@@ -50,7 +50,7 @@ SETS: Final = {
 
 def routable_peers(ports: TaskPorts, address: str) -> list[Peer]:
     """Return the peers that have a packet mark of their own. The others connect directly."""
-    hosts = others({address, *(peer.host for peer in ports.peers)}, address)
+    hosts = uniquely_marked_peers({address, *(peer.host for peer in ports.peers)}, address)
     return sorted(peer for peer in ports.peers if peer.host in hosts)
 
 
@@ -71,9 +71,9 @@ def elements_of(ports: TaskPorts, address: str) -> Elements:
             f"{port.protocol} . {port.port}" for port in private if port.is_encrypted
         ],
         "containers": [
-            f"{held} . {port.protocol} . {port.target}"
+            f"{container_address} . {port.protocol} . {port.target}"
             for port in private
-            for held in port.addresses
+            for container_address in port.addresses
         ],
         "direct": direct,
         "direct_macs": map(mac_of, direct),
@@ -86,10 +86,10 @@ def elements_of(ports: TaskPorts, address: str) -> Elements:
         found[f"from_{name}"] = [
             f"{mac} : {mark_of(host, bit) | INBOUND_MARK}" for mac, host in senders.items()
         ]
-    return {name: frozenset(each) for name, each in found.items()}
+    return {name: frozenset(items) for name, items in found.items()}
 
 
-def whole(elements: Elements, address: str) -> str:
+def full_ruleset(elements: Elements, address: str) -> str:
     """Return the commands that replace the table."""
     lines = [f"add table {TABLE}"]
     for name, kind in SETS.items():
@@ -106,11 +106,11 @@ def changes(old: Elements, new: Elements) -> str:
 
 
 def _changes(old: Elements, new: Elements) -> Iterator[str]:
-    for name, wanted in new.items():
-        there = old.get(name, frozenset())
-        for verb, each in (("delete", there - wanted), ("add", wanted - there)):
-            if each:
-                yield f"{verb} element {TABLE} {name} {{ {', '.join(sorted(each))} }}\n"
+    for name, desired in new.items():
+        current = old.get(name, frozenset())
+        for verb, items in (("delete", current - desired), ("add", desired - current)):
+            if items:
+                yield f"{verb} element {TABLE} {name} {{ {', '.join(sorted(items))} }}\n"
 
 
 def _chains(address: str) -> Mapping[str, tuple[str, Sequence[str]]]:
@@ -159,11 +159,11 @@ def _chains(address: str) -> Mapping[str, tuple[str, Sequence[str]]]:
         ),
         # Only what the data plane has translated: containers get no tunnel to task ports.
         "forwarded": (
-            f"filter hook prerouting priority {TRANSLATED + 5}",
+            f"filter hook prerouting priority {AFTER_DSTNAT + 5}",
             [unrelated, "ct state new ct status dnat jump choose_tunnel", "goto mark_packet"],
         ),
         "local": (
-            f"route hook output priority {TRANSLATED + 5}",
+            f"route hook output priority {AFTER_DSTNAT + 5}",
             [unrelated, "ct state new jump choose_tunnel", "goto mark_packet"],
         ),
         # Comes before the data plane's masquerading. NODE_MARK means: keep the client's address.

@@ -17,7 +17,7 @@ from swarmpy.core.network.task_ports import TaskPorts
 from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
-from swarmpy.dataplane.nftables.tunnel_routes import Device, Ways
+from swarmpy.dataplane.nftables.tunnel_routes import Device, TunnelRoutes
 from swarmpy.dataplane.overlay import task_port_rules as rules
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.tunnel import OVERHEAD_BYTES
@@ -54,8 +54,8 @@ class TaskPortTunnels:
 
     def check(self) -> None:
         """Raise if the kernel rejects the rules. Nothing is changed."""
-        trial = rules.whole({}, self._address) + f"delete table {rules.TABLE}\n"
-        self._nft.run(trial.replace(rules.TABLE, f"{rules.TABLE}-trial"))
+        commands = rules.full_ruleset({}, self._address) + f"delete table {rules.TABLE}\n"
+        self._nft.run(commands.replace(rules.TABLE, f"{rules.TABLE}-trial"))
 
     def route(self, ports: TaskPorts) -> None:
         """Create both devices, and routes to all peers. The WireGuard namespace must exist."""
@@ -64,15 +64,15 @@ class TaskPortTunnels:
         }
         with inside(self._netns):
             for device in (PLAIN, ENCRYPTED):
-                with closing(self._ways(device)) as ways:
-                    ways.lead_to(peers, peers)
+                with closing(self._routes(device)) as routes:
+                    routes.set_nodes(peers, peers)
 
     def remove_devices(self, *devices: Device) -> None:
         """Remove these devices and their routes."""
         with inside(self._netns):
             for device in devices:
-                with closing(self._ways(device)) as ways:
-                    ways.remove()
+                with closing(self._routes(device)) as routes:
+                    routes.remove()
 
     def write_rules(self, ports: TaskPorts, *, repair: bool) -> None:
         """Update the table. With `repair`, also undo what others have changed in it."""
@@ -90,7 +90,7 @@ class TaskPortTunnels:
                     self._nft.run(rules.REMOVAL)
                 else:
                     self._nft.run(
-                        rules.changes(old, new) if old else rules.whole(new, self._address)
+                        rules.changes(old, new) if old else rules.full_ruleset(new, self._address)
                     )
                 self._generation = generation(netfilter)
                 self._fingerprint = fingerprint(netfilter, rules.TABLE)
@@ -107,7 +107,7 @@ class TaskPortTunnels:
             return False
         return fingerprint(netfilter, rules.TABLE) != self._fingerprint
 
-    def _ways(self, device: Device) -> Ways:
+    def _routes(self, device: Device) -> TunnelRoutes:
         if device is PLAIN:
-            return Ways(self._data_address, device)
-        return Ways(self._data_address, device, self._underlay, OVERHEAD_BYTES)
+            return TunnelRoutes(self._data_address, device)
+        return TunnelRoutes(self._data_address, device, self._underlay, OVERHEAD_BYTES)

@@ -24,8 +24,12 @@ from pyroute2 import IPRoute, NetlinkError
 
 from swarmpy.dataplane.overlay import namespace
 from swarmpy.dataplane.overlay.echo import echo
-from swarmpy.dataplane.overlay.namespace import inside, place_of
-from swarmpy.dataplane.overlay.wireguard import CARRIERS, Carrier, best_of
+from swarmpy.dataplane.overlay.namespace import inside, namespace_path
+from swarmpy.dataplane.overlay.wireguard import (
+    WIREGUARD_BACKENDS,
+    WireGuardBackend,
+    first_available,
+)
 
 OVERHEAD_BYTES: Final = 60
 """WireGuard over IPv4: IP 20, UDP 8, WireGuard 32."""
@@ -47,48 +51,48 @@ class Tunnel:
         node_id: str,
         address: str,
         netns: str | None = None,
-        carriers: tuple[Carrier, ...] = CARRIERS,
+        backends: tuple[WireGuardBackend, ...] = WIREGUARD_BACKENDS,
     ) -> None:
         """`address` is this node's data address."""
         self.netns = f"swarmpy-{node_id}"
         self.interface = f"swt{sha256(node_id.encode()).hexdigest()[:10]}"
         self._address = address
         self._outside = netns
-        self._carriers = carriers
-        self._best = best_of(carriers, netns)
-        self._carrier = self._found()
+        self._backends = backends
+        self._best = first_available(backends, netns)
+        self._backend = self._existing_backend()
         self._peers: dict[str, bytes] = {}
         self._preshared: dict[bytes, bytes] = {}
         """The preshared key last set for each peer, by public key."""
-        self._way_bytes = 0
-        self._private = X25519PrivateKey.from_private_bytes(self._key_found() or os.urandom(32))
+        self._underlay_mtu_bytes = 0
+        self._private = X25519PrivateKey.from_private_bytes(self._existing_key() or os.urandom(32))
 
     @property
     def public_key(self) -> bytes:
         return self._private.public_key().public_bytes_raw()
 
     @property
-    def is_there(self) -> bool:
-        return self._carrier is not None
+    def exists(self) -> bool:
+        return self._backend is not None
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         """Description of the backend that is or would be used. Empty if none is available."""
-        carrier = self._carrier or self._best
-        return carrier.words if carrier is not None else ""
+        backend = self._backend or self._best
+        return backend.description if backend is not None else ""
 
-    def look(self) -> Mapping[str, bytes]:
+    def refresh(self) -> Mapping[str, bytes]:
         """Read the tunnel's current state. Returns the public keys of peers by address."""
-        self._carrier = self._found()
+        self._backend = self._existing_backend()
         self._peers = {}
-        if self._carrier is not None:
+        if self._backend is not None:
             try:
-                self._peers = self._carrier.peers(self.interface, self.netns)
+                self._peers = self._backend.peers(self.interface, self.netns)
             except (OSError, NetlinkError):
-                self._carrier = None  # its process has exited
+                self._backend = None  # its process has exited
         return self._peers
 
-    def make(self, way_bytes: int) -> bool:
+    def ensure(self, underlay_mtu_bytes: int) -> bool:
         """Create the tunnel if it does not exist.
 
         Returns whether the namespace is new, in which case existing VXLAN devices are not connected
@@ -97,16 +101,16 @@ class Tunnel:
         Raises:
             OSError, NetlinkError: the tunnel cannot be created on this host.
         """
-        if self._carrier is not None:
-            if not self._way_bytes and self._carrier.is_outdated(self.interface):
-                self._replace(self._carrier, way_bytes)
-            elif way_bytes != self._way_bytes:
-                self._fit(way_bytes)
+        if self._backend is not None:
+            if not self._underlay_mtu_bytes and self._backend.is_outdated(self.interface):
+                self._replace(self._backend, underlay_mtu_bytes)
+            elif underlay_mtu_bytes != self._underlay_mtu_bytes:
+                self._set_mtu(underlay_mtu_bytes)
             return False
         is_new = not namespace.exists(self.netns)
         if is_new:
             namespace.create(self.netns)
-        self._carrier = self._carry(way_bytes)
+        self._backend = self._start_backend(underlay_mtu_bytes)
         return is_new
 
     def set_peers(
@@ -119,21 +123,21 @@ class Tunnel:
         Raises:
             OSError, NetlinkError: the backend is gone.
         """
-        assert self._carrier is not None
+        assert self._backend is not None
         for address, key in list(self._peers.items()):
             is_other = address not in peers and not keep_others
             if is_other or peers.get(address, key) != key:
-                self._carrier.remove(self.interface, self.netns, key)
+                self._backend.remove_peer(self.interface, self.netns, key)
                 del self._peers[address]
                 self._preshared.pop(key, None)
         for address, key in peers.items():
-            had = self._preshared.get(key, b"")
-            secret = preshared.get(key, had)
-            if address != self._address and (address not in self._peers or secret != had):
-                self._carrier.put(self.interface, self.netns, address, key, secret)
+            previous = self._preshared.get(key, b"")
+            secret = preshared.get(key, previous)
+            if address != self._address and (address not in self._peers or secret != previous):
+                self._backend.put_peer(self.interface, self.netns, address, key, secret)
                 self._peers[address], self._preshared[key] = key, secret
 
-    def try_peers(self) -> dict[str, float | None]:
+    def probe_peers(self) -> dict[str, float | None]:
         """Return each peer's round-trip time in seconds for a full-size packet, or None.
 
         Raises:
@@ -144,57 +148,57 @@ class Tunnel:
             return {}
         with self._inside() as route:
             [link] = route.get_links(ifname=self.interface)
-            took = echo(dict.fromkeys(peers, 0), link.get_attr("IFLA_MTU"))
-        return {address: took.get(address) for address in peers}
+            round_trips = echo(dict.fromkeys(peers, 0), link.get_attr("IFLA_MTU"))
+        return {address: round_trips.get(address) for address in peers}
 
     def remove(self) -> None:
         """Remove the tunnel, its namespace, and the devices that use it."""
         if namespace.exists(self.netns):
             self._remove_interface()
         namespace.remove(self.netns)
-        for carrier in self._carriers:
-            carrier.clean_up(self.interface)
-        self._carrier, self._peers, self._preshared = None, {}, {}
+        for backend in self._backends:
+            backend.clean_up(self.interface)
+        self._backend, self._peers, self._preshared = None, {}, {}
 
     def _remove_interface(self) -> None:
         """Delete the interface from both namespaces, since it may not have been moved yet."""
-        for place in (self._outside, self.netns):
-            with inside(place), IPRoute() as route:
+        for netns in (self._outside, self.netns):
+            with inside(netns), IPRoute() as route:
                 for index in route.link_lookup(ifname=self.interface):
                     route.link("del", index=index)
 
-    def _carry(self, way_bytes: int) -> Carrier:
+    def _start_backend(self, underlay_mtu_bytes: int) -> WireGuardBackend:
         """Start the tunnel with the best available backend."""
         if self._best is None:
             raise OSError(errno.ENODEV, "the kernel has neither WireGuard nor /dev/net/tun")
         self._remove_interface()
-        self._best.make(self.interface, self._address, self._outside)
-        self._move_in()
-        self._fit(way_bytes)
-        self._best.begin(self.interface, self.netns, self._private.private_bytes_raw())
+        self._best.create(self.interface, self._address, self._outside)
+        self._move_to_namespace()
+        self._set_mtu(underlay_mtu_bytes)
+        self._best.set_private_key(self.interface, self.netns, self._private.private_bytes_raw())
         return self._best
 
-    def _replace(self, old: Carrier, way_bytes: int) -> None:
+    def _replace(self, old: WireGuardBackend, underlay_mtu_bytes: int) -> None:
         """Start a new backend with the same key and peers."""
         peers = old.peers(self.interface, self.netns)
         preshared = old.preshared_keys(self.interface, self.netns)
-        self._carrier, self._peers, self._preshared = None, {}, {}
-        self._carrier = self._carry(way_bytes)
+        self._backend, self._peers, self._preshared = None, {}, {}
+        self._backend = self._start_backend(underlay_mtu_bytes)
         self.set_peers(peers, preshared, keep_others=True)
-        self.try_peers()  # starts handshakes: peers would use their old sessions for 15 s more
+        self.probe_peers()  # starts handshakes: peers would use their old sessions for 15 s more
 
-    def _fit(self, way_bytes: int) -> None:
+    def _set_mtu(self, underlay_mtu_bytes: int) -> None:
         """Set the MTU so that encrypted packets are not fragmented."""
         with self._inside() as route:
             (index,) = route.link_lookup(ifname=self.interface)
-            route.link("set", index=index, mtu=way_bytes - overhead_bytes(self._address))
-        self._way_bytes = way_bytes
+            route.link("set", index=index, mtu=underlay_mtu_bytes - overhead_bytes(self._address))
+        self._underlay_mtu_bytes = underlay_mtu_bytes
 
-    def _move_in(self) -> None:
+    def _move_to_namespace(self) -> None:
         """Move the interface into the tunnel's namespace, where it is the only one."""
-        with place_of(self.netns).open() as there, inside(self._outside), IPRoute() as route:
+        with namespace_path(self.netns).open() as target, inside(self._outside), IPRoute() as route:
             (index,) = route.link_lookup(ifname=self.interface)
-            route.link("set", index=index, net_ns_fd=there.fileno())
+            route.link("set", index=index, net_ns_fd=target.fileno())
         is_ipv6 = ":" in self._address
         with self._inside() as route:
             (index,) = route.link_lookup(ifname=self.interface)
@@ -203,7 +207,7 @@ class Tunnel:
             route.link("set", index=index, state="up")
             route.route("add", dst="::/0" if is_ipv6 else "0.0.0.0/0", oif=index)
 
-    def _found(self) -> Carrier | None:
+    def _existing_backend(self) -> WireGuardBackend | None:
         """Return the backend of the existing tunnel, if any."""
         if not namespace.exists(self.netns):
             return None
@@ -212,30 +216,30 @@ class Tunnel:
                 info = link.get_attr("IFLA_LINKINFO")
                 kind = info.get_attr("IFLA_INFO_KIND") if info else None
                 addresses = route.get_addr(index=link["index"])
-                is_ours = any(
+                has_address = any(
                     address.get_attr("IFA_ADDRESS") == self._address for address in addresses
                 )
-                is_whole = link["flags"] & 1 and is_ours
+                is_complete = link["flags"] & 1 and has_address
                 return next(
                     (
                         candidate
-                        for candidate in self._carriers
-                        if is_whole and candidate.kind == kind
+                        for candidate in self._backends
+                        if is_complete and candidate.kind == kind
                     ),
                     None,
                 )
         return None
 
-    def _key_found(self) -> bytes:
+    def _existing_key(self) -> bytes:
         """Return the existing tunnel's private key. One without a key is incomplete and
         recreated.
         """
         key = b""
-        if self._carrier is not None:
+        if self._backend is not None:
             with contextlib.suppress(OSError, NetlinkError):
-                key = self._carrier.private_key(self.interface, self.netns)
+                key = self._backend.private_key(self.interface, self.netns)
         if not key:
-            self._carrier = None
+            self._backend = None
         return key
 
     @contextlib.contextmanager

@@ -14,27 +14,27 @@ from pyroute2 import NetlinkError
 
 from swarmpy.core.model.diff import without
 from swarmpy.core.network.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
-from swarmpy.core.network.host_subnets import ANOTHER_SUBNET
+from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY
 from swarmpy.core.network.overlay import OverlayNetwork
 from swarmpy.core.network.task_ports import TaskPorts
 from swarmpy.dataplane.overlay.difference import (
     OVERHEAD_BYTES,
     AddPeer,
-    Installed,
+    DesiredOverlay,
+    InstalledOverlay,
     RemoveLink,
     RemovePeer,
-    Wanted,
-    as_found,
     bridge_name,
     bridges_of,
-    difference,
-    foreign,
-    leftovers,
-    moves,
+    conflicting_interface,
+    diff_overlay,
+    diff_peers,
+    network_from_installed,
     network_of,
+    stale_links,
 )
 from swarmpy.dataplane.overlay.isolation import Isolation
-from swarmpy.dataplane.overlay.kernel import Kernel
+from swarmpy.dataplane.overlay.kernel import OverlayKernel
 from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.dataplane.overlay.task_ports import ENCRYPTED, PLAIN, TaskPortTunnels
 from swarmpy.dataplane.overlay.tunnel import Tunnel, overhead_bytes
@@ -45,7 +45,7 @@ from swarmpy.pb.objects_pb2 import NodeSubnet
 log = structlog.get_logger()
 
 OVERHEAD_IPV6_BYTES = 70
-LOOK_AGAIN_S = 8.0
+RESYNC_S = 8.0
 """How long the cached kernel state is trusted before it is read again.
 
 Above the agent's `CHECK_S`, external changes would take twice as long to repair. Lower values cost
@@ -72,13 +72,13 @@ class VxlanOverlay:
         self.tunnel = tunnel
         self._netns = netns
         self._isolation = Isolation(netns)
-        self._turn = threading.Lock()
+        self._lock = threading.Lock()
         """Held by the worker thread, which keeps running if the awaiting task is cancelled."""
-        self._seen: dict[int, Installed] = {}
+        self._observed: dict[int, InstalledOverlay] = {}
         """The kernel state at the last read, plus the interfaces created since."""
-        self._true: dict[int, Wanted] = {}
+        self._applied: dict[int, DesiredOverlay] = {}
         """The state applied since the last read."""
-        self._seen_at = float("-inf")
+        self._observed_at = float("-inf")
         self._port_tunnels: TaskPortTunnels | None = None
         """Set once this node has claimed them."""
         self._task_ports: TaskPorts | None = None
@@ -93,7 +93,7 @@ class VxlanOverlay:
 
     @property
     def encryption(self) -> str:
-        return self.tunnel.words
+        return self.tunnel.description
 
     @property
     def public_key(self) -> bytes:
@@ -104,13 +104,15 @@ class VxlanOverlay:
 
     async def found(self) -> Collection[OverlayNetwork]:
         try:
-            there, keys = await asyncio.to_thread(self._look)
+            installed, keys = await asyncio.to_thread(self._read_state)
         except (NetlinkError, OSError) as error:
             log.warning("overlays_not_read", error=str(error))
             return ()
         return [
-            as_found(vxlan_id, network_of(overlay.bridge.owner, self._node_id), overlay, keys)
-            for vxlan_id, overlay in there.items()
+            network_from_installed(
+                vxlan_id, network_of(overlay.bridge.owner, self._node_id), overlay, keys
+            )
+            for vxlan_id, overlay in installed.items()
             if overlay.bridge is not None and network_of(overlay.bridge.owner, self._node_id)
         ]
 
@@ -127,16 +129,16 @@ class VxlanOverlay:
 
     async def try_tunnel(self) -> Mapping[str, float | None]:
         try:
-            return await asyncio.to_thread(self.tunnel.try_peers)
+            return await asyncio.to_thread(self.tunnel.probe_peers)
         except (NetlinkError, OSError) as error:
             log.warning("tunnel_probe_failed", error=str(error))
             return {}
 
     async def claim_task_ports(self, address: str) -> bool:
-        fault = await asyncio.to_thread(self._claim_task_ports, address)
-        if fault:
-            log.warning("task_ports_stay_open", why=fault)
-        return not fault
+        problem = await asyncio.to_thread(self._claim_task_ports, address)
+        if problem:
+            log.warning("task_ports_stay_open", why=problem)
+        return not problem
 
     async def install_task_ports(self, ports: TaskPorts, *, repair: bool = False) -> str:
         try:
@@ -154,7 +156,7 @@ class VxlanOverlay:
         """Return why this node cannot tunnel task ports, or "" if it can."""
         if ":" in address or ":" in self._local:
             return "the tunnels for task ports need IPv4 node addresses"
-        if not self.tunnel.words:
+        if not self.tunnel.description:
             return "the kernel has neither WireGuard nor /dev/net/tun"
         try:
             with contextlib.ExitStack() as stack:
@@ -171,7 +173,7 @@ class VxlanOverlay:
     def _install_task_ports(self, ports: TaskPorts, *, repair: bool) -> str:
         tunnels = self._port_tunnels
         assert tunnels is not None, "task ports are claimed first"
-        with self._turn:
+        with self._lock:
             before, self._task_ports = self._task_ports, ports
             is_same = before is not None and _tunnel_state(before) == _tunnel_state(ports)
             tunnels.write_rules(ports, repair=repair)  # first: new ports are open until then
@@ -179,18 +181,18 @@ class VxlanOverlay:
                 return ""
             if not ports.has_tunnels:
                 tunnels.remove_devices(PLAIN, ENCRYPTED)
-            return self._bring_port_tunnels(tunnels, ports)
+            return self._ensure_port_tunnels(tunnels, ports)
 
-    def _bring_port_tunnels(self, tunnels: TaskPortTunnels, ports: TaskPorts) -> str:
+    def _ensure_port_tunnels(self, tunnels: TaskPortTunnels, ports: TaskPorts) -> str:
         with self._kernel() as kernel:
-            way = kernel.mtu_of(self._local)
-            if way is None:
-                return self._no_address()
-            self.tunnel.look()
-            fault = self._bring_tunnel(kernel, way)
-        if ports.has_tunnels and not fault:
+            underlay_mtu = kernel.mtu_of(self._local)
+            if underlay_mtu is None:
+                return self._no_address_error()
+            self.tunnel.refresh()
+            problem = self._ensure_tunnel(kernel, underlay_mtu)
+        if ports.has_tunnels and not problem:
             tunnels.route(ports)
-        return fault
+        return problem
 
     def _remove_unclaimed_port_tunnels(self) -> None:
         """Remove what an earlier daemon left, unless another node on this host owns it now."""
@@ -199,47 +201,47 @@ class VxlanOverlay:
             with contextlib.closing(tunnels):
                 tunnels.remove()
 
-    def _look(self) -> tuple[dict[int, Installed], Mapping[str, bytes]]:
-        with self._turn, self._kernel() as kernel:
-            return kernel.installed(), self.tunnel.look()
+    def _read_state(self) -> tuple[dict[int, InstalledOverlay], Mapping[str, bytes]]:
+        with self._lock, self._kernel() as kernel:
+            return kernel.installed(), self.tunnel.refresh()
 
-    def _kernel(self) -> Kernel:
-        return Kernel(self._node_id, self.tunnel.netns, self._netns)
+    def _kernel(self) -> OverlayKernel:
+        return OverlayKernel(self._node_id, self.tunnel.netns, self._netns)
 
     def _install(
         self, networks: Collection[OverlayNetwork], *, keep_others: bool
     ) -> dict[str, Bridge | str]:
-        with self._turn, self._kernel() as kernel:
-            way = kernel.mtu_of(self._local)
-            if way is None:
-                return {network.network_id: self._no_address() for network in networks}
-            is_due = self._clock.monotonic() - self._seen_at >= LOOK_AGAIN_S
+        with self._lock, self._kernel() as kernel:
+            underlay_mtu = kernel.mtu_of(self._local)
+            if underlay_mtu is None:
+                return {network.network_id: self._no_address_error() for network in networks}
+            is_due = self._clock.monotonic() - self._observed_at >= RESYNC_S
             if is_due:
-                self._look_at(kernel)
-            wanted = [self._wanted(network, way) for network in networks]
+                self._resync(kernel)
+            desired = [self._desired(network, underlay_mtu) for network in networks]
             if not keep_others:
-                self._remove_others(kernel, wanted)
+                self._remove_others(kernel, desired)
             if self._port_tunnels is None and self._keeps_others and not keep_others:
                 self._remove_unclaimed_port_tunnels()
             self._encrypted = [network for network in networks if network.is_encrypted]
             self._keeps_others = keep_others
-            fault = self._bring_tunnel(kernel, way)
-            made = {
-                overlay.network_id: (overlay.is_encrypted and fault)
-                or self._install_one(kernel, overlay, way)
-                for overlay in wanted
+            problem = self._ensure_tunnel(kernel, underlay_mtu)
+            results = {
+                overlay.network_id: (overlay.is_encrypted and problem)
+                or self._install_one(kernel, overlay, underlay_mtu)
+                for overlay in desired
             }
             # No container joins a new bridge before this method returns.
-            self._isolation.keep(bridges_of(self._seen.values()), look=is_due)
-            return made
+            self._isolation.apply(bridges_of(self._observed.values()), repair=is_due)
+            return results
 
-    def _bring_tunnel(self, kernel: Kernel, way_bytes: int) -> str:
+    def _ensure_tunnel(self, kernel: OverlayKernel, underlay_mtu_bytes: int) -> str:
         """Keep the tunnel up while encrypted networks or task ports need it. Returns any error."""
         encrypted, ports = self._encrypted, self._task_ports or TaskPorts()
         awaits_ports = self._port_tunnels is not None and self._task_ports is None
         keep_others = self._keeps_others or awaits_ports
         if not encrypted and not ports.has_tunnels:
-            if self.tunnel.is_there and not keep_others:
+            if self.tunnel.exists and not keep_others:
                 self.tunnel.remove()
             return ""
         keys = {node: key for network in encrypted for node, key in network.keys.items()}
@@ -250,7 +252,7 @@ class VxlanOverlay:
             keys |= {peer.data_address: peer.key for peer in ports.peers}
             preshared |= ports.preshared
         try:
-            if self.tunnel.make(way_bytes):
+            if self.tunnel.ensure(underlay_mtu_bytes):
                 self._remove_encrypted(kernel)
             self.tunnel.set_peers(keys, preshared, keep_others=keep_others)
         except (OSError, NetlinkError, Unavailable) as error:
@@ -260,89 +262,98 @@ class VxlanOverlay:
             )
         return ""
 
-    def _remove_encrypted(self, kernel: Kernel) -> None:
+    def _remove_encrypted(self, kernel: OverlayKernel) -> None:
         """Remove the devices that were connected to a tunnel that no longer exists."""
         if self._port_tunnels is not None:
             self._port_tunnels.remove_devices(ENCRYPTED)
-        self._seen = kernel.installed()
-        for overlay in self._seen.values():
+        self._observed = kernel.installed()
+        for overlay in self._observed.values():
             if overlay.vxlan is not None and overlay.vxlan.vxlan[-1]:
-                kernel.do(RemoveLink(overlay.vxlan.name))
-        self._look_at(kernel)
+                kernel.apply(RemoveLink(overlay.vxlan.name))
+        self._resync(kernel)
 
-    def _wanted(self, network: OverlayNetwork, way_bytes: int) -> Wanted:
-        return Wanted(
+    def _desired(self, network: OverlayNetwork, underlay_mtu_bytes: int) -> DesiredOverlay:
+        return DesiredOverlay(
             network_id=network.network_id,
             vxlan_id=network.vxlan_id,
             gateway=network.gateway,
-            mtu_bytes=network.mtu_bytes or self._most(way_bytes, network.is_encrypted),
+            mtu_bytes=network.mtu_bytes or self._max_mtu(underlay_mtu_bytes, network.is_encrypted),
             local=self._local,
             peers=without(
-                network.peers, [at for at, node in network.peers.items() if node == self._local]
+                network.peers,
+                [address for address, node in network.peers.items() if node == self._local],
             ),
             is_encrypted=network.is_encrypted,
             ipv6_subnet=network.ipv6_subnet,
             is_internal=network.is_internal,
         )
 
-    def _remove_others(self, kernel: Kernel, wanted: Collection[Wanted]) -> None:
-        steps = list(leftovers(self._seen, wanted, self._node_id))
+    def _remove_others(self, kernel: OverlayKernel, desired: Collection[DesiredOverlay]) -> None:
+        steps = list(stale_links(self._observed, desired, self._node_id))
         for step in steps:
-            kernel.do(step)
+            kernel.apply(step)
             log.info("overlay_interface_removed", name=step.name)
         if steps:
-            self._look_at(kernel)
+            self._resync(kernel)
 
-    def _look_at(self, kernel: Kernel) -> None:
-        self._seen, self._true = kernel.installed(), {}
-        self.tunnel.look()
-        self._seen_at = self._clock.monotonic()
+    def _resync(self, kernel: OverlayKernel) -> None:
+        self._observed, self._applied = kernel.installed(), {}
+        self.tunnel.refresh()
+        self._observed_at = self._clock.monotonic()
 
-    def _install_one(self, kernel: Kernel, wanted: Wanted, way_bytes: int) -> Bridge | str:
-        most = self._most(way_bytes, wanted.is_encrypted)
-        if wanted.mtu_bytes > most:
+    def _install_one(
+        self, kernel: OverlayKernel, desired: DesiredOverlay, underlay_mtu_bytes: int
+    ) -> Bridge | str:
+        max_mtu = self._max_mtu(underlay_mtu_bytes, desired.is_encrypted)
+        if desired.mtu_bytes > max_mtu:
             return (
-                f"its MTU of {wanted.mtu_bytes} bytes exceeds the {most} that the path between "
+                f"its MTU of {desired.mtu_bytes} bytes exceeds the {max_mtu} that the path between "
                 "nodes allows; omit mtu or lower it"
             )
-        if wanted.mtu_bytes < (IPV6_MTU_MIN_BYTES if wanted.ipv6_subnet else MTU_MIN_BYTES):
-            return f"the MTU of the interface with {self._local} is too small ({way_bytes} bytes)"
-        fault = ""
+        if desired.mtu_bytes < (IPV6_MTU_MIN_BYTES if desired.ipv6_subnet else MTU_MIN_BYTES):
+            return f"the MTU of the interface with {self._local} is too small ({underlay_mtu_bytes} bytes)"
+        problem = ""
         for _ in range(2):  # the retry sees external changes made since the last read
             try:
-                return self._mend(kernel, wanted)
+                return self._reconcile(kernel, desired)
             except (NetlinkError, OSError) as error:
-                fault = _in_words(error, wanted)
-                self._look_at(kernel)
-        return fault
+                problem = _describe_error(error, desired)
+                self._resync(kernel)
+        return problem
 
-    def _mend(self, kernel: Kernel, wanted: Wanted) -> Bridge | str:
-        true = self._true.get(wanted.vxlan_id)
-        if true is not None and replace(true, peers=wanted.peers) != wanted:
-            true = None
-            self._look_at(kernel)
-        installed = self._seen.get(wanted.vxlan_id, Installed())
-        other = foreign(installed, wanted, self._node_id)
+    def _reconcile(self, kernel: OverlayKernel, desired: DesiredOverlay) -> Bridge | str:
+        applied = self._applied.get(desired.vxlan_id)
+        if applied is not None and replace(applied, peers=desired.peers) != desired:
+            applied = None
+            self._resync(kernel)
+        installed = self._observed.get(desired.vxlan_id, InstalledOverlay())
+        other = conflicting_interface(installed, desired, self._node_id)
         if other:
             return f"interface {other} is not owned by this node; remove it: ip link del {other}"
-        if installed.bridge is None and (hidden := kernel.hidden_by(wanted.gateway)):
-            return f"its subnet contains this host's address {hidden}; {ANOTHER_SUBNET}"
+        if installed.bridge is None and (
+            host_address := kernel.overlapping_address(desired.gateway)
+        ):
+            return (
+                f"its subnet contains this host's address {host_address}; {SUBNET_OVERLAP_REMEDY}"
+            )
         steps = list(
-            moves(true.peers, wanted) if true else difference(installed, wanted, self._node_id)
+            diff_peers(applied.peers, desired)
+            if applied
+            else diff_overlay(installed, desired, self._node_id)
         )
         for action in steps:
-            kernel.do(action)
+            kernel.apply(action)
         if not all(isinstance(step, AddPeer | RemovePeer) for step in steps):
-            self._seen[wanted.vxlan_id] = kernel.installed()[wanted.vxlan_id]
-        self._true[wanted.vxlan_id] = wanted
-        return Bridge(bridge_name(wanted.vxlan_id), wanted.mtu_bytes)
+            self._observed[desired.vxlan_id] = kernel.installed()[desired.vxlan_id]
+        self._applied[desired.vxlan_id] = desired
+        return Bridge(bridge_name(desired.vxlan_id), desired.mtu_bytes)
 
-    def _most(self, way_bytes: int, is_encrypted: bool) -> int:
-        within = overhead_bytes(self._local) if is_encrypted else 0
-        frames = OVERHEAD_IPV6_BYTES if ":" in self._local else OVERHEAD_BYTES
-        return way_bytes - within - frames
+    def _max_mtu(self, underlay_mtu_bytes: int, is_encrypted: bool) -> int:
+        tunnel_overhead = overhead_bytes(self._local) if is_encrypted else 0
+        vxlan_overhead = OVERHEAD_IPV6_BYTES if ":" in self._local else OVERHEAD_BYTES
+        return underlay_mtu_bytes - tunnel_overhead - vxlan_overhead
 
-    def _no_address(self) -> str:
+    def _no_address_error(self) -> str:
         return (
             f"no interface on this host has the node's data address {self._local}; "
             "join again with --data-path-addr"
@@ -354,7 +365,7 @@ def _tunnel_state(ports: TaskPorts) -> object:
     return ports.has_tunnels, ports.peers, ports.preshared
 
 
-def _in_words(error: NetlinkError | OSError, wanted: Wanted) -> str:
+def _describe_error(error: NetlinkError | OSError, desired: DesiredOverlay) -> str:
     match error.errno if isinstance(error, OSError) else error.code:
         case errno.EPERM | errno.EACCES:
             return "the daemon is not permitted to create interfaces; grant it CAP_NET_ADMIN"
@@ -362,7 +373,7 @@ def _in_words(error: NetlinkError | OSError, wanted: Wanted) -> str:
             return "this kernel does not support VXLAN; run modprobe vxlan"
         case errno.EEXIST:
             return (
-                f"VXLAN id {wanted.vxlan_id} is in use on this host; "
+                f"VXLAN id {desired.vxlan_id} is in use on this host; "
                 "find the device with: ip -d link show type vxlan"
             )
         case _:

@@ -22,16 +22,16 @@ from swarmpy.dataplane.wireguard.handshake import load_backends
 from swarmpy.dataplane.wireguard.peer import Peer
 from swarmpy.dataplane.wireguard.tun import open_tun
 from swarmpy.dataplane.wireguard.tunnel import Tunnel
-from swarmpy.dataplane.wireguard.wire import Wire
+from swarmpy.dataplane.wireguard.wire import UdpTransport
 from swarmpy.linux import drop_privileges
 
-PACKETS_A_TURN: Final = 64
+PACKETS_PER_TURN: Final = 64
 """Packets handled in one direction before switching to the other."""
 PACKET_MAX_BYTES: Final = 1 << 16
 TICK_S: Final = 1.0
-PORT_S: Final = 2.0
+BIND_TIMEOUT_S: Final = 2.0
 """How long to wait for a port that is in use."""
-LOST: Final = frozenset({errno.EAGAIN, errno.EIO, errno.EINVAL, errno.ENOBUFS, errno.ENOMEM})
+DROP_ERRNOS: Final = frozenset({errno.EAGAIN, errno.EIO, errno.EINVAL, errno.ENOBUFS, errno.ENOMEM})
 """Errors that only drop a packet: the interface is down or rejects it."""
 
 
@@ -39,7 +39,7 @@ class Program:
     def __init__(self, name: str, address: str, port: int) -> None:
         """Raises OSError."""
         self._tun = open_tun(name)
-        self._wire = _wire(address, port)
+        self._transport = _bind(address, port)
         self._tunnel = Tunnel()
         SOCKETS.mkdir(mode=0o700, exist_ok=True)
         path = SOCKETS / f"{name}.sock"
@@ -52,7 +52,7 @@ class Program:
     def run(self) -> None:
         """Forward packets until the interface is deleted."""
         poll = select.epoll()
-        for descriptor in (self._tun, self._wire.fileno(), self._control.fileno()):
+        for descriptor in (self._tun, self._transport.fileno(), self._control.fileno()):
             poll.register(descriptor, select.EPOLLIN)
         tick_at = time.monotonic()
         while True:
@@ -60,7 +60,7 @@ class Program:
             now = time.monotonic()
             if self._tun in ready:
                 self._send(now)
-            if self._wire.fileno() in ready:
+            if self._transport.fileno() in ready:
                 self._receive(now)
             if self._control.fileno() in ready and not serve(
                 self._control.accept()[0], self._tunnel
@@ -73,7 +73,7 @@ class Program:
 
     def _send(self, now: float) -> None:
         busy: dict[Peer, None] = {}
-        for _ in range(PACKETS_A_TURN):
+        for _ in range(PACKETS_PER_TURN):
             try:
                 packet = os.read(self._tun, PACKET_MAX_BYTES)
             except BlockingIOError:
@@ -85,7 +85,7 @@ class Program:
 
     def _receive(self, now: float) -> None:
         busy: dict[Peer, None] = {}
-        for datagram, source in self._wire.receive():
+        for datagram, source in self._transport.receive():
             peer, packet = self._tunnel.receive(datagram, source, now)
             if packet is not None:
                 self._deliver(packet)
@@ -97,26 +97,26 @@ class Program:
         try:
             os.write(self._tun, packet)
         except OSError as error:
-            if error.errno not in LOST:
+            if error.errno not in DROP_ERRNOS:
                 raise
 
     def _flush(self, peers: Iterable[Peer]) -> None:
         for peer in peers:
             if peer.outbox:
-                self._wire.send(peer.outbox, peer.endpoint)
+                self._transport.send(peer.outbox, peer.endpoint)
                 peer.outbox.clear()
 
 
-def _wire(address: str, port: int) -> Wire:
+def _bind(address: str, port: int) -> UdpTransport:
     """Bind the socket, giving a previous process time to exit."""
-    give_up_at = time.monotonic() + PORT_S
+    give_up_at = time.monotonic() + BIND_TIMEOUT_S
     while True:
         try:
-            return Wire(address, port)
+            return UdpTransport(address, port)
         except OSError as error:
             if error.errno != errno.EADDRINUSE or time.monotonic() >= give_up_at:
                 raise
-        time.sleep(PORT_S / 20)  # noqa: TID251  # the process has nothing else to do yet
+        time.sleep(BIND_TIMEOUT_S / 20)  # noqa: TID251  # the process has nothing else to do yet
 
 
 def main() -> int:
@@ -131,9 +131,9 @@ def main() -> int:
     if os.fork():
         return 0
     os.setsid()
-    nothing = os.open(os.devnull, os.O_RDWR)
+    devnull = os.open(os.devnull, os.O_RDWR)
     for standard in range(3):
-        os.dup2(nothing, standard)
+        os.dup2(devnull, standard)
     gc.freeze()  # imported objects are permanent, so the collector can skip them
     try:
         program.run()

@@ -27,7 +27,7 @@ SOCKETS: Final = Path("/run/wireguard")
 """Where `wg` looks for userspace implementations."""
 REQUEST_MAX_BYTES: Final = 1 << 20
 """About 6,000 peers."""
-ANSWER_S: Final = 1.0
+TIMEOUT_S: Final = 1.0
 DONE: Final = "errno=0\n\n"
 UNPRIVILEGED: Final = "unprivileged"
 """A SwarmPy extension in the response to `get`. The program of the first release, which runs as
@@ -40,25 +40,25 @@ STOP: Final = "set=1\nstop=true\n\n"
 def serve(connection: socket.socket, tunnel: Tunnel) -> bool:
     """Handle one request, dropping slow clients. Returns False if the process must exit."""
     with connection:
-        connection.settimeout(ANSWER_S)
+        connection.settimeout(TIMEOUT_S)
         request = b""
         try:
             while not request.endswith(b"\n\n") and len(request) < REQUEST_MAX_BYTES:
-                more = connection.recv(1 << 16)
-                if not more:
+                chunk = connection.recv(1 << 16)
+                if not chunk:
                     return True
-                request += more
+                request += chunk
             text = request.decode("ascii", "replace")
             if text == STOP:
                 connection.sendall(DONE.encode())
                 return False
-            connection.sendall(answer(text, tunnel).encode())
+            connection.sendall(handle_request(text, tunnel).encode())
         except OSError:
             pass
         return True
 
 
-def answer(request: str, tunnel: Tunnel) -> str:
+def handle_request(request: str, tunnel: Tunnel) -> str:
     """Execute a request and return the response."""
     first, *lines = request.strip().splitlines() or [""]
     try:
@@ -81,7 +81,7 @@ def _state(tunnel: Tunnel) -> Iterator[str]:
         seconds, nanoseconds = divmod(peer.handshake_at_ns, 10**9)
         yield f"public_key={public.hex()}"
         yield f"preshared_key={peer.preshared.hex()}"
-        yield f"endpoint={_joined(*peer.endpoint)}"
+        yield f"endpoint={_format_endpoint(*peer.endpoint)}"
         yield f"allowed_ip={address}/{address.max_prefixlen}"
         yield f"last_handshake_time_sec={seconds}"
         yield f"last_handshake_time_nsec={nanoseconds}"
@@ -93,8 +93,8 @@ def _change(tunnel: Tunnel, lines: Iterable[str]) -> None:
     """Apply a `set` request. Raises ValueError for an unknown or misplaced key."""
     public, endpoint = b"", ("", 0)
     for line in lines:
-        word, _, value = line.partition("=")
-        match word:
+        field, _, value = line.partition("=")
+        match field:
             case "private_key":
                 tunnel.set_private_key(bytes.fromhex(value))
             case "public_key":
@@ -103,14 +103,14 @@ def _change(tunnel: Tunnel, lines: Iterable[str]) -> None:
                 host, _, port = value.rpartition(":")
                 endpoint = host.strip("[]"), int(port)
             case "allowed_ip":
-                tunnel.put(public, endpoint, ip_address(value.partition("/")[0]).packed)
+                tunnel.put_peer(public, endpoint, ip_address(value.partition("/")[0]).packed)
             case "preshared_key" if public in tunnel.peers:
                 tunnel.peers[public].preshared = bytes.fromhex(value)
             case "remove" if value == "true":
-                tunnel.remove(public)
+                tunnel.remove_peer(public)
             case _:
-                raise ValueError(word)
+                raise ValueError(field)
 
 
-def _joined(host: str, port: int) -> str:
+def _format_endpoint(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -36,17 +36,17 @@ def _hash(*parts: bytes) -> bytes:
     return blake2s(b"".join(parts)).digest()
 
 
-CHAIN: Final = _hash(b"Noise_IKpsk2_25519_ChaChaPoly_BLAKE2s")
-SAID: Final = _hash(CHAIN, b"WireGuard v1 zx2c4 Jason@zx2c4.com")
+INITIAL_CHAINING_KEY: Final = _hash(b"Noise_IKpsk2_25519_ChaChaPoly_BLAKE2s")
+INITIAL_HASH: Final = _hash(INITIAL_CHAINING_KEY, b"WireGuard v1 zx2c4 Jason@zx2c4.com")
 
 
 @dataclass(frozen=True, slots=True)
 class Keys:
     """The result of a handshake, with one key for each direction."""
 
-    ours: int
+    local_index: int
     """The index by which the peer refers to this session."""
-    theirs: int
+    remote_index: int
     send: bytes
     receive: bytes
 
@@ -56,40 +56,40 @@ class Transcript:
 
     def __init__(self, responder: bytes) -> None:
         """`responder` is the responder's public key."""
-        self._chain = CHAIN
-        self._said = _hash(SAID, responder)
+        self._chaining_key = INITIAL_CHAINING_KEY
+        self._handshake_hash = _hash(INITIAL_HASH, responder)
 
-    def say(self, part: bytes) -> None:
-        self._said = _hash(self._said, part)
+    def mix_hash(self, part: bytes) -> None:
+        self._handshake_hash = _hash(self._handshake_hash, part)
 
-    def mix(self, secret: bytes) -> bytes:
+    def mix_key(self, secret: bytes) -> bytes:
         """Mix a secret into the chaining key. Returns the key for the next encryption."""
-        self._chain, key = derive(self._chain, secret, 2)
+        self._chaining_key, key = derive(self._chaining_key, secret, 2)
         return key
 
     def mix_ephemeral(self, public: bytes) -> None:
-        (self._chain,) = derive(self._chain, public, 1)
-        self.say(public)
+        (self._chaining_key,) = derive(self._chaining_key, public, 1)
+        self.mix_hash(public)
 
-    def mix_shared(self, shared: bytes) -> bytes:
-        self._chain, said, key = derive(self._chain, shared, 3)
-        self.say(said)
+    def mix_preshared(self, shared: bytes) -> bytes:
+        self._chaining_key, temp_hash, key = derive(self._chaining_key, shared, 3)
+        self.mix_hash(temp_hash)
         return key
 
     def seal(self, key: bytes, plain: bytes) -> bytes:
-        sealed = ChaCha20Poly1305(key).encrypt(FIRST_NONCE, plain, self._said)
-        self.say(sealed)
+        sealed = ChaCha20Poly1305(key).encrypt(FIRST_NONCE, plain, self._handshake_hash)
+        self.mix_hash(sealed)
         return sealed
 
     def open(self, key: bytes, sealed: bytes) -> bytes:
         """Raises InvalidTag."""
-        plain = ChaCha20Poly1305(key).decrypt(FIRST_NONCE, sealed, self._said)
-        self.say(sealed)
+        plain = ChaCha20Poly1305(key).decrypt(FIRST_NONCE, sealed, self._handshake_hash)
+        self.mix_hash(sealed)
         return plain
 
-    def end(self) -> tuple[bytes, bytes]:
+    def split(self) -> tuple[bytes, bytes]:
         """Return the transport keys of the initiator and the responder."""
-        first, second = derive(self._chain, b"", 2)
+        first, second = derive(self._chaining_key, b"", 2)
         return first, second
 
 
@@ -97,86 +97,95 @@ class Initiation:
     """A handshake initiated by this node."""
 
     def __init__(
-        self, private: X25519PrivateKey, peer: bytes, ours: int, timestamp: bytes,
+        self, private: X25519PrivateKey, peer: bytes, local_index: int, timestamp: bytes,
         ephemeral: X25519PrivateKey,
     ) -> None:  # fmt: skip
         """`timestamp` is 12 bytes of TAI64N, greater than any sent to this peer before."""
-        self.ours = ours
+        self.local_index = local_index
         self._private, self._ephemeral = private, ephemeral
-        self._transcript = talk = Transcript(peer)
+        self._transcript = transcript = Transcript(peer)
         public = public_of(ephemeral)
-        talk.mix_ephemeral(public)
-        me = talk.seal(talk.mix(_agree(ephemeral, peer)), public_of(private))
-        when = talk.seal(talk.mix(_agree(private, peer)), timestamp)
-        self.message: Final = _signed(
-            struct.pack("<II", INITIATION, ours) + public + me + when, peer
+        transcript.mix_ephemeral(public)
+        sealed_static = transcript.seal(
+            transcript.mix_key(_dh(ephemeral, peer)), public_of(private)
+        )
+        sealed_timestamp = transcript.seal(transcript.mix_key(_dh(private, peer)), timestamp)
+        self.message: Final = _with_macs(
+            struct.pack("<II", INITIATION, local_index) + public + sealed_static + sealed_timestamp,
+            peer,
         )
 
     def finish(self, response: bytes, preshared: bytes) -> Keys | None:
         """Return the keys, or None if this is not the peer's valid response."""
-        if len(response) != RESPONSE_BYTES or not is_meant_for(public_of(self._private), response):
+        if len(response) != RESPONSE_BYTES or not has_valid_mac1(
+            public_of(self._private), response
+        ):
             return None
-        theirs, public, nothing = struct.unpack_from("<4xI4x32s16s", response)
-        talk = copy(self._transcript)  # a forged response must not corrupt the state
-        talk.mix_ephemeral(public)
+        remote_index, public, sealed_empty = struct.unpack_from("<4xI4x32s16s", response)
+        transcript = copy(self._transcript)  # a forged response must not corrupt the state
+        transcript.mix_ephemeral(public)
         try:
-            talk.mix(_agree(self._ephemeral, public))
-            talk.mix(_agree(self._private, public))
-            talk.open(talk.mix_shared(preshared), nothing)
+            transcript.mix_key(_dh(self._ephemeral, public))
+            transcript.mix_key(_dh(self._private, public))
+            transcript.open(transcript.mix_preshared(preshared), sealed_empty)
         except (InvalidTag, ValueError):
             return None
-        send, receive = talk.end()
-        return Keys(self.ours, theirs, send, receive)
+        send, receive = transcript.split()
+        return Keys(self.local_index, remote_index, send, receive)
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ReceivedInitiation:
     """A received initiation that was decrypted successfully."""
 
     peer: bytes
     timestamp: bytes
-    theirs: int
+    remote_index: int
     ephemeral: bytes
     transcript: Transcript
 
 
-def read_initiation(private: X25519PrivateKey, message: bytes) -> Asked | None:
+def read_initiation(private: X25519PrivateKey, message: bytes) -> ReceivedInitiation | None:
     """Decrypt an initiation. Return None if it is for another node or was tampered with."""
-    me = public_of(private)
-    if len(message) != INITIATION_BYTES or not is_meant_for(me, message):
+    own_public = public_of(private)
+    if len(message) != INITIATION_BYTES or not has_valid_mac1(own_public, message):
         return None
-    theirs, public, peer, when = struct.unpack_from("<4xI32s48s28s", message)
-    talk = Transcript(me)
-    talk.mix_ephemeral(public)
+    remote_index, public, sealed_static, sealed_timestamp = struct.unpack_from(
+        "<4xI32s48s28s", message
+    )
+    transcript = Transcript(own_public)
+    transcript.mix_ephemeral(public)
     try:
-        who = talk.open(talk.mix(_agree(private, public)), peer)
-        timestamp = talk.open(talk.mix(_agree(private, who)), when)
+        peer_public = transcript.open(transcript.mix_key(_dh(private, public)), sealed_static)
+        timestamp = transcript.open(transcript.mix_key(_dh(private, peer_public)), sealed_timestamp)
     except (InvalidTag, ValueError):
         return None
-    return Asked(who, timestamp, theirs, public, talk)
+    return ReceivedInitiation(peer_public, timestamp, remote_index, public, transcript)
 
 
 def respond(
-    asked: Asked, ours: int, ephemeral: X25519PrivateKey, preshared: bytes
+    received: ReceivedInitiation, local_index: int, ephemeral: X25519PrivateKey, preshared: bytes
 ) -> tuple[bytes, Keys]:
     """Return the response message and the keys. Call it once per initiation."""
-    public, talk = public_of(ephemeral), asked.transcript
-    talk.mix_ephemeral(public)
-    talk.mix(_agree(ephemeral, asked.ephemeral))
-    talk.mix(_agree(ephemeral, asked.peer))
-    nothing = talk.seal(talk.mix_shared(preshared), b"")
-    head = struct.pack("<III", RESPONSE, ours, asked.theirs)
-    receive, send = talk.end()
-    return _signed(head + public + nothing, asked.peer), Keys(ours, asked.theirs, send, receive)
+    public, transcript = public_of(ephemeral), received.transcript
+    transcript.mix_ephemeral(public)
+    transcript.mix_key(_dh(ephemeral, received.ephemeral))
+    transcript.mix_key(_dh(ephemeral, received.peer))
+    sealed_empty = transcript.seal(transcript.mix_preshared(preshared), b"")
+    head = struct.pack("<III", RESPONSE, local_index, received.remote_index)
+    receive, send = transcript.split()
+    return _with_macs(head + public + sealed_empty, received.peer), Keys(
+        local_index, received.remote_index, send, receive
+    )
 
 
 def load_backends() -> None:
     """Run one handshake, so that `cryptography` imports everything it loads on first use."""
     key = X25519PrivateKey.from_private_bytes(X25519PrivateKey.generate().private_bytes_raw())
     initiation = Initiation(key, public_of(key), 0, bytes(12), key)
-    asked = read_initiation(key, initiation.message)
-    assert asked is not None
-    initiation.finish(respond(asked, 1, key, NO_SHARED_KEY)[0], NO_SHARED_KEY)
+    received = read_initiation(key, initiation.message)
+    assert received is not None
+    initiation.finish(respond(received, 1, key, NO_SHARED_KEY)[0], NO_SHARED_KEY)
 
 
 def derive(key: bytes, secret: bytes, count: int) -> tuple[bytes, ...]:
@@ -192,19 +201,19 @@ def public_of(private: X25519PrivateKey) -> bytes:
     return private.public_key().public_bytes_raw()
 
 
-def is_meant_for(public: bytes, message: bytes) -> bool:
+def has_valid_mac1(public: bytes, message: bytes) -> bool:
     """Verify mac1, which proves that the sender knows this public key."""
-    return hmac.compare_digest(_signature(public, message[:-32]), message[-32:-16])
+    return hmac.compare_digest(_mac1(public, message[:-32]), message[-32:-16])
 
 
-def _signed(message: bytes, receiver: bytes) -> bytes:
-    return message + _signature(receiver, message) + NO_COOKIE
+def _with_macs(message: bytes, receiver: bytes) -> bytes:
+    return message + _mac1(receiver, message) + NO_COOKIE
 
 
-def _signature(receiver: bytes, message: bytes) -> bytes:
+def _mac1(receiver: bytes, message: bytes) -> bytes:
     return blake2s(message, digest_size=16, key=_hash(b"mac1----", receiver)).digest()
 
 
-def _agree(private: X25519PrivateKey, public: bytes) -> bytes:
+def _dh(private: X25519PrivateKey, public: bytes) -> bytes:
     """Compute the X25519 shared secret. Raises ValueError for an invalid public key."""
     return private.exchange(X25519PublicKey.from_public_bytes(public))

@@ -12,7 +12,12 @@ from typing import Final, TypeAlias
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from swarmpy.dataplane.wireguard.handshake import NO_SHARED_KEY, Asked, Initiation, respond
+from swarmpy.dataplane.wireguard.handshake import (
+    NO_SHARED_KEY,
+    Initiation,
+    ReceivedInitiation,
+    respond,
+)
 from swarmpy.dataplane.wireguard.session import Session
 
 Endpoint: TypeAlias = tuple[str, int]
@@ -23,17 +28,17 @@ REJECT_AFTER_S: Final = 180.0
 """A session of this age is no longer used in either direction."""
 REKEY_TIMEOUT_S: Final = 5.0
 """How long to wait for a response before retrying the handshake."""
-GIVE_UP_S: Final = 90.0
+REKEY_ATTEMPT_S: Final = 90.0
 """Queued packets are dropped after this long without keys. The next packet starts over."""
 KEEPALIVE_S: Final = 10.0
 """A keepalive is sent this long after receiving data, if nothing else was sent."""
-SILENT_S: Final = KEEPALIVE_S + REKEY_TIMEOUT_S
+NO_REPLY_S: Final = KEEPALIVE_S + REKEY_TIMEOUT_S
 """A new handshake starts if sent data gets no reply for this long: the peer may have lost
 its keys.
 """
-ASKED_AGAIN_S: Final = 0.02
+INITIATION_INTERVAL_MIN_S: Final = 0.02
 """Initiations from one peer that arrive more often than this are ignored."""
-WAITING_MAX: Final = 256
+QUEUED_MAX: Final = 256
 """Maximum number of packets queued while waiting for keys. The oldest are dropped first."""
 TAI_OFFSET: Final = (1 << 62) + 10
 
@@ -42,7 +47,11 @@ class Peer:
     """Outgoing datagrams are appended to `outbox`, which the caller drains."""
 
     def __init__(
-        self, me: X25519PrivateKey, public: bytes, endpoint: Endpoint, sessions: dict[int, Peer]
+        self,
+        private: X25519PrivateKey,
+        public: bytes,
+        endpoint: Endpoint,
+        sessions: dict[int, Peer],
     ) -> None:
         """`sessions` maps session indexes to peers. It is shared, and each peer adds its own."""
         self.public = public
@@ -55,20 +64,20 @@ class Peer:
         self.received_bytes = 0
         self.sent_bytes = 0
         self.handshake_at_ns = 0
-        self._me = me
+        self._private = private
         self._sessions = sessions
         self._current: Session | None = None
         self._previous: Session | None = None
         self._next: Session | None = None
         """A session that the peer initiated and has not yet confirmed by using it."""
-        self._asking: Initiation | None = None
-        self._asked_at = float("-inf")
-        self._asking_since = 0.0
-        self._was_asked_at = float("-inf")
+        self._initiation: Initiation | None = None
+        self._initiated_at = float("-inf")
+        self._first_initiated_at = 0.0
+        self._responded_at = float("-inf")
         self._last_timestamp = bytes(12)
-        self._waiting: deque[bytes] = deque(maxlen=WAITING_MAX)
+        self._queued: deque[bytes] = deque(maxlen=QUEUED_MAX)
         self._unanswered_since: float | None = None
-        self._owes_since: float | None = None
+        self._keepalive_due_since: float | None = None
 
     # Packets
 
@@ -76,18 +85,18 @@ class Peer:
         """Encrypt a packet, or queue it until there is a session."""
         session = self._current
         if session is None or now - session.created_at >= REJECT_AFTER_S:
-            self._waiting.append(packet)
-            self.ask(now)
+            self._queued.append(packet)
+            self.initiate(now)
             return
-        self._put(session, packet)
+        self._transmit(session, packet)
         if self._unanswered_since is None:
             self._unanswered_since = now
         if session.is_initiator and now - session.created_at >= REKEY_AFTER_S:
-            self.ask(now)
+            self.initiate(now)
 
-    def receive(self, number: int, datagram: bytes | memoryview, now: float) -> bytes | None:
+    def receive(self, index: int, datagram: bytes | memoryview, now: float) -> bytes | None:
         """Return the decrypted packet, or None for a keepalive or an invalid datagram."""
-        session = self._session(number)
+        session = self._session(index)
         if session is None or now - session.created_at >= REJECT_AFTER_S:
             return None
         packet = session.open(datagram)
@@ -95,100 +104,111 @@ class Peer:
             return None
         if session is self._next:
             self._next = None
-            self._use(session)
+            self._activate(session)
         self._unanswered_since = None
         self.received_bytes += len(packet)
         if not packet:
             return None
-        if self._owes_since is None:
-            self._owes_since = now
+        if self._keepalive_due_since is None:
+            self._keepalive_due_since = now
         return packet
 
     # Handshakes
 
-    def ask(self, now: float) -> None:
+    def initiate(self, now: float) -> None:
         """Start a handshake, unless one was started within `REKEY_TIMEOUT_S`."""
-        if now - self._asked_at < REKEY_TIMEOUT_S:
+        if now - self._initiated_at < REKEY_TIMEOUT_S:
             return
-        if self._asking is None:
-            self._asking_since = now
+        if self._initiation is None:
+            self._first_initiated_at = now
         else:
-            del self._sessions[self._asking.ours]
+            del self._sessions[self._initiation.local_index]
         seconds, nanoseconds = divmod(time.time_ns(), 10**9)
         timestamp = (TAI_OFFSET + seconds).to_bytes(8) + nanoseconds.to_bytes(4)
-        fresh = X25519PrivateKey.generate()
-        self._asking = Initiation(self._me, self.public, self._number(), timestamp, fresh)
-        self._asked_at = now
-        self.outbox.append(self._asking.message)
+        ephemeral = X25519PrivateKey.generate()
+        self._initiation = Initiation(
+            self._private, self.public, self._allocate_index(), timestamp, ephemeral
+        )
+        self._initiated_at = now
+        self.outbox.append(self._initiation.message)
 
-    def answer(self, asked: Asked, now: float) -> bool:
+    def respond_to(self, received: ReceivedInitiation, now: float) -> bool:
         """Respond to an initiation, unless it is a replay or arrives too soon."""
-        if asked.timestamp <= self._last_timestamp or now - self._was_asked_at < ASKED_AGAIN_S:
+        if (
+            received.timestamp <= self._last_timestamp
+            or now - self._responded_at < INITIATION_INTERVAL_MIN_S
+        ):
             return False
-        self._last_timestamp, self._was_asked_at = asked.timestamp, now
-        message, keys = respond(asked, self._number(), X25519PrivateKey.generate(), self.preshared)
-        self._forget(self._next)
+        self._last_timestamp, self._responded_at = received.timestamp, now
+        message, keys = respond(
+            received, self._allocate_index(), X25519PrivateKey.generate(), self.preshared
+        )
+        self._discard(self._next)
         self._next = Session(keys, now, is_initiator=False)
         self.outbox.append(message)
         return True
 
-    def finish(self, number: int, response: bytes, now: float) -> bool:
+    def finish(self, index: int, response: bytes, now: float) -> bool:
         """Complete the pending handshake. Return False if the response does not match it."""
-        if self._asking is None or self._asking.ours != number:
+        if self._initiation is None or self._initiation.local_index != index:
             return False
-        keys = self._asking.finish(response, self.preshared)
+        keys = self._initiation.finish(response, self.preshared)
         if keys is None:
             return False
-        self._asking = None
+        self._initiation = None
         self._unanswered_since = None
         session = Session(keys, now, is_initiator=True)
-        is_idle = not self._waiting
-        self._use(session)
+        is_idle = not self._queued
+        self._activate(session)
         if is_idle:
-            self._put(session, b"")  # the responder waits for a first packet as confirmation
+            self._transmit(session, b"")  # the responder waits for a first packet as confirmation
         return True
 
     def tick(self, now: float) -> None:
         """Run the timers. Must be called every second."""
-        if self._asking is not None and now - self._asking_since >= GIVE_UP_S:
-            del self._sessions[self._asking.ours]
-            self._asking = None
-            self._waiting.clear()
-        elif self._asking is not None:
-            self.ask(now)
-        if self._unanswered_since is not None and now - self._unanswered_since >= SILENT_S:
+        if self._initiation is not None and now - self._first_initiated_at >= REKEY_ATTEMPT_S:
+            del self._sessions[self._initiation.local_index]
+            self._initiation = None
+            self._queued.clear()
+        elif self._initiation is not None:
+            self.initiate(now)
+        if self._unanswered_since is not None and now - self._unanswered_since >= NO_REPLY_S:
             self._unanswered_since = None
-            self.ask(now)
-        if self._owes_since is not None and now - self._owes_since >= KEEPALIVE_S and self._current:
-            self._put(self._current, b"")
+            self.initiate(now)
+        if (
+            self._keepalive_due_since is not None
+            and now - self._keepalive_due_since >= KEEPALIVE_S
+            and self._current
+        ):
+            self._transmit(self._current, b"")
         for session in (self._current, self._previous, self._next):
             if session is not None and now - session.created_at >= REJECT_AFTER_S:
-                self._forget(session)
+                self._discard(session)
 
     def close(self) -> None:
         """Discard all sessions."""
-        for number in [number for number, peer in self._sessions.items() if peer is self]:
-            del self._sessions[number]
+        for index in [index for index, peer in self._sessions.items() if peer is self]:
+            del self._sessions[index]
 
-    def _put(self, session: Session, packet: bytes) -> None:
+    def _transmit(self, session: Session, packet: bytes) -> None:
         self.outbox.append(session.seal(packet))
         self.sent_bytes += len(packet)
-        self._owes_since = None
+        self._keepalive_due_since = None
 
-    def _use(self, session: Session) -> None:
-        self._forget(self._previous)
+    def _activate(self, session: Session) -> None:
+        self._discard(self._previous)
         self._previous, self._current = self._current, session
         self.handshake_at_ns = time.time_ns()
-        while self._waiting:
-            self._put(session, self._waiting.popleft())
+        while self._queued:
+            self._transmit(session, self._queued.popleft())
 
-    def _session(self, number: int) -> Session | None:
+    def _session(self, index: int) -> Session | None:
         for session in (self._current, self._previous, self._next):
-            if session is not None and session.index == number:
+            if session is not None and session.index == index:
                 return session
         return None
 
-    def _forget(self, session: Session | None) -> None:
+    def _discard(self, session: Session | None) -> None:
         if session is None:
             return
         self._sessions.pop(session.index, None)
@@ -199,10 +219,10 @@ class Peer:
         elif session is self._next:
             self._next = None
 
-    def _number(self) -> int:
+    def _allocate_index(self) -> int:
         """Allocate a session index that is unique on this node."""
         while True:
-            number = secrets.randbits(32)
-            if number not in self._sessions:
-                self._sessions[number] = self
-                return number
+            index = secrets.randbits(32)
+            if index not in self._sessions:
+                self._sessions[index] = self
+                return index

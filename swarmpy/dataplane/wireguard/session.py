@@ -38,10 +38,10 @@ class Session:
 
     def __init__(self, keys: Keys, created_at: float, *, is_initiator: bool) -> None:
         """`is_initiator`: this node initiated the handshake, and will initiate the next."""
-        self.index = keys.ours
+        self.index = keys.local_index
         self.created_at = created_at
         self.is_initiator = is_initiator
-        self._remote_index = keys.theirs
+        self._remote_index = keys.remote_index
         self._sealer, self._opener = ChaCha20Poly1305(keys.send), ChaCha20Poly1305(keys.receive)
         self._sent = 0
         self._window = ReplayWindow()

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from swarmpy.gossip.swim.context import PACKET_BYTES, Desk
+from swarmpy.gossip.swim.context import PACKET_BYTES, SwimContext
 from swarmpy.gossip.swim.fingerprint import SHORT_MASK
 from swarmpy.gossip.swim.member import Member
-from swarmpy.gossip.swim.membership import Roster
-from swarmpy.gossip.swim.streams import ENTRIES_MOST, Streams
-from swarmpy.gossip.swim.table import Recent, Table
+from swarmpy.gossip.swim.membership import MemberList
+from swarmpy.gossip.swim.streams import MAX_FRAME_ENTRIES, StreamSync
+from swarmpy.gossip.swim.table import EndpointTable, RecentChanges
 from swarmpy.pb.gossip_pb2 import (
     GossipDigest,
     GossipEndpoint,
@@ -30,49 +30,59 @@ from swarmpy.pb.gossip_pb2 import (
     GossipWant,
 )
 
-LISTED_MOST = 300
+MAX_FINGERPRINTS = 300
 """Limit on short fingerprints per packet, at 4 bytes each."""
-FRUITLESS_MOST = 2
-ANSWERS_A_SECOND = 20
+MAX_EMPTY_ROUNDS = 2
+RESPONSES_PER_SECOND = 20
 """Rate limit on responses to digests. It is above what a member receives in normal operation."""
 
 
-class Differences:
+class AntiEntropy:
     """Exchanges digests and repairs the recent differences that they reveal."""
 
-    def __init__(self, desk: Desk, roster: Roster, table: Table, streams: Streams) -> None:
-        self._desk = desk
-        self._roster = roster
+    def __init__(
+        self,
+        ctx: SwimContext,
+        member_list: MemberList,
+        table: EndpointTable,
+        stream_sync: StreamSync,
+    ) -> None:
+        self._ctx = ctx
+        self._member_list = member_list
         self._table = table
-        self._streams = streams
-        self._fruitless = 0
-        self._answers = float(ANSWERS_A_SECOND)
-        self._answered_at = 0.0
+        self._stream_sync = stream_sync
+        self._empty_rounds = 0
+        self._tokens = float(RESPONSES_PER_SECOND)
+        self._refilled_at = 0.0
 
     def digest(self) -> GossipDigest:
         """Return the digest of the member list and the endpoint table."""
-        return GossipDigest(members=self._roster.total, endpoints=self._table.total)
+        return GossipDigest(members=self._member_list.checksum, endpoints=self._table.checksum)
 
     def send_digest(self) -> None:
         """Send the digest to one random member."""
-        for member in self._roster.pick(1, lambda member: member.is_up):
-            packet = GossipPacket(sender_id=self._desk.me.node_id, digest=self.digest())
-            self._desk.fill(packet, self._roster.alive)
-            self._desk.send(member.info.address, packet)
+        for member in self._member_list.pick(1, lambda member: member.is_up):
+            packet = GossipPacket(sender_id=self._ctx.me.node_id, digest=self.digest())
+            self._ctx.piggyback(packet, self._member_list.alive)
+            self._ctx.send(member.info.address, packet)
 
     # --- incoming messages
 
-    def answer(self, digest: GossipDigest, sender: Member, now: float) -> None:
+    def handle_digest(self, digest: GossipDigest, sender: Member, now: float) -> None:
         """If a member's digest differs, send it the fingerprints of recent changes."""
-        mine = self.digest()
-        if digest == mine:
+        local = self.digest()
+        if digest == local:
             return
-        self._desk.changed_at = now
-        if not self._may_answer(now):
+        self._ctx.changed_at = now
+        if not self._take_token(now):
             return
         shorts = [
-            list(_listed(self._roster.recent, now)) if digest.members != mine.members else [],
-            list(_listed(self._table.recent, now)) if digest.endpoints != mine.endpoints else [],
+            list(_recent_fingerprints(self._member_list.recent, now))
+            if digest.members != local.members
+            else [],
+            list(_recent_fingerprints(self._table.recent, now))
+            if digest.endpoints != local.endpoints
+            else [],
         ]
         for low, high in _ranges(shorts[0] + shorts[1]):
             recent = GossipRecent(
@@ -81,54 +91,56 @@ class Differences:
                 members=[short for short in shorts[0] if low <= short <= high],
                 endpoints=[short for short in shorts[1] if low <= short <= high],
             )
-            me = self._desk.me.node_id
-            packet = GossipPacket(sender_id=me, recent=recent, digest=mine)
-            self._desk.send(sender.info.address, packet)
+            me = self._ctx.me.node_id
+            packet = GossipPacket(sender_id=me, recent=recent, digest=local)
+            self._ctx.send(sender.info.address, packet)
 
-    def compare(self, packet: GossipPacket, sender: Member, now: float) -> None:
+    def handle_recent(self, packet: GossipPacket, sender: Member, now: float) -> None:
         """Send a member the entries that it lacks, and request those that this node lacks."""
-        recent, theirs, mine = packet.recent, packet.digest, self.digest()
+        recent, remote, local = packet.recent, packet.digest, self.digest()
         want = GossipWant()
         members: list[int] = []
         endpoints: list[int] = []
-        if theirs.members != mine.members:
-            known = self._roster.recent
+        if remote.members != local.members:
+            known = self._member_list.recent
             want.members.extend(s for s in recent.members if s not in known)
-            members = _lacking(known, recent, recent.members, now)
-        if theirs.endpoints != mine.endpoints:
+            members = _missing_at_peer(known, recent, recent.members, now)
+        if remote.endpoints != local.endpoints:
             changed = self._table.recent
             want.endpoints.extend(s for s in recent.endpoints if s not in changed)
-            endpoints = _lacking(changed, recent, recent.endpoints, now)
+            endpoints = _missing_at_peer(changed, recent, recent.endpoints, now)
         wants = bool(want.members or want.endpoints)
         if wants:
-            self._desk.changed_at = now
-            packet = GossipPacket(sender_id=self._desk.me.node_id, want=want)
-            self._desk.send(sender.info.address, packet)
-        self._give(members, endpoints, sender)
-        fresh_s = now - self._desk.profile.busy_s
-        is_fresh = _changed_after(self._roster.recent, members, fresh_s, now) or _changed_after(
-            self._table.recent, endpoints, fresh_s, now
-        )
-        if theirs != mine and not wants and not is_fresh:
-            self._fruitless += 1
-            if self._fruitless >= FRUITLESS_MOST:
-                self._fruitless = 0
-                self._streams.compare_all(sender.info.address, self.digest(), now)
+            self._ctx.changed_at = now
+            packet = GossipPacket(sender_id=self._ctx.me.node_id, want=want)
+            self._ctx.send(sender.info.address, packet)
+        self._send_entries(members, endpoints, sender)
+        fresh_s = now - self._ctx.profile.busy_s
+        is_fresh = _changed_after(
+            self._member_list.recent, members, fresh_s, now
+        ) or _changed_after(self._table.recent, endpoints, fresh_s, now)
+        if remote != local and not wants and not is_fresh:
+            self._empty_rounds += 1
+            if self._empty_rounds >= MAX_EMPTY_ROUNDS:
+                self._empty_rounds = 0
+                self._stream_sync.compare_all(sender.info.address, self.digest(), now)
         else:
-            self._fruitless = 0
+            self._empty_rounds = 0
 
-    def give(self, want: GossipWant, sender: Member) -> None:
+    def handle_want(self, want: GossipWant, sender: Member) -> None:
         """Send the requested entries."""
-        self._give(want.members[:LISTED_MOST], want.endpoints[:LISTED_MOST], sender)
+        self._send_entries(
+            want.members[:MAX_FINGERPRINTS], want.endpoints[:MAX_FINGERPRINTS], sender
+        )
 
     # --- outgoing messages
 
-    def _give(self, members: Sequence[int], endpoints: Sequence[int], to: Member) -> None:
-        rumours = [
-            rumour
+    def _send_entries(self, members: Sequence[int], endpoints: Sequence[int], to: Member) -> None:
+        updates = [
+            update
             for short in members
-            if (node_id := self._roster.recent.subject(short)) is not None
-            and (rumour := self._roster.record(node_id)) is not None
+            if (node_id := self._member_list.recent.subject(short)) is not None
+            and (update := self._member_list.full_update(node_id)) is not None
         ]
         entries = [
             endpoint
@@ -136,37 +148,39 @@ class Differences:
             if (key := self._table.recent.subject(short)) is not None
             and (endpoint := self._table.get(key)) is not None
         ]
-        if not rumours and not entries:
+        if not updates and not entries:
             return
-        size = sum(message.ByteSize() for message in (*rumours, *entries))
-        if size > self._desk.profile.stream_bytes:
-            self._give_on_stream(rumours, entries, to)
+        size = sum(message.ByteSize() for message in (*updates, *entries))
+        if size > self._ctx.profile.stream_bytes:
+            self._send_on_stream(updates, entries, to)
             return
-        for packet in _packed(self._desk.me.node_id, rumours, entries):
-            self._desk.send(to.info.address, packet)
+        for packet in _pack(self._ctx.me.node_id, updates, entries):
+            self._ctx.send(to.info.address, packet)
 
-    def _give_on_stream(
-        self, rumours: list[GossipRumour], entries: list[GossipEndpoint], to: Member
+    def _send_on_stream(
+        self, updates: list[GossipRumour], entries: list[GossipEndpoint], to: Member
     ) -> None:
-        me, step = self._desk.me, ENTRIES_MOST
-        for start in range(0, len(rumours), step):
-            part = GossipSet(rumours=rumours[start : start + step])
-            self._desk.open_stream(to.info.address, GossipFrame(sender=me, set=part))
+        me, step = self._ctx.me, MAX_FRAME_ENTRIES
+        for start in range(0, len(updates), step):
+            part = GossipSet(rumours=updates[start : start + step])
+            self._ctx.open_stream(to.info.address, GossipFrame(sender=me, set=part))
         for start in range(0, len(entries), step):
             part = GossipSet(endpoints=entries[start : start + step])
-            self._desk.open_stream(to.info.address, GossipFrame(sender=me, set=part))
+            self._ctx.open_stream(to.info.address, GossipFrame(sender=me, set=part))
 
-    def _may_answer(self, now: float) -> bool:
-        gained = (now - self._answered_at) * ANSWERS_A_SECOND
-        self._answers = min(self._answers + gained, ANSWERS_A_SECOND)
-        self._answered_at = now
-        if self._answers < 1:
+    def _take_token(self, now: float) -> bool:
+        gained = (now - self._refilled_at) * RESPONSES_PER_SECOND
+        self._tokens = min(self._tokens + gained, RESPONSES_PER_SECOND)
+        self._refilled_at = now
+        if self._tokens < 1:
             return False
-        self._answers -= 1
+        self._tokens -= 1
         return True
 
 
-def _listed(recent: Recent[str] | Recent[tuple[str, str]], now: float) -> Iterable[int]:
+def _recent_fingerprints(
+    recent: RecentChanges[str] | RecentChanges[tuple[str, str]], now: float
+) -> Iterable[int]:
     return recent.changed(now)
 
 
@@ -175,40 +189,43 @@ def _ranges(shorts: list[int]) -> list[tuple[int, int]]:
 
     Each packet describes only its own range, so a lost packet is not mistaken for missing entries.
     """
-    if len(shorts) <= LISTED_MOST:
+    if len(shorts) <= MAX_FINGERPRINTS:
         return [(0, SHORT_MASK)]
     ordered = sorted(set(shorts))
-    starts = [0, *ordered[LISTED_MOST::LISTED_MOST]]
+    starts = [0, *ordered[MAX_FINGERPRINTS::MAX_FINGERPRINTS]]
     ends = [start - 1 for start in starts[1:]] + [SHORT_MASK]
     return list(zip(starts, ends, strict=True))
 
 
-def _lacking(
-    known: Recent[str] | Recent[tuple[str, str]],
+def _missing_at_peer(
+    known: RecentChanges[str] | RecentChanges[tuple[str, str]],
     recent: GossipRecent,
     listed: Iterable[int],
     now: float,
 ) -> list[int]:
     """Return the recent local changes that are in the peer's range but not in its list."""
-    theirs = set(listed)
+    remote = set(listed)
     low, high = recent.low, recent.high
-    return [short for short in known.changed(now) if low <= short <= high and short not in theirs]
+    return [short for short in known.changed(now) if low <= short <= high and short not in remote]
 
 
 def _changed_after(
-    known: Recent[str] | Recent[tuple[str, str]], shorts: list[int], after: float, now: float
+    known: RecentChanges[str] | RecentChanges[tuple[str, str]],
+    shorts: list[int],
+    after: float,
+    now: float,
 ) -> bool:
     changed = known.changed(now)
     return any(changed[short] > after for short in shorts if short in changed)
 
 
-def _packed(
-    sender_id: str, rumours: list[GossipRumour], entries: list[GossipEndpoint]
+def _pack(
+    sender_id: str, updates: list[GossipRumour], entries: list[GossipEndpoint]
 ) -> list[GossipPacket]:
     """Pack the entries, in order, into as few packets as possible."""
     packets: list[GossipPacket] = []
     free = 0
-    messages: list[GossipRumour | GossipEndpoint] = [*rumours, *entries]
+    messages: list[GossipRumour | GossipEndpoint] = [*updates, *entries]
     for message in messages:
         need = message.ByteSize() + 3
         if need > free:

@@ -15,47 +15,47 @@ from google.protobuf.message import Message
 MessageT = TypeVar("MessageT", bound=Message)
 
 
-class Rumours(Generic[MessageT]):
+class BroadcastQueue(Generic[MessageT]):
     """A bounded queue in which a new message replaces the queued one with the same subject."""
 
-    def __init__(self, most: int, lone: int, crowd_sends: int) -> None:
-        self._most = most
-        self._lone = lone
-        self._crowd_sends = crowd_sends
+    def __init__(self, capacity: int, burst_threshold: int, burst_retransmits: int) -> None:
+        self._capacity = capacity
+        self._burst_threshold = burst_threshold
+        self._burst_retransmits = burst_retransmits
         self._serial = 0
-        self._waiting: dict[Hashable, list[int]] = {}
+        self._queued: dict[Hashable, list[int]] = {}
         """Subject -> [transmissions, negated serial number, size in bytes]."""
         self._messages: dict[Hashable, MessageT] = {}
 
     def __len__(self) -> int:
-        return len(self._waiting)
+        return len(self._queued)
 
     @property
-    def is_crowded(self) -> bool:
+    def in_burst(self) -> bool:
         """Whether so many messages are queued that dissemination relies on anti-entropy."""
-        return len(self._waiting) > self._lone
+        return len(self._queued) > self._burst_threshold
 
     def add(self, subject: Hashable, message: MessageT) -> None:
         """Queue a message. If the queue is full, the oldest message is dropped."""
         self._serial += 1
-        self._waiting.pop(subject, None)
+        self._queued.pop(subject, None)
         size = message.ByteSize()
-        self._waiting[subject] = [0, -self._serial, size + (2 if size < 128 else 3)]
+        self._queued[subject] = [0, -self._serial, size + (2 if size < 128 else 3)]
         self._messages[subject] = message
-        if len(self._waiting) > self._most:
-            self._drop(next(iter(self._waiting)))
+        if len(self._queued) > self._capacity:
+            self._drop(next(iter(self._queued)))
 
-    def take(self, space: int, sends: int) -> tuple[list[MessageT], int]:
+    def take(self, space: int, retransmit_limit: int) -> tuple[list[MessageT], int]:
         """Return messages for one packet and their total size, which is at most `space` bytes.
 
         `retransmit_limit` applies outside a burst.
         """
-        waiting = self._waiting
-        if not waiting:
+        queued = self._queued
+        if not queued:
             return [], 0
-        if len(waiting) > self._lone:
-            sends = self._crowd_sends
-        items = sorted(waiting.items(), key=_least_told) if len(waiting) > 1 else [*waiting.items()]
+        if len(queued) > self._burst_threshold:
+            retransmit_limit = self._burst_retransmits
+        items = sorted(queued.items(), key=_priority) if len(queued) > 1 else [*queued.items()]
         taken: list[MessageT] = []
         used = 0
         for subject, entry in items:
@@ -66,19 +66,19 @@ class Rumours(Generic[MessageT]):
             used += entry[2]
             taken.append(self._messages[subject])
             entry[0] += 1
-            if entry[0] >= sends:
+            if entry[0] >= retransmit_limit:
                 self._drop(subject)
         return taken, used
 
     def drop(self, subject: Hashable) -> None:
         """Remove the message about this subject, if there is one."""
-        if subject in self._waiting:
+        if subject in self._queued:
             self._drop(subject)
 
     def _drop(self, subject: Hashable) -> None:
-        del self._waiting[subject]
+        del self._queued[subject]
         del self._messages[subject]
 
 
-def _least_told(item: tuple[Hashable, list[int]]) -> list[int]:
+def _priority(item: tuple[Hashable, list[int]]) -> list[int]:
     return item[1]

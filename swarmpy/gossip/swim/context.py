@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from swarmpy.core.cluster.gossip_profile import Profile
-from swarmpy.gossip.swim.broadcasts import Rumours
+from swarmpy.gossip.swim.broadcasts import BroadcastQueue
 from swarmpy.gossip.swim.events import Event
-from swarmpy.gossip.swim.local_health import Health
+from swarmpy.gossip.swim.local_health import LocalHealth
 from swarmpy.pb.gossip_pb2 import (
     GossipEndpoint,
     GossipFrame,
@@ -19,7 +19,7 @@ from swarmpy.pb.gossip_pb2 import (
 )
 
 
-class Chance(Protocol):
+class Rng(Protocol):
     """The subset of `random.Random` that gossip uses. It is injected so that a seed
     replays a run.
     """
@@ -65,21 +65,29 @@ PACKET_BYTES = 1400 - OVERHEAD_BYTES
 """The largest payload. It fits every common MTU, including those of tunnels."""
 
 
-class Desk:
+class SwimContext:
     """The profile, RNG, broadcast queues and output buffers that all components share."""
 
-    def __init__(self, me: GossipMember, profile: Profile, chance: Chance, now: float) -> None:
+    def __init__(self, me: GossipMember, profile: Profile, rng: Rng, now: float) -> None:
         self.me = me
         """Replaced on each change and never mutated, because outgoing messages refer to it."""
         self.profile = profile
-        self.chance = chance
-        self.health = Health(profile.health_max)
+        self.rng = rng
+        self.health = LocalHealth(profile.health_max)
         self.events: list[Event] = []
         self.datagrams: list[Datagram] = []
         self.streams: list[StreamRequest] = []
-        most, lone, crowd = profile.rumours_waiting, profile.lone_rumours, profile.crowd_sends
-        self.rumours: Rumours[GossipRumour] = Rumours(most, lone, crowd)
-        self.endpoints: Rumours[GossipEndpoint] = Rumours(most, lone, crowd)
+        capacity, threshold, retransmits = (
+            profile.broadcast_queue_size,
+            profile.burst_threshold,
+            profile.burst_retransmits,
+        )
+        self.member_broadcasts: BroadcastQueue[GossipRumour] = BroadcastQueue(
+            capacity, threshold, retransmits
+        )
+        self.endpoint_broadcasts: BroadcastQueue[GossipEndpoint] = BroadcastQueue(
+            capacity, threshold, retransmits
+        )
         self.changed_at = now
         """When the tables last changed or were found to differ from a peer's."""
         self.malformed = 0
@@ -88,28 +96,28 @@ class Desk:
         """Return whether the state changed recently, in which case digests are sent more often."""
         return now - self.changed_at < self.profile.busy_s
 
-    def has_news(self) -> bool:
+    def has_broadcasts(self) -> bool:
         """Return whether any broadcast is queued."""
-        return len(self.rumours) > 0 or len(self.endpoints) > 0
+        return len(self.member_broadcasts) > 0 or len(self.endpoint_broadcasts) > 0
 
-    def fill(self, packet: GossipPacket, alive: int) -> bool:
+    def piggyback(self, packet: GossipPacket, alive: int) -> bool:
         """Piggyback queued broadcasts on a packet, and return whether any were added.
 
         Half of the space is reserved for endpoints, which member updates would starve in a large
         swarm.
         """
-        if not self.has_news():
+        if not self.has_broadcasts():
             return False
         space = PACKET_BYTES - packet.ByteSize()
-        sends = self.profile.sends(alive)
-        for_members = space // 2 if len(self.endpoints) else space
-        rumours, used = self.rumours.take(for_members, sends)
-        if rumours:
-            packet.rumours.extend(rumours)
-        endpoints, _ = self.endpoints.take(space - used, sends)
+        limit = self.profile.retransmit_limit(alive)
+        for_members = space // 2 if len(self.endpoint_broadcasts) else space
+        updates, used = self.member_broadcasts.take(for_members, limit)
+        if updates:
+            packet.rumours.extend(updates)
+        endpoints, _ = self.endpoint_broadcasts.take(space - used, limit)
         if endpoints:
             packet.endpoints.extend(endpoints)
-        return bool(rumours or endpoints)
+        return bool(updates or endpoints)
 
     def send(self, address: str, packet: GossipPacket) -> None:
         """Send a datagram."""

@@ -58,7 +58,7 @@ class MemberLeft:
 
 
 @dataclass(frozen=True, slots=True)
-class MemberBack:
+class MemberRecovered:
     """A member that was suspect, dead or left is alive again."""
 
     member: GossipMember
@@ -79,7 +79,7 @@ class EndpointHidden:
 
 
 @dataclass(frozen=True, slots=True)
-class EndpointGone:
+class EndpointRemoved:
     """An endpoint was removed by its owner, or its owner was dropped."""
 
     key: Key
@@ -91,8 +91,8 @@ Event: TypeAlias = (
     | MemberSuspected
     | MemberDead
     | MemberLeft
-    | MemberBack
+    | MemberRecovered
     | EndpointChanged
     | EndpointHidden
-    | EndpointGone
+    | EndpointRemoved
 )

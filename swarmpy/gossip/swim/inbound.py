@@ -6,13 +6,13 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from swarmpy.gossip.swim import validate
-from swarmpy.gossip.swim.anti_entropy import Differences
-from swarmpy.gossip.swim.context import Desk
-from swarmpy.gossip.swim.local_state import Own
-from swarmpy.gossip.swim.membership import Beliefs, Roster
-from swarmpy.gossip.swim.probes import Probes
-from swarmpy.gossip.swim.streams import ENTRIES_MOST, Streams
-from swarmpy.gossip.swim.table import Table, key_of
+from swarmpy.gossip.swim.anti_entropy import AntiEntropy
+from swarmpy.gossip.swim.context import SwimContext
+from swarmpy.gossip.swim.local_state import LocalEndpoints
+from swarmpy.gossip.swim.membership import MemberList, MemberStateMachine
+from swarmpy.gossip.swim.probes import Prober
+from swarmpy.gossip.swim.streams import MAX_FRAME_ENTRIES, StreamSync
+from swarmpy.gossip.swim.table import EndpointTable, key_of
 from swarmpy.pb.gossip_pb2 import (
     GossipAck,
     GossipEndpoint,
@@ -23,147 +23,147 @@ from swarmpy.pb.gossip_pb2 import (
     GossipSet,
 )
 
-BACK_S = 10.0
+RECOVERY_WINDOW_S = 10.0
 """For this long after a member recovers from an uncertain death, its member list also revives other
 uncertainly dead members.
 """
-PACKET_ENTRIES_MOST = 200
+MAX_PACKET_ENTRIES = 200
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
+class Components:
     """The components of one state machine."""
 
-    desk: Desk
-    table: Table
-    roster: Roster
-    beliefs: Beliefs
-    own: Own
-    probes: Probes
-    streams: Streams
-    differences: Differences
+    ctx: SwimContext
+    table: EndpointTable
+    member_list: MemberList
+    state_machine: MemberStateMachine
+    local_endpoints: LocalEndpoints
+    prober: Prober
+    stream_sync: StreamSync
+    anti_entropy: AntiEntropy
 
 
-class Intake:
+class MessageHandler:
     """Passes each part of a message to the component that handles it."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: Components) -> None:
         self._parts = parts
 
     def receive(self, packet: GossipPacket, now: float) -> None:
         """Handle a datagram."""
-        if len(packet.rumours) + len(packet.endpoints) > PACKET_ENTRIES_MOST:
-            self._parts.desk.malformed += 1
+        if len(packet.rumours) + len(packet.endpoints) > MAX_PACKET_ENTRIES:
+            self._parts.ctx.malformed += 1
             return
-        if self._parts.roster.is_forgotten(packet.sender_id):
+        if self._parts.member_list.is_forgotten(packet.sender_id):
             return
         # Apply the updates first: a new member introduces itself in them.
-        set_of = packet.sender_id if packet.pulled else ""
-        self._take_entries(packet.rumours, packet.endpoints, set_of, now)
+        synced_from = packet.sender_id if packet.pulled else ""
+        self._apply_entries(packet.rumours, packet.endpoints, synced_from, now)
         if not packet.sender_id:
             if packet.HasField("ack"):
-                self._take_ack(packet.ack.number, now)
+                self._handle_ack(packet.ack.number, now)
             return
-        self._hear(packet.sender_id, now)
-        self._take_body(packet, now)
+        self._record_contact(packet.sender_id, now)
+        self._handle_body(packet, now)
 
     def receive_stream(self, frame: GossipFrame, now: float) -> Iterator[GossipFrame]:
         """Handle a frame from an incoming or outgoing stream, and return the response frames."""
-        if self._parts.roster.is_forgotten(frame.sender.node_id):
+        if self._parts.member_list.is_forgotten(frame.sender.node_id):
             return iter(())
-        if validate.is_member(frame.sender) and frame.sender.node_id != self._parts.desk.me.node_id:
-            self._parts.beliefs.take_alive(frame.sender, now)
+        if validate.is_member(frame.sender) and frame.sender.node_id != self._parts.ctx.me.node_id:
+            self._parts.state_machine.apply_alive(frame.sender, now)
         if frame.sender.node_id:
-            self._hear(frame.sender.node_id, now)
+            self._record_contact(frame.sender.node_id, now)
         match frame.WhichOneof("body"):
             case "ping":
-                return self._answer_ping(frame)
+                return self._handle_stream_ping(frame)
             case "ack":
-                self._take_ack(frame.ack.number, now)
+                self._handle_ack(frame.ack.number, now)
             case "sums":
-                return self._parts.streams.answer(frame.sums, now)
+                return self._parts.stream_sync.handle_sums(frame.sums, now)
             case "owners":
-                return self._parts.streams.give(frame.owners)
+                return self._parts.stream_sync.handle_owners(frame.owners)
             case "set":
-                self._take_set(frame.set, frame.sender.node_id, now)
+                self._handle_set(frame.set, frame.sender.node_id, now)
             case None:
-                self._parts.desk.malformed += 1
+                self._parts.ctx.malformed += 1
         return iter(())
 
-    def _take_body(self, packet: GossipPacket, now: float) -> None:
-        sender = self._parts.roster.members.get(packet.sender_id)
+    def _handle_body(self, packet: GossipPacket, now: float) -> None:
+        sender = self._parts.member_list.members.get(packet.sender_id)
         body = packet.WhichOneof("body")
         if body == "ping":
-            self._parts.probes.answer(packet.ping, packet.sender_id)
+            self._parts.prober.handle_ping(packet.ping, packet.sender_id)
         elif body == "ack":
-            self._take_ack(packet.ack.number, now)
+            self._handle_ack(packet.ack.number, now)
         elif body == "nack":
-            self._parts.probes.take_nack(packet.nack.number, packet.sender_id)
+            self._parts.prober.handle_nack(packet.nack.number, packet.sender_id)
         elif body == "ping_request":
-            self._parts.probes.relay(packet.ping_request, packet.sender_id, now)
+            self._parts.prober.relay(packet.ping_request, packet.sender_id, now)
         elif sender is not None and body == "recent":
-            self._parts.differences.compare(packet, sender, now)
+            self._parts.anti_entropy.handle_recent(packet, sender, now)
         elif sender is not None and body == "want":
-            self._parts.differences.give(packet.want, sender)
+            self._parts.anti_entropy.handle_want(packet.want, sender)
         if sender is not None and body != "recent" and packet.HasField("digest"):
-            self._parts.differences.answer(packet.digest, sender, now)
+            self._parts.anti_entropy.handle_digest(packet.digest, sender, now)
 
-    def _take_entries(
+    def _apply_entries(
         self,
-        rumours: Iterable[GossipRumour],
+        updates: Iterable[GossipRumour],
         endpoints: Iterable[GossipEndpoint],
-        set_of: str,
+        synced_from: str,
         now: float,
     ) -> None:
         """Apply updates. `synced_from` is the sender if they come from a sync, not a broadcast."""
-        for rumour in rumours:
-            if validate.is_rumour(rumour):
-                self._parts.beliefs.take(rumour, now, from_set=set_of)
+        for update in updates:
+            if validate.is_update(update):
+                self._parts.state_machine.apply(update, now, synced_from=synced_from)
             else:
-                self._parts.desk.malformed += 1
+                self._parts.ctx.malformed += 1
         for endpoint in endpoints:
             if validate.is_endpoint(endpoint):
-                self._take_endpoint(endpoint, now, is_news=not set_of)
+                self._apply_endpoint(endpoint, now, rebroadcast=not synced_from)
             else:
-                self._parts.desk.malformed += 1
-        self._parts.own.follow_epoch(now)
+                self._parts.ctx.malformed += 1
+        self._parts.local_endpoints.follow_epoch(now)
 
-    def _take_endpoint(self, endpoint: GossipEndpoint, now: float, *, is_news: bool) -> None:
-        if not self._parts.table.is_news(endpoint):
+    def _apply_endpoint(self, endpoint: GossipEndpoint, now: float, *, rebroadcast: bool) -> None:
+        if not self._parts.table.may_be_newer(endpoint):
             return
         copy = GossipEndpoint()
         copy.CopyFrom(endpoint)
         if not self._parts.table.merge(copy, now):
             return
-        if copy.owner_id == self._parts.desk.me.node_id:
-            self._parts.own.answer(copy, now)
-        elif is_news and not self._parts.desk.endpoints.is_crowded:
+        if copy.owner_id == self._parts.ctx.me.node_id:
+            self._parts.local_endpoints.refute(copy, now)
+        elif rebroadcast and not self._parts.ctx.endpoint_broadcasts.in_burst:
             # During a burst, anti-entropy spreads them with less traffic.
-            self._parts.desk.endpoints.add(key_of(copy), copy)
+            self._parts.ctx.endpoint_broadcasts.add(key_of(copy), copy)
 
-    def _take_set(self, part: GossipSet, sender_id: str, now: float) -> None:
-        if len(part.rumours) + len(part.endpoints) > ENTRIES_MOST:
-            self._parts.desk.malformed += 1
+    def _handle_set(self, part: GossipSet, sender_id: str, now: float) -> None:
+        if len(part.rumours) + len(part.endpoints) > MAX_FRAME_ENTRIES:
+            self._parts.ctx.malformed += 1
             return
-        self._parts.streams.answered(now)
-        sender = self._parts.roster.members.get(sender_id)
-        if sender is not None and now - sender.recovered_at < BACK_S:
-            for rumour in part.rumours:
-                self._parts.beliefs.believe(rumour, now)
-        self._take_entries(part.rumours, part.endpoints, sender_id or "?", now)
+        self._parts.stream_sync.record_response(now)
+        sender = self._parts.member_list.members.get(sender_id)
+        if sender is not None and now - sender.recovered_at < RECOVERY_WINDOW_S:
+            for update in part.rumours:
+                self._parts.state_machine.revive_if_alive(update, now)
+        self._apply_entries(part.rumours, part.endpoints, sender_id or "?", now)
 
-    def _take_ack(self, number: int, now: float) -> None:
-        node_id = self._parts.probes.take_ack(number)
+    def _handle_ack(self, number: int, now: float) -> None:
+        node_id = self._parts.prober.handle_ack(number)
         if node_id:
-            self._hear(node_id, now)
+            self._record_contact(node_id, now)
 
-    def _hear(self, node_id: str, now: float) -> None:
-        member = self._parts.beliefs.heard(node_id, now)
+    def _record_contact(self, node_id: str, now: float) -> None:
+        member = self._parts.state_machine.record_contact(node_id, now)
         if member is not None:
-            self._parts.streams.ask_who_is_there(member.info.address, now)
+            self._parts.stream_sync.request_members(member.info.address, now)
 
-    def _answer_ping(self, frame: GossipFrame) -> Iterator[GossipFrame]:
-        if not self._parts.probes.is_meant(frame.ping):
+    def _handle_stream_ping(self, frame: GossipFrame) -> Iterator[GossipFrame]:
+        if not self._parts.prober.is_for_this_node(frame.ping):
             return iter(())
-        sender = GossipMember(node_id=self._parts.desk.me.node_id)
+        sender = GossipMember(node_id=self._parts.ctx.me.node_id)
         return iter((GossipFrame(sender=sender, ack=GossipAck(number=frame.ping.number)),))

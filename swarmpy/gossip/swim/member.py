@@ -65,42 +65,42 @@ class Member:
         self.digest_hash = of_member(info, GOSSIP_STATE_ALIVE)
 
     @property
-    def counts(self) -> bool:
+    def in_digest(self) -> bool:
         """Whether the digest includes it: true unless it has left or is certainly dead.
 
         One node's suspicions therefore do not make digests differ.
         """
         return self.is_up or not self.certain
 
-    def rumour(self, source: str) -> GossipRumour:
+    def to_update(self, source: str) -> GossipRumour:
         """Return the update to broadcast for its current state. A suspicion is attributed to
         `source`.
         """
         if self.state == GOSSIP_STATE_ALIVE:
             return GossipRumour(state=GOSSIP_STATE_ALIVE, member=self.info)
         epoch, incarnation = self.version
-        who = GossipMember(node_id=self.info.node_id, epoch=epoch, incarnation=incarnation)
-        if self.counts:
+        identity = GossipMember(node_id=self.info.node_id, epoch=epoch, incarnation=incarnation)
+        if self.in_digest:
             refused = self.suspicion is not None and self.suspicion.was_refused(source)
             return GossipRumour(
-                state=GOSSIP_STATE_SUSPECT, member=who, source=source, refused=refused
+                state=GOSSIP_STATE_SUSPECT, member=identity, source=source, refused=refused
             )
-        return GossipRumour(state=self.state, member=who)
+        return GossipRumour(state=self.state, member=identity)
 
-    def record(self, source: str) -> GossipRumour:
+    def to_full_update(self, source: str) -> GossipRumour:
         """Return the update with the full member record, for peers that may not know the member."""
-        rumour = self.rumour(source)
-        if rumour.state != GOSSIP_STATE_LEFT:
-            rumour.member.CopyFrom(self.info)
-        if rumour.state == GOSSIP_STATE_DEAD:
-            rumour.member.epoch, rumour.member.incarnation = self.version
-        return rumour
+        update = self.to_update(source)
+        if update.state != GOSSIP_STATE_LEFT:
+            update.member.CopyFrom(self.info)
+        if update.state == GOSSIP_STATE_DEAD:
+            update.member.epoch, update.member.incarnation = self.version
+        return update
 
     def fingerprint(self) -> int:
         """Return its fingerprint, which differs between alive, dead and left."""
-        if self.counts:
+        if self.in_digest:
             return of_member(self.info, GOSSIP_STATE_ALIVE)
-        ending = GOSSIP_STATE_LEFT if self.state == GOSSIP_STATE_LEFT else GOSSIP_STATE_DEAD
+        final_state = GOSSIP_STATE_LEFT if self.state == GOSSIP_STATE_LEFT else GOSSIP_STATE_DEAD
         epoch, incarnation = self.version
-        who = GossipMember(node_id=self.info.node_id, epoch=epoch, incarnation=incarnation)
-        return of_member(who, ending)
+        identity = GossipMember(node_id=self.info.node_id, epoch=epoch, incarnation=incarnation)
+        return of_member(identity, final_state)

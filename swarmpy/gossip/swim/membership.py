@@ -18,18 +18,18 @@ from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 
 from swarmpy.core.cluster.suspicion import Suspicion
-from swarmpy.gossip.swim.context import Desk
+from swarmpy.gossip.swim.context import SwimContext
 from swarmpy.gossip.swim.events import (
-    MemberBack,
     MemberChanged,
     MemberDead,
     MemberJoined,
     MemberLeft,
+    MemberRecovered,
     MemberSuspected,
 )
-from swarmpy.gossip.swim.local_health import Vanishing
+from swarmpy.gossip.swim.local_health import MassFailureDetector
 from swarmpy.gossip.swim.member import Member, Version, copy_of, version_of
-from swarmpy.gossip.swim.table import Recent, Table
+from swarmpy.gossip.swim.table import EndpointTable, RecentChanges
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_DEAD,
@@ -40,13 +40,13 @@ from swarmpy.pb.gossip_pb2 import (
     GossipState,
 )
 
-FORGOTTEN_MOST = 4096
+MAX_FORGOTTEN = 4096
 
 
-class Roster:
+class MemberList:
     """All known members and their digest. `MemberStateMachine` decides their state changes."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, ctx: SwimContext) -> None:
         self.members: dict[str, Member] = {}
         self.others: list[Member] = []
         """The values of `members` in random order, for peer selection."""
@@ -57,75 +57,75 @@ class Roster:
         self.alive = 1
         """The number of members that are up, including this node."""
         self.suspects = 0
-        self.total = 0
+        self.checksum = 0
         """The XOR of the fingerprints of all members in the digest, including this node."""
-        self.own = Member(desk.me, 0.0)
+        self.local = Member(ctx.me, 0.0)
         """This node's own record, as an up-to-date peer would have it."""
-        profile = desk.profile
-        self.recent: Recent[str] = Recent(profile.recent_s, profile.recent_entries)
-        self._desk = desk
+        profile = ctx.profile
+        self.recent: RecentChanges[str] = RecentChanges(profile.recent_s, profile.recent_entries)
+        self._ctx = ctx
         self._forgotten: dict[str, None] = {}
 
-    def pick(self, count: int, fits: Callable[[Member], bool]) -> list[Member]:
+    def pick(self, count: int, predicate: Callable[[Member], bool]) -> list[Member]:
         """Return up to `count` distinct random members that satisfy `predicate`."""
-        others, random = self.others, self._desk.chance.random
+        others, random = self.others, self._ctx.rng.random
         total = len(others)
         picked: list[Member] = []
         if total > 4 * count:
             for _ in range(8 * count):
                 member = others[int(random() * total)]
-                if fits(member) and member not in picked:
+                if predicate(member) and member not in picked:
                     picked.append(member)
                     if len(picked) == count:
                         return picked
-        fitting = [member for member in others if fits(member)]
-        self._desk.chance.shuffle(fitting)
-        return fitting[:count]
+        candidates = [member for member in others if predicate(member)]
+        self._ctx.rng.shuffle(candidates)
+        return candidates[:count]
 
-    def record(self, node_id: str) -> GossipRumour | None:
+    def full_update(self, node_id: str) -> GossipRumour | None:
         """Return the full update for a member, which may be this node, or None if it is unknown."""
-        me = self._desk.me.node_id
-        member = self.own if node_id == me else self.members.get(node_id)
-        return member.record(me) if member is not None else None
+        me = self._ctx.me.node_id
+        member = self.local if node_id == me else self.members.get(node_id)
+        return member.to_full_update(me) if member is not None else None
 
-    def records(self) -> Iterator[GossipRumour]:
+    def full_updates(self) -> Iterator[GossipRumour]:
         """Yield the full update for every member."""
-        yield self.own.record("")
+        yield self.local.to_full_update("")
         for member in list(self.members.values()):
-            yield member.record(self._desk.me.node_id)
+            yield member.to_full_update(self._ctx.me.node_id)
 
     def is_forgotten(self, node_id: str) -> bool:
         """Return whether the node was removed from the swarm."""
         return node_id in self._forgotten
 
-    def takes(self, node_id: str) -> bool:
+    def can_add(self, node_id: str) -> bool:
         """Return whether the list has room and the node was not removed from the swarm."""
-        return node_id not in self._forgotten and len(self.members) < self._desk.profile.members_max
+        return node_id not in self._forgotten and len(self.members) < self._ctx.profile.members_max
 
-    def add(self, said: GossipMember, now: float) -> Member:
+    def add(self, info: GossipMember, now: float) -> Member:
         """Add a member. The caller updates the digest and the counters."""
-        member = self.members[said.node_id] = Member(said, now)
+        member = self.members[info.node_id] = Member(info, now)
         self.others.append(member)
         self.newcomers.append(member)
-        place = int(self._desk.chance.random() * len(self.others))
-        self.others[place], self.others[-1] = self.others[-1], self.others[place]
+        index = int(self._ctx.rng.random() * len(self.others))
+        self.others[index], self.others[-1] = self.others[-1], self.others[index]
         return member
 
-    def count(self, member: Member, now: float) -> None:
+    def add_to_digest(self, member: Member, now: float) -> None:
         """Add a member's current state to the digest."""
         member.digest_hash = member.fingerprint()
-        self.recent.note(member.digest_hash, member.info.node_id, now)
-        if member.counts:
-            self.total ^= member.digest_hash
-        self._desk.changed_at = now
+        self.recent.record(member.digest_hash, member.info.node_id, now)
+        if member.in_digest:
+            self.checksum ^= member.digest_hash
+        self._ctx.changed_at = now
 
-    def uncount(self, member: Member) -> None:
+    def remove_from_digest(self, member: Member) -> None:
         """Remove a member from the digest, before its state changes."""
         self.recent.drop(member.digest_hash)
-        if member.counts:
-            self.total ^= member.digest_hash
+        if member.in_digest:
+            self.checksum ^= member.digest_hash
 
-    def enter(self, member: Member, now: float, state: GossipState.ValueType) -> None:
+    def set_state(self, member: Member, now: float, state: GossipState.ValueType) -> None:
         """Move a member to a new state. The caller updates the digest."""
         if member.suspicion is not None:
             member.suspicion = None
@@ -141,96 +141,110 @@ class Roster:
     def forget(self, node_id: str, now: float) -> None:
         """Drop a member permanently."""
         self._forgotten[node_id] = None
-        while len(self._forgotten) > FORGOTTEN_MOST:
+        while len(self._forgotten) > MAX_FORGOTTEN:
             del self._forgotten[next(iter(self._forgotten))]
         member = self.members.pop(node_id, None)
         if member is None:
             return
-        self.uncount(member)
-        self.enter(member, now, GOSSIP_STATE_LEFT)
+        self.remove_from_digest(member)
+        self.set_state(member, now, GOSSIP_STATE_LEFT)
         self.others.remove(member)
         self.dead.pop(node_id, None)
         self.alive -= 1 if member.is_up else 0
         member.is_up = False
-        self._desk.rumours.drop(node_id)
+        self._ctx.member_broadcasts.drop(node_id)
 
 
-class Statement:
+class LocalMember:
     """Broadcasts this node's own state: alive messages, refutations and the leave message."""
 
-    def __init__(self, desk: Desk, roster: Roster) -> None:
+    def __init__(self, ctx: SwimContext, member_list: MemberList) -> None:
         self.is_leaving = False
-        self._desk = desk
-        self._roster = roster
+        self._ctx = ctx
+        self._member_list = member_list
 
-    def begin(self, now: float) -> None:
+    def start(self, now: float) -> None:
         """Add this node to the digest and broadcast that it is alive."""
-        self._roster.own.since = now
-        self._roster.count(self._roster.own, now)
-        self._tell()
+        self._member_list.local.since = now
+        self._member_list.add_to_digest(self._member_list.local, now)
+        self._broadcast()
 
-    def say(self, said: GossipMember, now: float) -> None:
+    def publish(self, info: GossipMember, now: float) -> None:
         """Broadcast a new record, which must have a higher version than the last one."""
-        self._roster.uncount(self._roster.own)
-        self._desk.me = self._roster.own.info = said
-        self._roster.own.version = version_of(said)
-        self._roster.count(self._roster.own, now)
-        self._tell()
+        self._member_list.remove_from_digest(self._member_list.local)
+        self._ctx.me = self._member_list.local.info = info
+        self._member_list.local.version = version_of(info)
+        self._member_list.add_to_digest(self._member_list.local, now)
+        self._broadcast()
 
     def leave(self, now: float) -> None:
         """Broadcast that this node leaves, and stop refuting."""
         self.is_leaving = True
-        self._roster.uncount(self._roster.own)
-        self._roster.own.state, self._roster.own.is_up, self._roster.own.since = (
+        self._member_list.remove_from_digest(self._member_list.local)
+        (
+            self._member_list.local.state,
+            self._member_list.local.is_up,
+            self._member_list.local.since,
+        ) = (
             GOSSIP_STATE_LEFT,
             False,
             now,
         )
-        self._roster.count(self._roster.own, now)
-        self._tell()
+        self._member_list.add_to_digest(self._member_list.local, now)
+        self._broadcast()
 
     def refute(self, state: GossipState.ValueType, version: Version, now: float) -> None:
         """Refute an update about this node with a higher version, unless the update is stale."""
-        mine = self._roster.own.version
-        if self.is_leaving or version < mine or (version == mine and state == GOSSIP_STATE_ALIVE):
+        current = self._member_list.local.version
+        if (
+            self.is_leaving
+            or version < current
+            or (version == current and state == GOSSIP_STATE_ALIVE)
+        ):
             return
-        self._desk.health.was_doubted()
-        epoch = version[0] + 1 if version[0] > mine[0] else mine[0]
-        incarnation = 1 if epoch > mine[0] else version[1] + 1
-        said = copy_of(self._desk.me)
-        said.epoch, said.incarnation = epoch, incarnation
-        self.say(said, now)
+        self._ctx.health.penalize()
+        epoch = version[0] + 1 if version[0] > current[0] else current[0]
+        incarnation = 1 if epoch > current[0] else version[1] + 1
+        info = copy_of(self._ctx.me)
+        info.epoch, info.incarnation = epoch, incarnation
+        self.publish(info, now)
 
-    def _tell(self) -> None:
-        self._desk.rumours.add(self._desk.me.node_id, self._roster.own.rumour(""))
+    def _broadcast(self) -> None:
+        self._ctx.member_broadcasts.add(self._ctx.me.node_id, self._member_list.local.to_update(""))
 
 
-def restated(before: GossipMember, **fields: str | int) -> GossipMember | None:
+def next_incarnation(before: GossipMember, **fields: str | int) -> GossipMember | None:
     """Return the record with these fields and the next incarnation, or None if nothing changes."""
     if all(getattr(before, name) == value for name, value in fields.items()):
         return None
-    said = GossipMember()
-    said.CopyFrom(before)
-    said.incarnation += 1
+    info = GossipMember()
+    info.CopyFrom(before)
+    info.incarnation += 1
     for name, value in fields.items():
-        setattr(said, name, value)
-    return said
+        setattr(info, name, value)
+    return info
 
 
 NEVER = float("inf")
 
 
-class Beliefs:
+class MemberStateMachine:
     """Applies state changes to the member list, broadcasts them, and shows or hides endpoints."""
 
-    def __init__(self, desk: Desk, roster: Roster, table: Table, statement: Statement) -> None:
-        self._desk = desk
-        self._roster = roster
+    def __init__(
+        self,
+        ctx: SwimContext,
+        member_list: MemberList,
+        table: EndpointTable,
+        local_member: LocalMember,
+    ) -> None:
+        self._ctx = ctx
+        self._member_list = member_list
         self._table = table
-        self._statement = statement
+        self._local_member = local_member
         self._deadlines: list[tuple[float, int, Member]] = []
         self._serial = 0
-        self._vanishing = Vanishing(desk.profile.mass_fraction)
+        self._mass_failure = MassFailureDetector(ctx.profile.mass_fraction)
 
     @property
     def next_deadline(self) -> float:
@@ -241,49 +255,49 @@ class Beliefs:
 
     # --- incoming updates
 
-    def take(self, rumour: GossipRumour, now: float, *, from_set: str = "") -> None:
+    def apply(self, update: GossipRumour, now: float, *, synced_from: str = "") -> None:
         """Apply an update about one member.
 
         `synced_from` is the sender if the update comes from a state sync. A death is then treated
         as a suspicion, because it may have been refuted long ago.
         """
-        told, state = rumour.member, rumour.state
-        version = version_of(told)
-        if told.node_id == self._desk.me.node_id:
-            self._statement.refute(state, version, now)
+        info, state = update.member, update.state
+        version = version_of(info)
+        if info.node_id == self._ctx.me.node_id:
+            self._local_member.refute(state, version, now)
         elif state == GOSSIP_STATE_ALIVE:
-            self.take_alive(told, now)
+            self.apply_alive(info, now)
         elif state == GOSSIP_STATE_SUSPECT:
-            self._learn(told, now)
-            source = rumour.source or from_set
-            self.suspect(told.node_id, version, source, now, refused=rumour.refused)
-        elif state == GOSSIP_STATE_DEAD and from_set:
-            if not self._learn_dead(told, version, now):
-                self.suspect(told.node_id, version, from_set, now)
+            self._add_if_unknown(info, now)
+            source = update.source or synced_from
+            self.suspect(info.node_id, version, source, now, refused=update.refused)
+        elif state == GOSSIP_STATE_DEAD and synced_from:
+            if not self._add_dead_if_unknown(info, version, now):
+                self.suspect(info.node_id, version, synced_from, now)
         else:
-            self._end(told.node_id, version, state, now)
+            self._apply_dead_or_left(info.node_id, version, state, now)
 
-    def take_alive(self, said: GossipMember, now: float, *, is_news: bool = True) -> None:
+    def apply_alive(self, info: GossipMember, now: float, *, broadcast: bool = True) -> None:
         """Apply an alive message. Without `broadcast`, a new member is not announced to others."""
-        node_id, version = said.node_id, version_of(said)
-        member = self._roster.members.get(node_id)
+        node_id, version = info.node_id, version_of(info)
+        member = self._member_list.members.get(node_id)
         if member is None:
-            self._join(copy_of(said) if is_news else said, now, is_news=is_news)
+            self._join(copy_of(info) if broadcast else info, now, broadcast=broadcast)
             return
         if version <= member.version:
             if version == member.version > version_of(member.info):
-                self._rewrite(member, said, now)
+                self._rewrite(member, info, now)
             return
-        was = member.state
-        self._roster.uncount(member)
-        self._roster.enter(member, now, GOSSIP_STATE_ALIVE)
-        member.info, member.version = copy_of(said), version
-        self._roster.count(member, now)
-        self._desk.rumours.add(node_id, member.rumour(""))
-        if was == GOSSIP_STATE_ALIVE:
-            self._desk.events.append(MemberChanged(member.info))
+        previous = member.state
+        self._member_list.remove_from_digest(member)
+        self._member_list.set_state(member, now, GOSSIP_STATE_ALIVE)
+        member.info, member.version = copy_of(info), version
+        self._member_list.add_to_digest(member, now)
+        self._ctx.member_broadcasts.add(node_id, member.to_update(""))
+        if previous == GOSSIP_STATE_ALIVE:
+            self._ctx.events.append(MemberChanged(member.info))
         else:
-            self._desk.events.append(MemberBack(member.info))
+            self._ctx.events.append(MemberRecovered(member.info))
             self._table.show(node_id)
 
     def suspect(
@@ -292,31 +306,31 @@ class Beliefs:
         """Record that `source` failed to probe a member, and whether its connection was
         `refused`.
         """
-        member = self._roster.members.get(node_id)
+        member = self._member_list.members.get(node_id)
         if member is None or not member.is_up or version < member.version:
             return
         if member.suspicion is not None:
             if member.suspicion.confirm(source, refused=refused):
                 self._schedule(member)
-                self._tell_suspicion(member, source)
+                self._broadcast_suspicion(member, source)
             return
         member.version = version
-        profile, alive = self._desk.profile, self._roster.alive
+        profile, alive = self._ctx.profile, self._member_list.alive
         needed = profile.confirmations if alive - 2 >= profile.confirmations else 0
         bounds = profile.suspicion_bounds(alive)
-        member.suspicion = Suspicion(self._desk.me.node_id, now, bounds, needed)
+        member.suspicion = Suspicion(self._ctx.me.node_id, now, bounds, needed)
         member.suspicion.confirm(source, refused=refused)
         member.state, member.since = GOSSIP_STATE_SUSPECT, now
-        self._roster.suspects += 1
+        self._member_list.suspects += 1
         self._schedule(member)
-        self._tell_suspicion(member, source)
-        self._desk.events.append(MemberSuspected(node_id, source))
+        self._broadcast_suspicion(member, source)
+        self._ctx.events.append(MemberSuspected(node_id, source))
 
-    def was_refused(self, node_id: str, version: Version, now: float) -> None:
+    def record_refusal(self, node_id: str, version: Version, now: float) -> None:
         """Record a refused connection that was reported after its probe had ended."""
-        member = self._roster.members.get(node_id)
+        member = self._member_list.members.get(node_id)
         if member is not None and member.suspicion is not None:
-            self.suspect(node_id, version, self._desk.me.node_id, now, refused=True)
+            self.suspect(node_id, version, self._ctx.me.node_id, now, refused=True)
 
     def expire(self, now: float) -> None:
         """Declare members dead whose suspicion has timed out."""
@@ -325,69 +339,69 @@ class Beliefs:
             suspicion = member.suspicion
             if suspicion is None or suspicion.deadline > now:
                 continue
-            certain = suspicion.confirmed and not self._vanishing.is_mass(
-                self._roster.suspects, self._roster.alive - 1, now
+            certain = suspicion.confirmed and not self._mass_failure.is_mass_failure(
+                self._member_list.suspects, self._member_list.alive - 1, now
             )
-            self._bury(member, GOSSIP_STATE_DEAD, now, certain=certain)
+            self._mark_down(member, GOSSIP_STATE_DEAD, now, certain=certain)
 
-    def heard(self, node_id: str, now: float) -> Member | None:
+    def record_contact(self, node_id: str, now: float) -> Member | None:
         """Record a message from a member. If it was uncertainly dead, revive it and return it."""
-        member = self._roster.members.get(node_id)
+        member = self._member_list.members.get(node_id)
         if member is None or member.certain:
             return None
-        self._find_back(member, now)
+        self._revive(member, now)
         return member
 
-    def believe(self, rumour: GossipRumour, now: float) -> None:
+    def revive_if_alive(self, update: GossipRumour, now: float) -> None:
         """Revive an uncertainly dead member that a recently recovered peer reports as alive."""
-        member = self._roster.members.get(rumour.member.node_id)
-        alive = rumour.state == GOSSIP_STATE_ALIVE
+        member = self._member_list.members.get(update.member.node_id)
+        alive = update.state == GOSSIP_STATE_ALIVE
         if member is None or member.certain or not alive:
             return
-        if version_of(rumour.member) == member.version:
-            self._find_back(member, now)
+        if version_of(update.member) == member.version:
+            self._revive(member, now)
 
     # --- state transitions
 
-    def _join(self, said: GossipMember, now: float, *, is_news: bool) -> None:
-        if not self._roster.takes(said.node_id):
+    def _join(self, info: GossipMember, now: float, *, broadcast: bool) -> None:
+        if not self._member_list.can_add(info.node_id):
             return
-        member = self._roster.add(said, now)
-        self._roster.count(member, now)
-        self._roster.alive += 1
-        if is_news:
-            self._desk.rumours.add(said.node_id, member.rumour(""))
-        self._desk.events.append(MemberJoined(member.info))
-        self._table.show(said.node_id)
+        member = self._member_list.add(info, now)
+        self._member_list.add_to_digest(member, now)
+        self._member_list.alive += 1
+        if broadcast:
+            self._ctx.member_broadcasts.add(info.node_id, member.to_update(""))
+        self._ctx.events.append(MemberJoined(member.info))
+        self._table.show(info.node_id)
 
-    def _learn(self, told: GossipMember, now: float) -> None:
+    def _add_if_unknown(self, info: GossipMember, now: float) -> None:
         """Add an unknown member from a suspect message, if the message has its full record."""
-        if told.address and told.node_id not in self._roster.members:
-            self._join(copy_of(told), now, is_news=True)
+        if info.address and info.node_id not in self._member_list.members:
+            self._join(copy_of(info), now, broadcast=True)
 
-    def _learn_dead(self, told: GossipMember, version: Version, now: float) -> bool:
+    def _add_dead_if_unknown(self, info: GossipMember, version: Version, now: float) -> bool:
         """Record a synced death of an unknown member. Return False if the member is known."""
-        if told.node_id in self._roster.members:
+        if info.node_id in self._member_list.members:
             return False
-        if told.address and self._roster.takes(told.node_id):
-            member = self._roster.add(copy_of(told), now)
+        if info.address and self._member_list.can_add(info.node_id):
+            member = self._member_list.add(copy_of(info), now)
             member.version = version
             member.state, member.is_up = GOSSIP_STATE_DEAD, False
-            self._roster.dead[told.node_id] = member
-            self._roster.count(member, now)
+            self._member_list.dead[info.node_id] = member
+            self._member_list.add_to_digest(member, now)
         return True
 
-    def _end(
+    def _apply_dead_or_left(
         self, node_id: str, version: Version, state: GossipState.ValueType, now: float
     ) -> None:
-        member = self._roster.members.get(node_id)
+        member = self._member_list.members.get(node_id)
         if member is None or version < member.version:
             return
-        is_news = (version, state) > (member.version, member.state)
-        if member.is_up or not member.certain or is_news:
-            self._bury(member, state, now, certain=True, version=version)
+        is_newer = (version, state) > (member.version, member.state)
+        if member.is_up or not member.certain or is_newer:
+            self._mark_down(member, state, now, certain=True, version=version)
 
-    def _bury(
+    def _mark_down(
         self,
         member: Member,
         state: GossipState.ValueType,
@@ -397,45 +411,45 @@ class Beliefs:
         version: Version | None = None,
     ) -> None:
         was_up = member.is_up
-        self._roster.uncount(member)
+        self._member_list.remove_from_digest(member)
         member.version = version or member.version
-        self._roster.enter(member, now, state)
+        self._member_list.set_state(member, now, state)
         member.certain = certain
         if was_up:
-            self._roster.alive -= 1
+            self._member_list.alive -= 1
             member.is_up = False
-            self._vanishing.note_death(now)
-        self._roster.count(member, now)
-        self._tell_end(member)
+            self._mass_failure.record_death(now)
+        self._member_list.add_to_digest(member, now)
+        self._announce_down(member)
         if was_up:
             self._table.hide(member.info.node_id, now)
 
-    def _tell_end(self, member: Member) -> None:
-        node_id, desk = member.info.node_id, self._desk
+    def _announce_down(self, member: Member) -> None:
+        node_id, ctx = member.info.node_id, self._ctx
         if member.state == GOSSIP_STATE_LEFT:
-            self._roster.dead.pop(node_id, None)
-            desk.events.append(MemberLeft(node_id))
+            self._member_list.dead.pop(node_id, None)
+            ctx.events.append(MemberLeft(node_id))
         else:
-            self._roster.dead[node_id] = member
-            desk.events.append(MemberDead(node_id, member.certain))
+            self._member_list.dead[node_id] = member
+            ctx.events.append(MemberDead(node_id, member.certain))
         if member.certain:
-            desk.rumours.add(node_id, member.rumour(""))
+            ctx.member_broadcasts.add(node_id, member.to_update(""))
         else:
-            desk.rumours.drop(node_id)
+            ctx.member_broadcasts.drop(node_id)
 
-    def _find_back(self, member: Member, now: float) -> None:
-        self._roster.uncount(member)
-        self._roster.enter(member, now, GOSSIP_STATE_ALIVE)
-        self._roster.count(member, now)
+    def _revive(self, member: Member, now: float) -> None:
+        self._member_list.remove_from_digest(member)
+        self._member_list.set_state(member, now, GOSSIP_STATE_ALIVE)
+        self._member_list.add_to_digest(member, now)
         member.recovered_at = now
-        self._desk.events.append(MemberBack(member.info))
+        self._ctx.events.append(MemberRecovered(member.info))
         self._table.show(member.info.node_id)
 
-    def _rewrite(self, member: Member, said: GossipMember, now: float) -> None:
+    def _rewrite(self, member: Member, info: GossipMember, now: float) -> None:
         """Store the record for a version that was known only from a suspicion or death."""
-        self._roster.uncount(member)
-        member.info = copy_of(said)
-        self._roster.count(member, now)
+        self._member_list.remove_from_digest(member)
+        member.info = copy_of(info)
+        self._member_list.add_to_digest(member, now)
 
     # --- suspicions
 
@@ -444,5 +458,5 @@ class Beliefs:
         self._serial += 1
         heappush(self._deadlines, (member.suspicion.deadline, self._serial, member))
 
-    def _tell_suspicion(self, member: Member, source: str) -> None:
-        self._desk.rumours.add(member.info.node_id, member.rumour(source))
+    def _broadcast_suspicion(self, member: Member, source: str) -> None:
+        self._ctx.member_broadcasts.add(member.info.node_id, member.to_update(source))

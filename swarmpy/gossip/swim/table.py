@@ -19,20 +19,20 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Generic, TypeVar
 
-from swarmpy.gossip.swim.context import Desk
-from swarmpy.gossip.swim.events import EndpointChanged, EndpointGone, EndpointHidden, Key
+from swarmpy.gossip.swim.context import SwimContext
+from swarmpy.gossip.swim.events import EndpointChanged, EndpointHidden, EndpointRemoved, Key
 from swarmpy.gossip.swim.fingerprint import SHORT_MASK, of_endpoint
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipVersion
 
 Subject = TypeVar("Subject")
 
 
-class Recent(Generic[Subject]):
+class RecentChanges(Generic[Subject]):
     """Indexes a table's entries by short fingerprint, and its latest changes by time."""
 
-    def __init__(self, kept_s: float, most: int) -> None:
+    def __init__(self, kept_s: float, capacity: int) -> None:
         self._kept_s = kept_s
-        self._most = most
+        self._capacity = capacity
         self._subjects: dict[int, Subject] = {}
         self._changed: dict[int, float] = {}
 
@@ -43,13 +43,13 @@ class Recent(Generic[Subject]):
         """Return the subject with this short fingerprint, regardless of age, or None."""
         return self._subjects.get(short)
 
-    def note(self, fingerprint: int, subject: Subject, now: float) -> None:
+    def record(self, fingerprint: int, subject: Subject, now: float) -> None:
         """Record that a subject has changed and now has this fingerprint."""
         short = fingerprint & SHORT_MASK
         self._subjects[short] = subject
         self._changed.pop(short, None)
         self._changed[short] = now
-        if len(self._changed) > self._most:
+        if len(self._changed) > self._capacity:
             self._trim(now)
 
     def drop(self, fingerprint: int) -> None:
@@ -67,7 +67,7 @@ class Recent(Generic[Subject]):
 
     def _trim(self, now: float) -> None:
         changed = self._changed
-        surplus = len(changed) - self._most
+        surplus = len(changed) - self._capacity
         outdated = []
         for count, (short, at) in enumerate(changed.items()):
             if count >= surplus and now - at <= self._kept_s:
@@ -94,11 +94,11 @@ class Entry:
 class Owner:
     """All entries of one node."""
 
-    __slots__ = ("away_since", "keys", "total")
+    __slots__ = ("away_since", "checksum", "keys")
 
     def __init__(self, away_since: float | None) -> None:
         self.keys: set[Key] = set()
-        self.total = 0
+        self.checksum = 0
         """The XOR of the fingerprints of all entries except tombstones."""
         self.away_since = away_since
         """None while the owner is up."""
@@ -113,19 +113,19 @@ def tombstone(key: Key, owner_id: str) -> GossipEndpoint:
     return GossipEndpoint(network_id=key[0], task_id=key[1], owner_id=owner_id, removed=True)
 
 
-class Table:
+class EndpointTable:
     """The endpoints, indexed by key and by owner."""
 
-    def __init__(self, desk: Desk) -> None:
-        self.total = 0
+    def __init__(self, ctx: SwimContext) -> None:
+        self.checksum = 0
         """The XOR of the fingerprints of all entries except tombstones."""
-        profile = desk.profile
-        self.recent: Recent[Key] = Recent(profile.recent_s, profile.recent_entries)
-        self._desk = desk
+        profile = ctx.profile
+        self.recent: RecentChanges[Key] = RecentChanges(profile.recent_s, profile.recent_entries)
+        self._ctx = ctx
         self._entries: dict[Key, Entry] = {}
         self._owners: dict[str, Owner] = {}
-        self._up: set[str] = {desk.me.node_id}
-        self._lapsed: dict[str, None] = {}
+        self._up: set[str] = {ctx.me.node_id}
+        self._dropped_owners: dict[str, None] = {}
         """Owners whose entries were dropped. Their entries are rejected until they are up again."""
         self._tombstones: deque[tuple[float, Key]] = deque()
 
@@ -137,7 +137,7 @@ class Table:
         entry = self._entries.get(key)
         return entry.endpoint if entry else None
 
-    def shown(self) -> Iterator[GossipEndpoint]:
+    def visible(self) -> Iterator[GossipEndpoint]:
         """Yield the endpoints whose owner is up, without tombstones."""
         for owner in list(self._owners.values()):
             if owner.away_since is None:
@@ -153,11 +153,11 @@ class Table:
 
     def sums(self) -> dict[str, int]:
         """Return each owner's checksum, which is 0 if it has only tombstones."""
-        return {node_id: owner.total for node_id, owner in self._owners.items()}
+        return {node_id: owner.checksum for node_id, owner in self._owners.items()}
 
     # --- entries
 
-    def is_news(self, endpoint: GossipEndpoint) -> bool:
+    def may_be_newer(self, endpoint: GossipEndpoint) -> bool:
         """A cheap check before `merge`. It may return false positives."""
         old = self._entries.get(key_of(endpoint))
         return old is None or not _is_older(endpoint, old)
@@ -178,62 +178,62 @@ class Table:
         if old is not None and new.rank <= old.rank:
             return False
         if old is not None:
-            self._take_out(key, old)
-        self._put_in(key, new, owner, now)
-        self._tell(key, old, new, owner)
-        self._desk.changed_at = now
+            self._remove(key, old)
+        self._insert(key, new, owner, now)
+        self._emit_event(key, old, new, owner)
+        self._ctx.changed_at = now
         return True
 
     def _owner_for(self, endpoint: GossipEndpoint, key: Key, now: float) -> Owner | None:
         """Return the entry's owner, or None if the entry is rejected."""
         owner_id = endpoint.owner_id
-        if owner_id in self._lapsed:
+        if owner_id in self._dropped_owners:
             return None
-        if key not in self._entries and len(self._entries) >= self._desk.profile.endpoints_max:
+        if key not in self._entries and len(self._entries) >= self._ctx.profile.endpoints_max:
             return None
         owner = self._owners.get(owner_id)
         if owner is None:
             owner = self._owners[owner_id] = Owner(None if owner_id in self._up else now)
         return owner
 
-    def _put_in(self, key: Key, entry: Entry, owner: Owner, now: float) -> None:
+    def _insert(self, key: Key, entry: Entry, owner: Owner, now: float) -> None:
         self._entries[key] = entry
         owner.keys.add(key)
-        self.recent.note(entry.fingerprint, key, now)
+        self.recent.record(entry.fingerprint, key, now)
         if entry.endpoint.removed:
             self._tombstones.append((now, key))
         else:
-            owner.total ^= entry.fingerprint
-            self.total ^= entry.fingerprint
+            owner.checksum ^= entry.fingerprint
+            self.checksum ^= entry.fingerprint
 
-    def _take_out(self, key: Key, entry: Entry) -> None:
+    def _remove(self, key: Key, entry: Entry) -> None:
         owner = self._owners[entry.endpoint.owner_id]
         owner.keys.discard(key)
         self.recent.drop(entry.fingerprint)
         if not entry.endpoint.removed:
-            owner.total ^= entry.fingerprint
-            self.total ^= entry.fingerprint
+            owner.checksum ^= entry.fingerprint
+            self.checksum ^= entry.fingerprint
 
-    def _tell(self, key: Key, old: Entry | None, new: Entry, owner: Owner) -> None:
+    def _emit_event(self, key: Key, old: Entry | None, new: Entry, owner: Owner) -> None:
         if new.endpoint.removed:
             if old is not None and not old.endpoint.removed:
-                self._desk.events.append(EndpointGone(key))
+                self._ctx.events.append(EndpointRemoved(key))
         elif owner.away_since is None:
-            self._desk.events.append(EndpointChanged(new.endpoint))
+            self._ctx.events.append(EndpointChanged(new.endpoint))
 
     # --- owners
 
     def show(self, node_id: str) -> None:
         """Mark an owner as up and make its endpoints visible."""
         self._up.add(node_id)
-        self._lapsed.pop(node_id, None)
+        self._dropped_owners.pop(node_id, None)
         owner = self._owners.get(node_id)
         if owner is None or owner.away_since is None:
             return
         owner.away_since = None
         for endpoint in self.of_owner(node_id):
             if not endpoint.removed:
-                self._desk.events.append(EndpointChanged(endpoint))
+                self._ctx.events.append(EndpointChanged(endpoint))
 
     def hide(self, node_id: str, now: float) -> None:
         """Mark an owner as down and hide its endpoints, without dropping them."""
@@ -244,33 +244,33 @@ class Table:
         owner.away_since = now
         for endpoint in self.of_owner(node_id):
             if not endpoint.removed:
-                self._desk.events.append(EndpointHidden(key_of(endpoint)))
+                self._ctx.events.append(EndpointHidden(key_of(endpoint)))
 
     def forget(self, node_id: str) -> None:
         """Drop an owner's entries, and reject new ones until it is up again."""
         self._up.discard(node_id)
-        self._lapsed[node_id] = None
-        while len(self._lapsed) > self._desk.profile.members_max:
-            del self._lapsed[next(iter(self._lapsed))]
+        self._dropped_owners[node_id] = None
+        while len(self._dropped_owners) > self._ctx.profile.members_max:
+            del self._dropped_owners[next(iter(self._dropped_owners))]
         owner = self._owners.get(node_id)
         if owner is None:
             return
         for key in sorted(owner.keys):
             entry = self._entries.pop(key)
-            self._take_out(key, entry)
+            self._remove(key, entry)
             if not entry.endpoint.removed:
-                self._desk.events.append(EndpointGone(key))
+                self._ctx.events.append(EndpointRemoved(key))
         del self._owners[node_id]
 
     def reap(self, now: float) -> None:
         """Drop expired tombstones and the entries of owners that have been down for too long."""
-        profile = self._desk.profile
+        profile = self._ctx.profile
         while self._tombstones and now - self._tombstones[0][0] > profile.tombstone_s:
             at, key = self._tombstones.popleft()
             entry = self._entries.get(key)
             if entry is not None and entry.endpoint.removed and entry.since == at:
                 del self._entries[key]
-                self._take_out(key, entry)
+                self._remove(key, entry)
         for node_id, owner in list(self._owners.items()):
             if owner.away_since is not None and now - owner.away_since > profile.hidden_s:
                 self.forget(node_id)

@@ -13,14 +13,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.errors import MalformedMessage
 from swarmpy.core.routes.headers import TOKEN, VALUE
 
 LINE_MAX_BYTES: Final = 4096
 TRAILERS_MAX: Final = 32
 SIZE_DIGITS_MAX: Final = 15
 _HEXADECIMAL: Final = b"0123456789abcdefABCDEF"
-_NEVER_TRAILERS: Final = frozenset(
+_FORBIDDEN_TRAILERS: Final = frozenset(
     {
         b"authorization",
         b"connection",
@@ -44,7 +44,7 @@ _DATA_END: Final = 2
 _TRAILERS: Final = 3
 
 
-class Chunks:
+class ChunkedParser:
     """Incremental parser for one chunked body."""
 
     __slots__ = ("_left", "_line", "_state", "trailers")
@@ -56,45 +56,47 @@ class Chunks:
         """The incomplete line received so far."""
         self.trailers: list[bytes] = []
 
-    def end_in(self, data: bytes, start: int, payload: list[bytes] | None = None) -> int:
+    def find_end(self, data: bytes, start: int, payload: list[bytes] | None = None) -> int:
         """Return the offset in `data` where the body ends, or -1 if it continues.
 
         Chunk data is appended to `payload`. Raises MalformedMessage.
         """
-        at, size = start, len(data)
-        while at < size:
+        offset, size = start, len(data)
+        while offset < size:
             if self._state == _DATA:
-                took = min(self._left, size - at)
+                count = min(self._left, size - offset)
                 if payload is not None:
-                    payload.append(data[at : at + took])
-                at += took
-                self._left -= took
+                    payload.append(data[offset : offset + count])
+                offset += count
+                self._left -= count
                 if not self._left:
                     self._state = _DATA_END
                 continue
-            end = data.find(b"\n", at)
-            line = self._line + (data[at:] if end < 0 else data[at : end + 1])
+            end = data.find(b"\n", offset)
+            line = self._line + (data[offset:] if end < 0 else data[offset : end + 1])
             if len(line) > LINE_MAX_BYTES:
-                raise Malformed("chunk line is too long")
+                raise MalformedMessage("chunk line is too long")
             if end < 0:
                 self._line = line
                 return -1
             self._line = b""
-            at = end + 1
-            if self._ends_with(line):
-                return at
+            offset = end + 1
+            if self._process_line(line):
+                return offset
         return -1
 
-    def _ends_with(self, line: bytes) -> bool:
+    def _process_line(self, line: bytes) -> bool:
         """Process a complete line. Return whether it ends the body."""
         text = line[:-2]
         if line[-2:] != b"\r\n" or text.translate(None, VALUE):
-            raise Malformed("chunk line does not end in CRLF or contains a control character")
+            raise MalformedMessage(
+                "chunk line does not end in CRLF or contains a control character"
+            )
         if self._state == _SIZE:
-            self._begin(text)
+            self._start_chunk(text)
         elif self._state == _DATA_END:
             if text:
-                raise Malformed("chunk is longer than its declared size")
+                raise MalformedMessage("chunk is longer than its declared size")
             self._state = _SIZE
         elif text:
             self._add_trailer(text)
@@ -102,19 +104,24 @@ class Chunks:
             return True
         return False
 
-    def _begin(self, text: bytes) -> None:
+    def _start_chunk(self, text: bytes) -> None:
         digits = text.partition(b";")[0]
         if not digits or digits.translate(None, _HEXADECIMAL) or len(digits) > SIZE_DIGITS_MAX:
-            raise Malformed("chunk size is not a hexadecimal number")
+            raise MalformedMessage("chunk size is not a hexadecimal number")
         self._left = int(digits, 16)
         self._state = _DATA if self._left else _TRAILERS
 
     def _add_trailer(self, line: bytes) -> None:
         name, colon, _ = line.partition(b":")
-        if not colon or not name or name.translate(None, TOKEN) or name.lower() in _NEVER_TRAILERS:
-            raise Malformed("invalid or forbidden trailer")
+        if (
+            not colon
+            or not name
+            or name.translate(None, TOKEN)
+            or name.lower() in _FORBIDDEN_TRAILERS
+        ):
+            raise MalformedMessage("invalid or forbidden trailer")
         if len(self.trailers) >= TRAILERS_MAX:
-            raise Malformed(f"more than {TRAILERS_MAX} trailers")
+            raise MalformedMessage(f"more than {TRAILERS_MAX} trailers")
         self.trailers.append(line)
 
 
@@ -132,7 +139,7 @@ UNTIL_CLOSED: Final = -1
 CHUNKED: Final = -2
 
 
-class Body:
+class BodyFraming:
     """Tracks the end of one request or response body."""
 
     __slots__ = ("chunks", "left")
@@ -140,12 +147,12 @@ class Body:
     def __init__(self, length: int) -> None:
         """`length` is a number of bytes, UNTIL_CLOSED or CHUNKED."""
         self.left = length
-        self.chunks = Chunks() if length == CHUNKED else None
+        self.chunks = ChunkedParser() if length == CHUNKED else None
 
-    def end_in(self, data: bytes, start: int = 0) -> int:
+    def find_end(self, data: bytes, start: int = 0) -> int:
         """Scan from `start`. Return the body's end offset, or -1. Raises MalformedMessage."""
         if self.chunks is not None:
-            return self.chunks.end_in(data, start)
+            return self.chunks.find_end(data, start)
         if self.left == UNTIL_CLOSED:
             return -1
         end = start + self.left

@@ -6,39 +6,39 @@ import re
 from functools import lru_cache
 from typing import Final
 
-from swarmpy.core.routes.errors import Malformed
-from swarmpy.core.routes.headers import NOT_TO_BE_NAMED, is_number, without
-from swarmpy.ingress.http1.body import CHUNKED, UNTIL_CLOSED, Chunks
+from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.core.routes.headers import PROTECTED_HEADERS, is_number, remove_headers
+from swarmpy.ingress.http1.body import CHUNKED, UNTIL_CLOSED, ChunkedParser
 
-RECENT_MAX: Final = 128
+CACHE_SIZE: Final = 128
 """Size of the caches of converted heads. Consecutive responses often have the same head."""
-_FIRST: Final = re.compile(rb"HTTP/1\.[01] [1-9][0-9][0-9][ \r]", re.IGNORECASE)
-_ONE_HOP: Final = frozenset(
+_STATUS_LINE: Final = re.compile(rb"HTTP/1\.[01] [1-9][0-9][0-9][ \r]", re.IGNORECASE)
+_HOP_BY_HOP: Final = frozenset(
     {b"connection", b"keep-alive", b"proxy-connection", b"upgrade", b"proxy-authenticate"}
 )
 
 
-class AnswerHead:
+class ResponseHead:
     """The status line and headers, each ending in CRLF, without the final empty line."""
 
-    __slots__ = ("keeps", "length", "lines", "says_keep_alive", "size", "status")
+    __slots__ = ("has_keep_alive_header", "keep_alive", "length", "lines", "size", "status")
 
     def __init__(
-        self, status: int, lines: bytes, length: int, *, keeps: bool, size: int = 0
+        self, status: int, lines: bytes, length: int, *, keep_alive: bool, size: int = 0
     ) -> None:
         """`size` is the received size, including the empty line. It defaults to that of `lines`."""
         self.status = status
         self.lines = lines
         """The lines to forward. Hop-by-hop headers are removed, except "Connection: keep-alive"."""
-        self.says_keep_alive: bool = False
+        self.has_keep_alive_header: bool = False
         """Whether `lines` contains "Connection: keep-alive", which also applies downstream."""
         self.size = size or len(lines) + 2
         self.length = length
         """Body length in bytes, or CHUNKED or UNTIL_CLOSED."""
-        self.keeps = keeps
+        self.keep_alive = keep_alive
         """Whether the upstream connection can be reused."""
 
-    def goes_as_it_is(self, lines: bytes) -> bool:
+    def can_pass_through(self, lines: bytes) -> bool:
         """Return whether the received bytes can be sent unchanged to a keep-alive client.
 
         `lines` is the head that the client should receive.
@@ -46,18 +46,18 @@ class AnswerHead:
         return lines is self.lines and len(lines) + 2 == self.size and self.length != UNTIL_CLOSED
 
 
-def read_answer(head: bytes, *, has_body: bool) -> AnswerHead:
+def parse_response_head(head: bytes, *, has_body: bool) -> ResponseHead:
     """Parse a head, given without its empty line. `has_body` is False for HEAD requests.
 
     Raises MalformedMessage if the head is invalid or its framing is ambiguous.
     """
     low = head.lower()
-    if not _FIRST.match(head):
-        raise Malformed("invalid response status line", 502)
+    if not _STATUS_LINE.match(head):
+        raise MalformedMessage("invalid response status line", 502)
     if head.count(b"\n") != head.count(b"\r\n"):
-        raise Malformed("response line does not end in CRLF", 502)
+        raise MalformedMessage("response line does not end in CRLF", 502)
     status = int(low[9:12])
-    keeps = low[7:8] == b"1"
+    keep_alive = low[7:8] == b"1"
     length = _length(low)
     if not has_body or status in {204, 304} or status < 200:
         length = 0
@@ -67,12 +67,12 @@ def read_answer(head: bytes, *, has_body: bool) -> AnswerHead:
     if at >= 0 and status != 101:
         options = low[at + 13 : low.find(b"\r", at + 13)].strip(b" \t")
         if options != b"keep-alive":
-            keeps = keeps and b"close" not in options
-            lines = _without(head, options)
-    keeps = keeps and length != UNTIL_CLOSED
-    answer = AnswerHead(status, lines, length, keeps=keeps, size=len(head) + 2)
-    answer.says_keep_alive = options == b"keep-alive"
-    return answer
+            keep_alive = keep_alive and b"close" not in options
+            lines = _strip_hop_by_hop(head, options)
+    keep_alive = keep_alive and length != UNTIL_CLOSED
+    response = ResponseHead(status, lines, length, keep_alive=keep_alive, size=len(head) + 2)
+    response.has_keep_alive_header = options == b"keep-alive"
+    return response
 
 
 def _length(low: bytes) -> int:
@@ -80,12 +80,12 @@ def _length(low: bytes) -> int:
     length = _value(low, b"\r\ncontent-length:")
     if at >= 0:
         if length is not None or _value(low, b"\r\ntransfer-encoding:") != b"chunked":
-            raise Malformed("ambiguous response framing", 502)
+            raise MalformedMessage("ambiguous response framing", 502)
         return CHUNKED
     if length is None:
         return UNTIL_CLOSED
     if not is_number(length):
-        raise Malformed("invalid Content-Length in the response", 502)
+        raise MalformedMessage("invalid Content-Length in the response", 502)
     return int(length)
 
 
@@ -97,40 +97,42 @@ def _value(low: bytes, name: bytes) -> bytes | None:
     start = at + len(name)
     end = low.find(b"\r", start)
     if low.find(name, end) >= 0:
-        raise Malformed("duplicate framing header in the response", 502)
+        raise MalformedMessage("duplicate framing header in the response", 502)
     return low[start:end].strip(b" \t")
 
 
-def _without(head: bytes, options: bytes) -> bytes:
-    named = {one.strip(b" \t") for one in options.split(b",")} - NOT_TO_BE_NAMED
-    return without(head[:-2], _ONE_HOP | named) + b"\r\n"
+def _strip_hop_by_hop(head: bytes, options: bytes) -> bytes:
+    named = {one.strip(b" \t") for one in options.split(b",")} - PROTECTED_HEADERS
+    return remove_headers(head[:-2], _HOP_BY_HOP | named) + b"\r\n"
 
 
 _CONNECTION: Final = frozenset({b"connection"})
 
 
-@lru_cache(RECENT_MAX)
-def _closing(lines: bytes) -> bytes:
+@lru_cache(CACHE_SIZE)
+def _with_connection_close(lines: bytes) -> bytes:
     """Set "Connection: close" in a head."""
-    return without(lines[:-2], _CONNECTION) + b"\r\nConnection: close\r\n"
+    return remove_headers(lines[:-2], _CONNECTION) + b"\r\nConnection: close\r\n"
 
 
-class Rendition:
+class ResponseEncoder:
     """Encodes one response. The body only changes for HTTP/1.0, where it is de-chunked."""
 
-    __slots__ = ("_chunks", "head", "keeps")
+    __slots__ = ("_chunks", "head", "keep_alive")
 
-    def __init__(self, answer: AnswerHead, lines: bytes, *, keeps: bool, is_old: bool) -> None:
+    def __init__(
+        self, response: ResponseHead, lines: bytes, *, keep_alive: bool, is_http10: bool
+    ) -> None:
         """`lines` is the head to send, each line ending in CRLF."""
-        self._chunks: Chunks | None = None
-        if answer.length == CHUNKED and is_old:
-            self._chunks = Chunks()
-            lines = without(lines[:-2], frozenset({b"transfer-encoding"})) + b"\r\n"
-        self.keeps = keeps and answer.length != UNTIL_CLOSED and self._chunks is None
+        self._chunks: ChunkedParser | None = None
+        if response.length == CHUNKED and is_http10:
+            self._chunks = ChunkedParser()
+            lines = remove_headers(lines[:-2], frozenset({b"transfer-encoding"})) + b"\r\n"
+        self.keep_alive = keep_alive and response.length != UNTIL_CLOSED and self._chunks is None
         """Whether the downstream connection can be reused."""
-        if not self.keeps:
-            lines = _closing(lines)
-        elif is_old and not answer.says_keep_alive:
+        if not self.keep_alive:
+            lines = _with_connection_close(lines)
+        elif is_http10 and not response.has_keep_alive_header:
             lines += b"Connection: keep-alive\r\n"
         self.head: bytes = lines + b"\r\n"
 
@@ -143,5 +145,5 @@ class Rendition:
         if self._chunks is None or not data:
             return data
         payload: list[bytes] = []
-        self._chunks.end_in(data, 0, payload)
+        self._chunks.find_end(data, 0, payload)
         return b"".join(payload)

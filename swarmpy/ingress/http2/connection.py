@@ -17,7 +17,7 @@ from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.loop import Loop
 from swarmpy.ingress.worker.tls import TlsSession
 
-ENDS: Final = (StreamClosed, StreamReset)
+STREAM_END_EVENTS: Final = (StreamClosed, StreamReset)
 STREAMS_MAX: Final = 128
 WINDOW_BYTES: Final = 256 << 10
 """Flow-control window of one stream."""
@@ -34,16 +34,16 @@ ENHANCE_YOUR_CALM: Final = 11
 """Error codes for streams and connections (RFC 9113, 7)."""
 
 
-def _goaway(why: int) -> bytes:
+def _goaway(error_code: int) -> bytes:
     """Build a GOAWAY frame for a session that can no longer produce frames (RFC 9113, 6.8)."""
     length, kind, every_stream = 8, 7, 2**31 - 1
-    return struct.pack(">xHB5xII", length, kind, every_stream, why)
+    return struct.pack(">xHB5xII", length, kind, every_stream, error_code)
 
 
 class Http2Connection(Connection):
     """Either end of an HTTP/2 connection. Subclasses handle the events."""
 
-    __slots__ = ("_is_marked", "_paused", "session")
+    __slots__ = ("_is_flush_scheduled", "_paused", "session")
 
     def __init__(
         self, loop: Loop, sock: SocketType, tls: TlsSession | None, *, is_server: bool
@@ -63,10 +63,10 @@ class Http2Connection(Connection):
             settings[ngh2.Setting.ENABLE_PUSH] = 0
         self.session.initiate_connection(settings)
         self.session.set_local_window_size(CONNECTION_WINDOW_BYTES)
-        self._is_marked: bool = False
+        self._is_flush_scheduled: bool = False
         self._paused: set[int] = set()
         """Streams whose sender is paused."""
-        self.mark()
+        self.schedule_flush()
 
     # --- for subclasses
 
@@ -74,15 +74,15 @@ class Http2Connection(Connection):
         """Handle one stream event."""
         raise NotImplementedError
 
-    def on_room(self, stream_id: int) -> None:
+    def on_writable(self, stream_id: int) -> None:
         """Called when a paused stream can accept more data."""
         raise NotImplementedError
 
     # --- receiving
 
-    def on_turn(self) -> None:
+    def on_deferred(self) -> None:
         if not self.is_closed:
-            self._is_marked = False
+            self._is_flush_scheduled = False
             self.flush_frames()
 
     def on_data(self, data: bytes) -> None:
@@ -97,14 +97,14 @@ class Http2Connection(Connection):
             self.on_frame(event)
             if self.is_closed:
                 return
-        self.mark()
+        self.schedule_flush()
 
-    def take(self, stream_id: int, size: int) -> None:
+    def acknowledge(self, stream_id: int, size: int) -> None:
         """Return `size` bytes to a stream's flow-control window."""
         if size:
             with contextlib.suppress(ngh2.NGH2Error):  # the stream has ended
                 self.session.acknowledge_received_data(size, stream_id)
-            self.mark()
+            self.schedule_flush()
 
     # --- sending
 
@@ -115,7 +115,7 @@ class Http2Connection(Connection):
                 self.session.send_data(stream_id, data)
             except ngh2.NGH2Error:
                 return True  # the stream has ended, which `on_frame` reports
-            self.mark()
+            self.schedule_flush()
         if self.queued_bytes(stream_id) <= QUEUED_MAX_BYTES:
             return True
         self._paused.add(stream_id)
@@ -128,11 +128,11 @@ class Http2Connection(Connection):
         except ngh2.NGH2Error:
             return 0
 
-    def mark(self) -> None:
+    def schedule_flush(self) -> None:
         """Flush at the end of this loop iteration, so that many frames share a packet."""
-        if not self._is_marked:
-            self._is_marked = True
-            self.loop.turn_ended.append(self)
+        if not self._is_flush_scheduled:
+            self._is_flush_scheduled = True
+            self.loop.deferred.append(self)
 
     def on_drained(self) -> None:
         self.flush_frames()
@@ -146,6 +146,6 @@ class Http2Connection(Connection):
             one for one in self._paused if self.queued_bytes(one) <= QUEUED_MAX_BYTES // 2
         ]:
             self._paused.discard(stream_id)
-            self.on_room(stream_id)
+            self.on_writable(stream_id)
         if not session.want_read and not session.want_write and self.send():
             self.on_end()

@@ -14,37 +14,42 @@ from ngh2.events import (
     TrailersReceived,
 )
 
-from swarmpy.core.routes.errors import Malformed
-from swarmpy.core.routes.filter import Reply
-from swarmpy.core.routes.headers import Forwarded, recent_headers
+from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.core.routes.filter import LocalReply
+from swarmpy.core.routes.headers import Forwarded, cached_headers
 from swarmpy.core.routes.request import Request
-from swarmpy.ingress.http1.body import CHUNKED, Chunks, chunk, last_chunk
-from swarmpy.ingress.http1.response import AnswerHead
-from swarmpy.ingress.http2.connection import ENDS, INTERNAL_ERROR, NO_ERROR, Http2Connection
-from swarmpy.ingress.http2.fields import fields_of, request_of, response_of
+from swarmpy.ingress.http1.body import CHUNKED, ChunkedParser, chunk, last_chunk
+from swarmpy.ingress.http1.response import ResponseHead
+from swarmpy.ingress.http2.connection import (
+    INTERNAL_ERROR,
+    NO_ERROR,
+    STREAM_END_EVENTS,
+    Http2Connection,
+)
+from swarmpy.ingress.http2.fields import lines_to_fields, request_from_fields, response_to_fields
 from swarmpy.ingress.worker.exchange import Exchange
-from swarmpy.ingress.worker.page import text_of
+from swarmpy.ingress.worker.page import reply_body
 from swarmpy.ingress.worker.pool import QUEUE_TIMEOUT_S
 from swarmpy.ingress.worker.protocols import IDLE_TIMEOUT_S, STALL_TIMEOUT_S
-from swarmpy.ingress.worker.state import Router
+from swarmpy.ingress.worker.state import WorkerState
 from swarmpy.ingress.worker.tls import TlsSession
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\n"
 """The start of the connection preface, sent by clients with prior knowledge of HTTP/2."""
 
 
-class Http2Client(Http2Connection):
+class Http2Downstream(Http2Connection):
     """Dispatches events to streams."""
 
     __slots__ = ("_forwarded", "_streams", "router")
 
     def __init__(
-        self, router: Router, sock: SocketType, forwarded: Forwarded, tls: TlsSession | None
+        self, router: WorkerState, sock: SocketType, forwarded: Forwarded, tls: TlsSession | None
     ) -> None:
         super().__init__(router.loop, sock, tls, is_server=True)
         self.router = router
         self._forwarded = forwarded
-        self._streams: dict[int, Stream] = {}
+        self._streams: dict[int, DownstreamStream] = {}
         self.deadline = router.loop.now + IDLE_TIMEOUT_S
 
     def on_frame(self, event: Event) -> None:
@@ -53,39 +58,45 @@ class Http2Client(Http2Connection):
         elif isinstance(event, DataReceived):
             stream = self._streams.get(event.stream_id)
             if stream is None:
-                self.take(event.stream_id, len(event.data))  # the response is already complete
+                self.acknowledge(
+                    event.stream_id, len(event.data)
+                )  # the response is already complete
             else:
                 stream.on_data(event.data, is_last=event.end_stream)
         elif isinstance(event, TrailersReceived):
             stream = self._streams.get(event.stream_id)
             if stream is not None:
                 stream.on_trailers([name + b": " + value for name, value in event.headers])
-        elif isinstance(event, ENDS):
+        elif isinstance(event, STREAM_END_EVENTS):
             stream = self._streams.get(event.stream_id)
             if stream is not None:
-                self.forget(event.stream_id)
-                stream.exchange.give_up()
+                self.remove_stream(event.stream_id)
+                stream.exchange.abort()
 
     def _begin(self, event: RequestReceived) -> None:
         stream_id = event.stream_id
         try:
-            first, lines = request_of(event.headers, has_body=not event.end_stream)
-            request = Request(first, recent_headers(lines), self._forwarded)
-        except Malformed as wrong:
+            first, lines = request_from_fields(event.headers, has_body=not event.end_stream)
+            request = Request(first, cached_headers(lines), self._forwarded)
+        except MalformedMessage as error:
             self.router.malformed += 1
-            self.answer(stream_id, Reply(wrong.status), self.router.next_id(), has_body=True)
+            self.send_local_reply(
+                stream_id, LocalReply(error.status), self.router.next_id(), has_body=True
+            )
             return
         if not self._streams:
             self.deadline = self.loop.now + QUEUE_TIMEOUT_S
-        stream = self._streams[stream_id] = Stream(self, stream_id, request)
-        stream.start(is_whole=event.end_stream)
+        stream = self._streams[stream_id] = DownstreamStream(self, stream_id, request)
+        stream.start(is_complete=event.end_stream)
 
-    def answer(self, stream_id: int, reply: Reply, request_id: bytes, *, has_body: bool) -> None:
+    def send_local_reply(
+        self, stream_id: int, reply: LocalReply, request_id: bytes, *, has_body: bool
+    ) -> None:
         """Send a local reply."""
-        text = text_of(reply, request_id)
+        text = reply_body(reply, request_id)
         fields = [
             (b":status", b"%d" % reply.status),
-            *fields_of(reply.lines),
+            *lines_to_fields(reply.lines),
             (b"content-type", b"text/plain; charset=utf-8"),
             (b"content-length", b"%d" % len(text)),
             (b"x-request-id", request_id),
@@ -94,32 +105,32 @@ class Http2Client(Http2Connection):
             self.session.send_response(stream_id, fields, end_stream=not has_body)
             if has_body:
                 self.session.send_data(stream_id, text, end_stream=True)
-        self.mark()
+        self.schedule_flush()
 
-    def forget(self, stream_id: int) -> None:
+    def remove_stream(self, stream_id: int) -> None:
         """Remove a stream whose exchange has finished."""
         stream = self._streams.pop(stream_id, None)
         if stream is not None:
-            stream.has_room()  # return unconsumed bytes to the connection window
+            stream.resume_request()  # return unconsumed bytes to the connection window
         if not self._streams:
             self.deadline = self.loop.now + IDLE_TIMEOUT_S
 
-    def on_room(self, stream_id: int) -> None:
+    def on_writable(self, stream_id: int) -> None:
         stream = self._streams.get(stream_id)
         if stream is not None:
-            stream.exchange.take_more()
+            stream.exchange.resume_response()
 
     # --- closing
 
-    def leave_if_idle(self) -> None:
+    def drain(self) -> None:
         """Send GOAWAY: accept no new requests and close when those in flight finish."""
         self.session.send_goaway(NO_ERROR)
-        self.mark()
+        self.schedule_flush()
 
     def on_end(self) -> None:
         streams, self._streams = self._streams, {}
         for stream in streams.values():
-            stream.exchange.give_up()
+            stream.exchange.abort()
         self.close()
 
     def on_deadline(self) -> None:
@@ -135,90 +146,97 @@ class Http2Client(Http2Connection):
         self.deadline = now + (QUEUE_TIMEOUT_S if self._streams else IDLE_TIMEOUT_S)
 
 
-class Stream:
+class DownstreamStream:
     """One request. Implements `Downstream`."""
 
     __slots__ = (
-        "_chunks", "_client", "_has_ended", "_held_bytes", "_id", "_is_chunked", "_taken_at",
-        "_taken_bytes", "exchange",
+        "_chunks",
+        "_client",
+        "_consumed_at",
+        "_consumed_bytes",
+        "_has_ended",
+        "_held_bytes",
+        "_id",
+        "_is_chunked",
+        "exchange",
     )  # fmt: skip
 
-    def __init__(self, client: Http2Client, stream_id: int, request: Request) -> None:
+    def __init__(self, client: Http2Downstream, stream_id: int, request: Request) -> None:
         self._client = client
         self._id = stream_id
         self._is_chunked = request.headers.hop.is_chunked
         self._held_bytes: int = 0
         """Request bytes not yet forwarded. They still count against the flow-control window."""
-        self._chunks: Chunks | None = None
+        self._chunks: ChunkedParser | None = None
         """Set if the response is chunked."""
         self._has_ended: bool = False
-        self._taken_bytes: int = -1
-        self._taken_at: float = 0.0
+        self._consumed_bytes: int = -1
+        self._consumed_at: float = 0.0
         """When the client last consumed response data or had none pending."""
         self.exchange = Exchange(client.router, request, self)
 
     # --- the request
 
-    def start(self, *, is_whole: bool) -> None:
-        self.exchange.is_asked = is_whole
+    def start(self, *, is_complete: bool) -> None:
+        self.exchange.is_request_complete = is_complete
         self.exchange.start(b"")
 
     def on_data(self, data: bytes, *, is_last: bool) -> None:
         self._held_bytes += len(data)
         if self._is_chunked:
             data = chunk(data) + (last_chunk() if is_last else b"")
-        self._send_on(data, is_last=is_last)
+        self._forward(data, is_last=is_last)
 
     def on_trailers(self, lines: list[bytes]) -> None:
-        self._send_on(last_chunk(lines) if self._is_chunked else b"", is_last=True)
+        self._forward(last_chunk(lines) if self._is_chunked else b"", is_last=True)
 
-    def _send_on(self, data: bytes, *, is_last: bool) -> None:
-        self.exchange.is_asked = is_last
-        if self.exchange.more(data):
-            self.has_room()
+    def _forward(self, data: bytes, *, is_last: bool) -> None:
+        self.exchange.is_request_complete = is_last
+        if self.exchange.send_body(data):
+            self.resume_request()
 
-    def has_room(self) -> None:
+    def resume_request(self) -> None:
         if self._held_bytes:
-            self._client.take(self._id, self._held_bytes)
+            self._client.acknowledge(self._id, self._held_bytes)
             self._held_bytes = 0
 
     # --- the response
 
-    def show(self, answer: AnswerHead, lines: bytes, came: bytes) -> bool:
+    def send_response(self, response: ResponseHead, lines: bytes, received: bytes) -> bool:
         session = self._client.session
-        fields = response_of(lines)
-        if answer.status < 200:
+        fields = response_to_fields(lines)
+        if response.status < 200:
             with contextlib.suppress(NGH2Error):
                 session.send_informational_response(self._id, fields)
-            self._client.mark()
+            self._client.schedule_flush()
             return True
-        if answer.length == CHUNKED:
-            self._chunks = Chunks()
-        body = came[answer.size :]
+        if response.length == CHUNKED:
+            self._chunks = ChunkedParser()
+        body = received[response.size :]
         # gRPC recognizes a trailers-only error only if the HEADERS frame ends the stream.
         try:  # `suppress` would add 5% to the cost of a request
-            session.send_response(self._id, fields, end_stream=not answer.length)
-            if 0 < len(body) == answer.length:  # the common case
+            session.send_response(self._id, fields, end_stream=not response.length)
+            if 0 < len(body) == response.length:  # the common case
                 session.send_data(self._id, body, end_stream=True)
         except NGH2Error:
             return True
-        self._client.mark()
-        self._has_ended = len(body) == answer.length
+        self._client.schedule_flush()
+        self._has_ended = len(body) == response.length
         return self._has_ended or self.relay(body)
 
     def relay(self, data: bytes) -> bool:
         if self._chunks is not None and data:
             payload: list[bytes] = []
-            self._chunks.end_in(data, 0, payload)
+            self._chunks.find_end(data, 0, payload)
             data = b"".join(payload)
         return self._client.send_data(self._id, data)
 
     def sink(self) -> None:
         """Return None: a body that is sent in frames cannot be spliced."""
 
-    def show_reply(self, reply: Reply, request_id: bytes, *, has_body: bool) -> None:
-        self._client.answer(self._id, reply, request_id, has_body=has_body)
-        self._client.forget(self._id)
+    def send_local_reply(self, reply: LocalReply, request_id: bytes, *, has_body: bool) -> None:
+        self._client.send_local_reply(self._id, reply, request_id, has_body=has_body)
+        self._client.remove_stream(self._id)
 
     # --- closing
 
@@ -227,29 +245,29 @@ class Stream:
         exchange, queued = self.exchange, self._client.queued_bytes(self._id)
         if exchange.is_waiting:
             if now - exchange.begun_at >= QUEUE_TIMEOUT_S:
-                exchange.wait_no_more()
-        elif not queued or self._taken_bytes != exchange.bytes_out - queued:
-            self._taken_bytes, self._taken_at = exchange.bytes_out - queued, now
-        elif now - self._taken_at >= STALL_TIMEOUT_S:
-            exchange.give_up()
-            self.over(is_whole=False)
+                exchange.on_queue_timeout()
+        elif not queued or self._consumed_bytes != exchange.bytes_out - queued:
+            self._consumed_bytes, self._consumed_at = exchange.bytes_out - queued, now
+        elif now - self._consumed_at >= STALL_TIMEOUT_S:
+            exchange.abort()
+            self.on_complete(is_complete=False)
 
-    def over(self, *, is_whole: bool) -> None:
-        self._client.forget(self._id)
+    def on_complete(self, *, is_complete: bool) -> None:
+        self._client.remove_stream(self._id)
         if self._has_ended:
             return
         try:
-            self._end(is_whole=is_whole)
+            self._end(is_complete=is_complete)
         except NGH2Error:
             return
-        self._client.mark()
+        self._client.schedule_flush()
 
-    def _end(self, *, is_whole: bool) -> None:
+    def _end(self, *, is_complete: bool) -> None:
         session = self._client.session
-        if not is_whole:
+        if not is_complete:
             session.reset_stream(self._id, INTERNAL_ERROR)
         elif self._chunks is not None and self._chunks.trailers:
             trailers = b"\r\n".join([*self._chunks.trailers, b""])
-            session.send_trailers(self._id, fields_of(trailers))
+            session.send_trailers(self._id, lines_to_fields(trailers))
         else:
             session.end_stream(self._id)

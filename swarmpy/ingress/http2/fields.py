@@ -6,19 +6,19 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final, TypeAlias
 
-from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.errors import MalformedMessage
 from swarmpy.ingress.http1.body import CHUNKED
-from swarmpy.ingress.http1.response import RECENT_MAX, AnswerHead
+from swarmpy.ingress.http1.response import CACHE_SIZE, ResponseHead
 
 Field: TypeAlias = tuple[bytes, bytes]
 
-_ONE_HOP: Final = frozenset(
+_HOP_BY_HOP: Final = frozenset(
     {b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"}
 )
 CHUNKED_LINE: Final = b"Transfer-Encoding: chunked"
 
 
-def request_of(fields: Iterable[Field], *, has_body: bool) -> tuple[bytes, bytes]:
+def request_from_fields(fields: Iterable[Field], *, has_body: bool) -> tuple[bytes, bytes]:
     """Return "METHOD PATH" and the header lines. A body without a length becomes chunked.
 
     Raises MalformedMessage if the method or the path is missing.
@@ -45,37 +45,37 @@ def request_of(fields: Iterable[Field], *, has_body: bool) -> tuple[bytes, bytes
     try:
         return pseudo[b":method"] + b" " + pseudo[b":path"], b"\r\n".join(lines)
     except KeyError:
-        raise Malformed("request has no :method or :path") from None
+        raise MalformedMessage("request has no :method or :path") from None
 
 
-@lru_cache(RECENT_MAX)
-def fields_of(lines: bytes) -> tuple[Field, ...]:
+@lru_cache(CACHE_SIZE)
+def lines_to_fields(lines: bytes) -> tuple[Field, ...]:
     """Convert CRLF-terminated header lines to fields, without the hop-by-hop headers."""
     fields = []
     for line in lines[:-2].split(b"\r\n"):
         name, _, value = line.partition(b":")
         name = name.lower()
-        if name and name not in _ONE_HOP:
+        if name and name not in _HOP_BY_HOP:
             fields.append((name, value.strip(b" \t")))
     return tuple(fields)
 
 
-@lru_cache(RECENT_MAX)
-def response_of(head: bytes) -> tuple[Field, ...]:
+@lru_cache(CACHE_SIZE)
+def response_to_fields(head: bytes) -> tuple[Field, ...]:
     """Convert a response head to fields, including `:status`."""
-    return ((b":status", head[9:12]), *fields_of(head.partition(b"\r\n")[2]))
+    return ((b":status", head[9:12]), *lines_to_fields(head.partition(b"\r\n")[2]))
 
 
-def call_of(first: bytes, lines: bytes) -> tuple[list[Field], int]:
+def request_to_fields(request_line: bytes, lines: bytes) -> tuple[list[Field], int]:
     """Convert a request line and headers to fields, and return them with the body length.
 
     The length is a number of bytes or CHUNKED, as in `ResponseHead.length`.
     """
-    method, path, _ = first.split(b" ")
+    method, path, _ = request_line.split(b" ")
     length = CHUNKED if b"\ntransfer-encoding:" in b"\n" + lines.lower() else 0
     authority = b""
     fields = []
-    for name, value in fields_of(lines + b"\r\n"):
+    for name, value in lines_to_fields(lines + b"\r\n"):
         if name == b"host":
             authority = value
             continue
@@ -92,7 +92,7 @@ def call_of(first: bytes, lines: bytes) -> tuple[list[Field], int]:
     return [*pseudo, *fields, (b"te", b"trailers")], length
 
 
-def answer_of(fields: Iterable[Field], *, has_body: bool) -> AnswerHead:
+def response_from_fields(fields: Iterable[Field], *, has_body: bool) -> ResponseHead:
     """Convert fields to an HTTP/1.1 response head. A body without a length becomes chunked."""
     status, length = b"", CHUNKED
     lines = [b""]
@@ -107,4 +107,4 @@ def answer_of(fields: Iterable[Field], *, has_body: bool) -> AnswerHead:
     if length == CHUNKED and int(status) >= 200:
         lines.append(CHUNKED_LINE if has_body else b"Content-Length: 0")
     head = b"\r\n".join([*lines, b""])
-    return AnswerHead(int(status), head, length if has_body else 0, keeps=True)
+    return ResponseHead(int(status), head, length if has_body else 0, keep_alive=True)

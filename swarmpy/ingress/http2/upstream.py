@@ -17,127 +17,146 @@ from ngh2.events import (
     TrailersReceived,
 )
 
-from swarmpy.core.routes.errors import Malformed
-from swarmpy.ingress.http1.body import CHUNKED, Body, chunk, last_chunk
-from swarmpy.ingress.http1.response import AnswerHead
+from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.ingress.http1.body import CHUNKED, BodyFraming, chunk, last_chunk
+from swarmpy.ingress.http1.response import ResponseHead
 from swarmpy.ingress.http1.upstream import (
-    CONNECT_S,
+    CONNECT_TIMEOUT_S,
     IDLE_TIMEOUT_S,
     STREAM_IDLE_TIMEOUT_S,
     Upstream,
 )
 from swarmpy.ingress.http2.connection import (
     CANCEL,
-    ENDS,
     REFUSED_STREAM,
+    STREAM_END_EVENTS,
     STREAMS_MAX,
     Http2Connection,
 )
-from swarmpy.ingress.http2.fields import Field, answer_of, call_of, fields_of
-from swarmpy.ingress.worker.connection import dialled
+from swarmpy.ingress.http2.fields import (
+    Field,
+    lines_to_fields,
+    request_to_fields,
+    response_from_fields,
+)
+from swarmpy.ingress.worker.connection import start_connect
 from swarmpy.ingress.worker.loop import Loop
-from swarmpy.ingress.worker.protocols import DROPPED, LATE, REFUSED, WRONG, Asker
+from swarmpy.ingress.worker.protocols import (
+    DROPPED,
+    INVALID_RESPONSE,
+    REFUSED,
+    TIMED_OUT,
+    ResponseHandler,
+)
 
 
-class Http2Backend(Http2Connection):
+class Http2Upstream(Http2Connection):
     """Dispatches events to streams."""
 
-    __slots__ = ("_begun_at", "_calls", "_idle_since", "_is_connected", "upstream")
+    __slots__ = ("_begun_at", "_idle_since", "_is_connected", "_streams", "upstream")
 
     def __init__(self, loop: Loop, upstream: Upstream) -> None:
         """Start connecting. Raises OSError if no socket can be created."""
-        super().__init__(loop, dialled(upstream.address), None, is_server=False)
+        super().__init__(loop, start_connect(upstream.address), None, is_server=False)
         loop.add(self, self._events)
         self.upstream = upstream
-        self._calls: dict[int, Call] = {}
+        self._streams: dict[int, UpstreamStream] = {}
         self._is_connected: bool = False
         self._begun_at: float = loop.now
         self._idle_since: float = loop.now
         self.deadline = 0.0  # run `on_deadline` at every sweep
 
     @property
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """Whether the connection can accept another request."""
         is_open = not self.is_closed and self.session.can_send_request
-        return is_open and len(self._calls) < STREAMS_MAX
+        return is_open and len(self._streams) < STREAMS_MAX
 
     @property
-    def is_awaited(self) -> bool:
+    def is_awaiting_response(self) -> bool:
         """Whether a request is waiting for its response to start."""
-        return any(not call.has_begun for call in self._calls.values())
+        return any(not stream.has_begun for stream in self._streams.values())
 
-    def begin(self, call: Call, fields: list[Field], *, is_whole: bool) -> int:
+    def begin(self, stream: UpstreamStream, fields: list[Field], *, is_complete: bool) -> int:
         """Open a stream and return its id."""
-        stream_id = self.session.send_request(fields, end_stream=is_whole)
-        self._calls[stream_id] = call
-        self.mark()
+        stream_id = self.session.send_request(fields, end_stream=is_complete)
+        self._streams[stream_id] = stream
+        self.schedule_flush()
         return stream_id
 
-    def forget(self, stream_id: int, *, is_done: bool) -> None:
+    def remove_stream(self, stream_id: int, *, is_done: bool) -> None:
         """Remove a stream, and cancel it unless it is done."""
-        if self._calls.pop(stream_id, None) is not None and not is_done:
+        if self._streams.pop(stream_id, None) is not None and not is_done:
             with contextlib.suppress(NGH2Error):  # it has just ended
                 self.session.reset_stream(stream_id, CANCEL)
-            self.mark()
+            self.schedule_flush()
         self._idle_since = self.loop.now
 
     def on_frame(self, event: Event) -> None:
         self._is_connected = True
         stream_id: int = getattr(event, "stream_id", 0)
-        call = self._calls.get(stream_id)
-        if call is None:
+        stream = self._streams.get(stream_id)
+        if stream is None:
             if isinstance(event, DataReceived):
-                self.take(stream_id, len(event.data))
-        elif isinstance(event, ENDS):
-            del self._calls[stream_id]
-            call.fail(REFUSED if event.error_code == REFUSED_STREAM else DROPPED)
+                self.acknowledge(stream_id, len(event.data))
+        elif isinstance(event, STREAM_END_EVENTS):
+            del self._streams[stream_id]
+            stream.fail(REFUSED if event.error_code == REFUSED_STREAM else DROPPED)
         else:
             try:
-                call.on_frame(event)
-            except Malformed:
-                call.fail(WRONG)
+                stream.on_frame(event)
+            except MalformedMessage:
+                stream.fail(INVALID_RESPONSE)
 
-    def on_room(self, stream_id: int) -> None:
-        call = self._calls.get(stream_id)
-        if call is not None:
-            call.asker.has_room()
+    def on_writable(self, stream_id: int) -> None:
+        stream = self._streams.get(stream_id)
+        if stream is not None:
+            stream.handler.resume_request()
 
     def on_end(self) -> None:
         self.close()
-        calls, self._calls = self._calls, {}
-        for call in calls.values():
-            call.fail(DROPPED if self._is_connected else REFUSED)
+        streams, self._streams = self._streams, {}
+        for stream in streams.values():
+            stream.fail(DROPPED if self._is_connected else REFUSED)
 
     def on_deadline(self) -> None:
         now = self.loop.now
-        for call in list(self._calls.values()):
-            if call.deadline <= now:
-                call.fail(LATE)
-        if not self._is_connected and now - self._begun_at > CONNECT_S:
+        for stream in list(self._streams.values()):
+            if stream.deadline <= now:
+                stream.fail(TIMED_OUT)
+        if not self._is_connected and now - self._begun_at > CONNECT_TIMEOUT_S:
             self.on_end()
-        is_idle = now - self._idle_since > IDLE_TIMEOUT_S or self.upstream.is_gone
-        if not self._calls and is_idle:
+        is_idle = now - self._idle_since > IDLE_TIMEOUT_S or self.upstream.is_removed
+        if not self._streams and is_idle:
             self.close()
 
 
-class Call:
+class UpstreamStream:
     """One request and its response. The HTTP/2 counterpart of `Http1Upstream`."""
 
     __slots__ = (
-        "_backend", "_body", "_held_bytes", "_is_chunked", "_patience_s", "_stream_id", "asker",
-        "deadline", "has_begun", "is_used",
+        "_backend",
+        "_body",
+        "_held_bytes",
+        "_is_chunked",
+        "_stream_id",
+        "_timeout_s",
+        "deadline",
+        "handler",
+        "has_begun",
+        "is_reused",
     )  # fmt: skip
 
-    def __init__(self, backend: Http2Backend, asker: Asker) -> None:
+    def __init__(self, backend: Http2Upstream, handler: ResponseHandler) -> None:
         self._backend = backend
-        self.asker = asker
+        self.handler = handler
         self.deadline: float = 0.0
-        self.is_used: bool = False
+        self.is_reused: bool = False
         """Always False, because streams are never reused."""
         self._stream_id: int = 0
-        self._patience_s: float = 0.0
+        self._timeout_s: float = 0.0
         """Inactivity timeout, for both directions."""
-        self._body = Body(0)
+        self._body = BodyFraming(0)
         """Framing of the request body."""
         self._is_chunked: bool = False
         """Whether the response is passed on with chunked encoding."""
@@ -146,61 +165,61 @@ class Call:
 
     # --- the request
 
-    def ask(self, asker: Asker, request: bytes, timeout_s: float) -> bool:
+    def send_request(self, handler: ResponseHandler, request: bytes, timeout_s: float) -> bool:
         """Send a request or its first part. Return False to pause the sender."""
-        self.asker = asker
-        self._patience_s = timeout_s
+        self.handler = handler
+        self._timeout_s = timeout_s
         self._on_progress()
         head, _, body = request.partition(b"\r\n\r\n")
         first, _, lines = head.partition(b"\r\n")
-        fields, length = call_of(first, lines)
-        self._body = Body(length)
-        self._stream_id = self._backend.begin(self, fields, is_whole=not length)
-        return self.more(body) if length else True
+        fields, length = request_to_fields(first, lines)
+        self._body = BodyFraming(length)
+        self._stream_id = self._backend.begin(self, fields, is_complete=not length)
+        return self.send_body(body) if length else True
 
-    def more(self, data: bytes) -> bool:
+    def send_body(self, data: bytes) -> bool:
         """Send more of the request body. Return False to pause the sender."""
         self._on_progress()
         session, chunks = self._backend.session, self._body.chunks
         payload = data
         if chunks is not None:
             parts: list[bytes] = []
-            is_last = chunks.end_in(data, 0, parts) >= 0
+            is_last = chunks.find_end(data, 0, parts) >= 0
             payload = b"".join(parts)
         else:
-            is_last = self._body.end_in(data) >= 0
+            is_last = self._body.find_end(data) >= 0
         try:
-            may_go_on = self._backend.send_data(self._stream_id, payload)
+            can_continue = self._backend.send_data(self._stream_id, payload)
             if is_last and chunks is not None and chunks.trailers:
                 trailers = b"\r\n".join([*chunks.trailers, b""])
-                session.send_trailers(self._stream_id, fields_of(trailers))
+                session.send_trailers(self._stream_id, lines_to_fields(trailers))
             elif is_last:
                 session.end_stream(self._stream_id)
         except NGH2Error:
             return True  # the upstream closed the stream; a response or reset follows
-        self._backend.mark()
-        return may_go_on
+        self._backend.schedule_flush()
+        return can_continue
 
     @property
     def has_unsent(self) -> bool:
         return bool(self._backend.queued_bytes(self._stream_id))
 
     def _on_progress(self) -> None:
-        self.deadline = self._backend.loop.now + self._patience_s
+        self.deadline = self._backend.loop.now + self._timeout_s
 
     # --- the response
 
     def on_frame(self, event: Event) -> None:
         if isinstance(event, InformationalResponseReceived):
-            self._begin(answer_of(event.headers, has_body=False))
+            self._begin(response_from_fields(event.headers, has_body=False))
         elif isinstance(event, ResponseReceived):
             self.has_begun = True
-            self._patience_s = STREAM_IDLE_TIMEOUT_S
+            self._timeout_s = STREAM_IDLE_TIMEOUT_S
             self._on_progress()
-            has_body = not event.end_stream and self.asker.has_answer_body
-            answer = answer_of(event.headers, has_body=has_body)
-            self._is_chunked = answer.length == CHUNKED
-            self._begin(answer)
+            has_body = not event.end_stream and self.handler.has_response_body
+            response = response_from_fields(event.headers, has_body=has_body)
+            self._is_chunked = response.length == CHUNKED
+            self._begin(response)
             self._finish(is_last=event.end_stream)
         elif isinstance(event, DataReceived):
             self._on_progress()
@@ -208,25 +227,27 @@ class Call:
             if self._is_chunked:
                 data = chunk(data) + (last_chunk() if event.end_stream else b"")
             self._held_bytes += len(event.data)
-            if self.asker.relay(data):
+            if self.handler.relay(data):
                 self.read(more=True)
             self._finish(is_last=event.end_stream)
         elif isinstance(event, TrailersReceived):
             if self._is_chunked:
-                self.asker.relay(last_chunk(name + b": " + value for name, value in event.headers))
+                self.handler.relay(
+                    last_chunk(name + b": " + value for name, value in event.headers)
+                )
             self._finish(is_last=True)
 
-    def _begin(self, answer: AnswerHead) -> None:
-        self.asker.begin(answer, answer.lines + b"\r\n")
+    def _begin(self, response: ResponseHead) -> None:
+        self.handler.on_response(response, response.lines + b"\r\n")
 
     def _finish(self, *, is_last: bool) -> None:
         if is_last:
-            self.asker.end()
+            self.handler.on_response_end()
 
     def read(self, *, more: bool) -> None:
         """Resume or pause reading the response."""
         if more:
-            self._backend.take(self._stream_id, self._held_bytes)
+            self._backend.acknowledge(self._stream_id, self._held_bytes)
             self._held_bytes = 0
 
     # --- closing
@@ -234,29 +255,29 @@ class Call:
     def release(self) -> None:
         """Finish a stream that completed normally."""
         self.read(more=True)  # return held bytes to the connection window
-        self._backend.forget(self._stream_id, is_done=True)
+        self._backend.remove_stream(self._stream_id, is_done=True)
 
     def close(self) -> None:
         """Cancel the stream, for example if the response ended before the request."""
         self.read(more=True)
-        self._backend.forget(self._stream_id, is_done=False)
+        self._backend.remove_stream(self._stream_id, is_done=False)
 
     def abandon(self) -> None:
         """Cancel the stream. The response is no longer needed."""
         self.close()
 
-    def fail(self, why: int) -> None:
+    def fail(self, reason: int) -> None:
         """Abort the stream. `reason` is as for `ResponseHandler.on_no_response`."""
         self.close()
         if self.has_begun:
-            self.asker.broken()
+            self.handler.on_truncated()
         else:
-            self.asker.unanswered(why)
+            self.handler.on_no_response(reason)
 
 
-def call_to(loop: Loop, upstream: Upstream, asker: Asker) -> Call:
+def open_stream(loop: Loop, upstream: Upstream, handler: ResponseHandler) -> UpstreamStream:
     """Return a new stream on the shared connection. Raises OSError if it cannot connect."""
     shared = upstream.shared
-    if not isinstance(shared, Http2Backend) or not shared.has_room:
-        shared = upstream.shared = Http2Backend(loop, upstream)
-    return Call(shared, asker)
+    if not isinstance(shared, Http2Upstream) or not shared.has_capacity:
+        shared = upstream.shared = Http2Upstream(loop, upstream)
+    return UpstreamStream(shared, handler)

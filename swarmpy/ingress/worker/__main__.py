@@ -11,20 +11,20 @@ from traceback import format_tb
 
 from swarmpy.core.routes.passwords import load_hash_backends
 from swarmpy.ingress.worker.access_log import AccessLog
-from swarmpy.ingress.worker.control import Control
+from swarmpy.ingress.worker.control import ControlConnection
 from swarmpy.ingress.worker.loop import IN, Loop
-from swarmpy.ingress.worker.state import Router, Site
+from swarmpy.ingress.worker.state import RouteConfig, WorkerState
 from swarmpy.linux import drop_privileges
 
 
-def _tell_bug(error: Exception) -> None:
+def _log_crash(error: Exception) -> None:
     """Log the traceback without the error message, which may quote a request."""
     where = "".join(format_tb(error.__traceback__))
-    _tell_once(f"ingress_connection_crashed: {type(error).__name__}\n{where}")
+    _log_once(f"ingress_connection_crashed: {type(error).__name__}\n{where}")
 
 
 @cache
-def _tell_once(text: str) -> None:
+def _log_once(text: str) -> None:
     """Write each text only once, because a client can trigger a bug repeatedly."""
     sys.stderr.write(text)
 
@@ -33,12 +33,12 @@ def main() -> None:
     """Serve until the daemon closes the control socket or a drain completes."""
     load_hash_backends()
     drop_privileges()  # the daemon opens all listening sockets and passes them in
-    loop = Loop(_tell_bug)
-    site = Site(seed=int.from_bytes(os.urandom(4)))
-    router = Router(loop, site, AccessLog(), prefix=os.urandom(5).hex().encode())
-    end = socket.socket(fileno=int(sys.argv[1]))
-    end.setblocking(False)
-    loop.add(Control(router, end), IN)
+    loop = Loop(_log_crash)
+    config = RouteConfig(seed=int.from_bytes(os.urandom(4)))
+    router = WorkerState(loop, config, AccessLog(), prefix=os.urandom(5).hex().encode())
+    control_socket = socket.socket(fileno=int(sys.argv[1]))
+    control_socket.setblocking(False)
+    loop.add(ControlConnection(router, control_socket), IN)
     gc.collect()
     gc.freeze()  # these objects are permanent, so exclude them from collections
     loop.run()

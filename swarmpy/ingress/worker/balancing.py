@@ -13,27 +13,27 @@ from swarmpy.pb.http_pb2 import (
     Balancing,
 )
 
-FIRST_GUESS_S: Final = 0.001
+INITIAL_LATENCY_S: Final = 0.001
 """Latency assumed for a new upstream, so that it is tried at once but not flooded."""
-MEMORY_S: Final = 10.0
+LATENCY_DECAY_S: Final = 10.0
 """A latency counts half after this long without a response, so slow upstreams are tried again."""
-FAILURE_S: Final = 1.0
+FAILURE_PENALTY_S: Final = 1.0
 """Minimum latency recorded for a failure, so that fast errors do not attract traffic."""
 GATEWAY_ERRORS_MAX: Final = 5
-REFUSALS_MAX: Final = 3
+CONNECT_FAILURES_MAX: Final = 3
 EJECTED_MIN_S: Final = 5.0
 EJECTED_MAX_S: Final = 30.0
 
 
-class Standing:
+class UpstreamStats:
     """Counters, latency and outlier detection state of one upstream."""
 
     __slots__ = (
-        "_answered_at",
+        "_connect_failures",
         "_ejections",
         "_errors",
+        "_last_response_at",
         "_latency_s",
-        "_refusals",
         "ejected_until",
         "failures",
         "id",
@@ -52,9 +52,9 @@ class Standing:
         self.ejected_until: float = 0.0
         self._ejections: int = 0
         self._errors: int = 0
-        self._refusals: int = 0
-        self._latency_s: float = FIRST_GUESS_S
-        self._answered_at: float = 0.0
+        self._connect_failures: int = 0
+        self._latency_s: float = INITIAL_LATENCY_S
+        self._last_response_at: float = 0.0
 
     def begin(self) -> None:
         """Record the start of a request."""
@@ -67,31 +67,34 @@ class Standing:
 
     def cost(self, now: float) -> float:
         """Estimate the latency of a new request. The upstream with the lower cost is preferred."""
-        fading = 1.0 + (now - self._answered_at) / MEMORY_S
-        return self._latency_s / fading * (self.in_flight + 1)
+        decay = 1.0 + (now - self._last_response_at) / LATENCY_DECAY_S
+        return self._latency_s / decay * (self.in_flight + 1)
 
-    def answered(self, now: float, took_s: float, *, is_error: bool) -> bool:
+    def record_response(self, now: float, took_s: float, *, is_error: bool) -> bool:
         """Record a response. Return whether the upstream should be ejected.
 
         A slower response takes effect at once, and a faster one gradually (peak EWMA).
         """
         if is_error:
-            took_s = max(took_s, FAILURE_S)
+            took_s = max(took_s, FAILURE_PENALTY_S)
             self.failures += 1
             self._errors += 1
         else:
-            self._errors = self._refusals = self._ejections = 0
-        known = self.cost(now) / (self.in_flight + 1)
-        self._latency_s = took_s if took_s > known else known * 0.9 + took_s * 0.1
-        self._answered_at = now
+            self._errors = self._connect_failures = self._ejections = 0
+        current = self.cost(now) / (self.in_flight + 1)
+        self._latency_s = took_s if took_s > current else current * 0.9 + took_s * 0.1
+        self._last_response_at = now
         return self._errors >= GATEWAY_ERRORS_MAX
 
-    def refused(self, now: float) -> bool:
+    def record_connect_failure(self, now: float) -> bool:
         """Record a connection failure. Return whether the upstream should be ejected."""
-        self._refusals += 1
-        return self.answered(now, FAILURE_S, is_error=True) or self._refusals >= REFUSALS_MAX
+        self._connect_failures += 1
+        return (
+            self.record_response(now, FAILURE_PENALTY_S, is_error=True)
+            or self._connect_failures >= CONNECT_FAILURES_MAX
+        )
 
-    def why_left_alone(self, now: float) -> str:
+    def ejection_reason(self, now: float) -> str:
         """Return why the upstream receives no requests, or "" if it does."""
         if self.is_unhealthy:
             return "health check is failing"
@@ -103,20 +106,20 @@ class Standing:
         """Eject the upstream. The duration doubles with each consecutive ejection."""
         self.ejected_until = now + min(EJECTED_MIN_S * 2**self._ejections, EJECTED_MAX_S)
         self._ejections += 1
-        self._errors = self._refusals = 0
+        self._errors = self._connect_failures = 0
 
 
-One = TypeVar("One", bound=Standing)
+UpstreamT = TypeVar("UpstreamT", bound=UpstreamStats)
 
 
-class Choice(Generic[One]):
+class Picker(Generic[UpstreamT]):
     """Picks an upstream of a pool for each request."""
 
-    __slots__ = ("_balancing", "_drawn", "_in_flight_max", "_turn", "upstreams")
+    __slots__ = ("_balancing", "_in_flight_max", "_random_state", "_turn", "upstreams")
 
     def __init__(
         self,
-        upstreams: Sequence[One],
+        upstreams: Sequence[UpstreamT],
         balancing: Balancing.ValueType,
         in_flight_max: int,
         seed: int,
@@ -124,10 +127,10 @@ class Choice(Generic[One]):
         self.upstreams = upstreams
         self._balancing = balancing
         self._in_flight_max = in_flight_max
-        self._drawn = seed % 65536 + 1
+        self._random_state = seed % 65536 + 1
         self._turn = 0
 
-    def next(self, now: float, client: str, avoid: Standing | None) -> One | None:
+    def pick(self, now: float, client: str, avoid: UpstreamStats | None) -> UpstreamT | None:
         """Pick an upstream, using `avoid` only as a last resort. None if all are at capacity."""
         if self._balancing:
             return self._best(self._usable(now, avoid), client)
@@ -136,7 +139,7 @@ class Choice(Generic[One]):
         if count > 1 and avoid is None:
             # The common case is power of two choices, which avoids a scan. A linear congruential
             # generator is random enough for that.
-            self._drawn = drawn = self._drawn * 75 % 65537
+            self._random_state = drawn = self._random_state * 75 % 65537
             first = drawn % count
             second = (first + 1 + drawn // count % (count - 1)) % count
             one, other = upstreams[first], upstreams[second]
@@ -146,29 +149,29 @@ class Choice(Generic[One]):
         usable = self._usable(now, avoid)
         return min(usable, key=lambda each: each.cost(now)) if usable else None
 
-    def failed(self, upstream: Standing, now: float) -> None:
+    def try_eject(self, upstream: UpstreamStats, now: float) -> None:
         """Eject an upstream, unless more than half of the pool would then be ejected."""
-        gone = sum(one.ejected_until > now for one in self.upstreams)
-        if (gone + 1) * 2 <= len(self.upstreams):
+        ejected = sum(one.ejected_until > now for one in self.upstreams)
+        if (ejected + 1) * 2 <= len(self.upstreams):
             upstream.eject(now)
 
-    def is_usable(self, one: Standing, now: float) -> bool:
+    def is_usable(self, upstream: UpstreamStats, now: float) -> bool:
         """Return whether the upstream is healthy, not ejected and below its request limit."""
         return (
-            one.ejected_until <= now
-            and not one.is_unhealthy
-            and one.in_flight < self._in_flight_max
+            upstream.ejected_until <= now
+            and not upstream.is_unhealthy
+            and upstream.in_flight < self._in_flight_max
         )
 
-    def _usable(self, now: float, avoid: Standing | None) -> list[One]:
+    def _usable(self, now: float, avoid: UpstreamStats | None) -> list[UpstreamT]:
         """Return the usable upstreams or, if there are none, all that have capacity."""
-        well = [one for one in self.upstreams if one is not avoid and self.is_usable(one, now)]
-        if well:
-            return well
-        roomy = [one for one in self.upstreams if one.in_flight < self._in_flight_max]
-        return [one for one in roomy if one is not avoid] or roomy
+        healthy = [one for one in self.upstreams if one is not avoid and self.is_usable(one, now)]
+        if healthy:
+            return healthy
+        with_capacity = [one for one in self.upstreams if one.in_flight < self._in_flight_max]
+        return [one for one in with_capacity if one is not avoid] or with_capacity
 
-    def _best(self, usable: list[One], client: str) -> One | None:
+    def _best(self, usable: list[UpstreamT], client: str) -> UpstreamT | None:
         if not usable:
             return None
         self._turn += 1

@@ -7,12 +7,12 @@ from collections.abc import Callable
 from socket import SocketType
 from typing import Final
 
-from swarmpy.ingress.worker.loop import ENDED, IN, OUT, Handler, Loop
+from swarmpy.ingress.worker.loop import ERROR_EVENTS, IN, OUT, Handler, Loop
 from swarmpy.ingress.worker.tls import TlsSession
 
 READ_BYTES: Final = 120 << 10
 """Costs no more than a smaller read. From 128 KiB, every read would mmap new memory."""
-GATHERED_MAX_BYTES: Final = 16384
+BATCH_MAX_BYTES: Final = 16384
 """Larger writes are sent immediately, while the data is still in the CPU cache."""
 _MORE: Final = int(socket.MSG_MORE)
 """Lets the next write, or the FIN, share the packet."""
@@ -22,8 +22,16 @@ class Connection(Handler):
     """A bidirectional byte stream, with or without TLS."""
 
     __slots__ = (
-        "_events", "_gathered", "_recv", "_send", "_socket", "_unsent", "is_closed", "is_sent",
-        "loop", "tls",
+        "_batch",
+        "_events",
+        "_recv",
+        "_send",
+        "_socket",
+        "_unsent",
+        "is_closed",
+        "is_sent",
+        "loop",
+        "tls",
     )  # fmt: skip
 
     def __init__(self, loop: Loop, sock: SocketType, tls: TlsSession | None = None) -> None:
@@ -33,18 +41,18 @@ class Connection(Handler):
         self._socket = sock
         self._recv: Callable[[int], bytes] = sock.recv
         self._send = sock.send
-        self._gathered: bytes = b""
+        self._batch: bytes = b""
         self.is_sent: bool = False
         """Whether any data has been sent since this was last reset."""
         self._unsent: bytearray | None = None
         self._events: int = IN
         self.is_closed: bool = False
 
-    def take_over(self, before: Connection) -> None:
+    def take_over(self, previous: Connection) -> None:
         """Replace the handler that negotiated the protocol on this socket."""
-        before.send()
-        self._unsent = before._unsent
-        self._events = before._events
+        previous.send()
+        self._unsent = previous._unsent
+        self._events = previous._events
         self.loop.replace(self)
 
     # --- receiving
@@ -65,12 +73,12 @@ class Connection(Handler):
         if events != IN:
             if events & OUT and self._unsent is not None:
                 self._flush(self._unsent)
-            if not events & (IN | ENDED) or self.is_closed:
+            if not events & (IN | ERROR_EVENTS) or self.is_closed:
                 return
         try:
             data = self._recv(READ_BYTES)
             if self.tls is not None and data:
-                data = self.tls.opened(data)
+                data = self.tls.decrypt(data)
                 if not data:
                     return
         except BlockingIOError:
@@ -82,7 +90,7 @@ class Connection(Handler):
         else:
             self.on_end()
 
-    def on_bug(self, error: Exception) -> None:
+    def on_crash(self, error: Exception) -> None:
         """Treat the error as a connection failure, which every caller already handles."""
         if not self.is_closed:
             self.on_end()
@@ -91,7 +99,7 @@ class Connection(Handler):
     def read(self, *, more: bool) -> None:
         """Resume or pause reading."""
         if more != bool(self._events & IN):
-            self._want(self._events ^ IN)
+            self._set_events(self._events ^ IN)
 
     # --- sending
 
@@ -100,20 +108,20 @@ class Connection(Handler):
 
         After False, `on_drained` is called, or `on_end` if the peer is gone.
         """
-        if self._gathered or self._unsent is not None or len(data) > GATHERED_MAX_BYTES:
-            self._gathered += data
+        if self._batch or self._unsent is not None or len(data) > BATCH_MAX_BYTES:
+            self._batch += data
             return self.send()
-        self._gathered = data
+        self._batch = data
         self.loop.senders.append(self)
         return True
 
     def send(self, flags: int = 0) -> bool:
         """Send the queued data now. Return whether all of it was sent."""
-        data, self._gathered = self._gathered, b""
+        data, self._batch = self._batch, b""
         if not data:
             return self._unsent is None
         if self.tls is not None:
-            data = self.tls.sealed(data)
+            data = self.tls.encrypt(data)
         if self._unsent is not None:
             self._unsent += data
             return False
@@ -129,18 +137,18 @@ class Connection(Handler):
         if sent:
             self.on_progress()
         self._unsent = bytearray(data[sent:] if sent else data)
-        self._want(self._events | OUT)
+        self._set_events(self._events | OUT)
         return False
 
     @property
     def has_unsent(self) -> bool:
         return self._unsent is not None
 
-    def await_room(self) -> None:
+    def wait_writable(self) -> None:
         """Call `on_drained` when the socket becomes writable."""
         self.on_progress()
         self._unsent = bytearray()
-        self._want(self._events | OUT)
+        self._set_events(self._events | OUT)
 
     def _flush(self, unsent: bytearray) -> None:
         try:
@@ -149,20 +157,20 @@ class Connection(Handler):
             return
         except OSError:
             self._unsent = None  # data received before the failure can still be read
-            self._want(self._events & ~OUT)
+            self._set_events(self._events & ~OUT)
             return
         if sent < len(unsent):
             del unsent[:sent]
             self.on_progress()
             return
         self._unsent = None
-        self._want(self._events & ~OUT)
+        self._set_events(self._events & ~OUT)
         self.on_drained()
 
     def on_progress(self) -> None:
         """Called after a partial write."""
 
-    def _want(self, events: int) -> None:
+    def _set_events(self, events: int) -> None:
         if events != self._events and not self.is_closed:
             self._events = events
             self.loop.change(self, events)
@@ -172,7 +180,7 @@ class Connection(Handler):
         try:
             if self.send(_MORE):
                 if self.tls is not None:
-                    self._send(self.tls.farewell(), _MORE)
+                    self._send(self.tls.close_notify(), _MORE)
                 self._socket.shutdown(socket.SHUT_WR)
         except OSError:
             return True  # the peer has already disconnected
@@ -181,13 +189,13 @@ class Connection(Handler):
     def close(self) -> None:
         if not self.is_closed:
             self.is_closed = True
-            if self._gathered:
+            if self._batch:
                 self.send()
             self.loop.remove(self)
             self._socket.close()
 
 
-def dialled(address: tuple[str, int]) -> socket.socket:
+def start_connect(address: tuple[str, int]) -> socket.socket:
     """Start a non-blocking connect. Raises OSError if no socket can be created."""
     family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
     sock = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)

@@ -4,41 +4,64 @@ from __future__ import annotations
 
 from typing import Final
 
-from swarmpy.core.routes.errors import Malformed
-from swarmpy.core.routes.filter import Reply
-from swarmpy.core.routes.headers import without
-from swarmpy.core.routes.passwords import Later
+from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.core.routes.filter import LocalReply
+from swarmpy.core.routes.headers import remove_headers
+from swarmpy.core.routes.passwords import Deferred
 from swarmpy.core.routes.request import IDEMPOTENT, Request
-from swarmpy.ingress.http1.response import AnswerHead
-from swarmpy.ingress.http1.upstream import Backend, Upstream
-from swarmpy.ingress.http2.upstream import Call
+from swarmpy.ingress.http1.response import ResponseHead
+from swarmpy.ingress.http1.upstream import Http1Upstream, Upstream
+from swarmpy.ingress.http2.upstream import UpstreamStream
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.mirror import mirror
 from swarmpy.ingress.worker.pool import Pool
-from swarmpy.ingress.worker.protocols import DROPPED, LATE, REFUSED, Asker, Front
+from swarmpy.ingress.worker.protocols import (
+    DROPPED,
+    REFUSED,
+    TIMED_OUT,
+    Downstream,
+    ResponseHandler,
+)
 from swarmpy.ingress.worker.route import Route
-from swarmpy.ingress.worker.state import Router
+from swarmpy.ingress.worker.state import WorkerState
 
 TRIES_MAX: Final = 3
-NEWS_MAX: Final = 100
+INFORMATIONAL_MAX: Final = 100
 """Maximum number of 1xx responses before the final response."""
-REPEAT_MAX_BYTES: Final = 128 << 10
+RETRY_BUFFER_MAX_BYTES: Final = 128 << 10
 """Larger requests are not buffered, so they cannot be retried."""
-TRY_LATER: Final = b"Retry-After: 1\r\n"
+RETRY_AFTER: Final = b"Retry-After: 1\r\n"
 
 
-class Exchange(Asker):
+class Exchange(ResponseHandler):
     """Matches a route, applies its filters, picks an upstream and retries if necessary."""
 
     __slots__ = (
-        "_avoid", "_backend", "_filtered", "_front", "_is_over", "_news", "_pool", "_sent",
-        "_sent_at", "_tries", "_upstream", "begun_at", "bytes_in", "bytes_out", "id", "is_asked",
-        "request", "route", "router", "status",
+        "_avoid",
+        "_backend",
+        "_downstream",
+        "_filtered",
+        "_informational_count",
+        "_is_aborted",
+        "_pool",
+        "_retry_buffer",
+        "_sent_at",
+        "_tries",
+        "_upstream",
+        "begun_at",
+        "bytes_in",
+        "bytes_out",
+        "id",
+        "is_request_complete",
+        "request",
+        "route",
+        "router",
+        "status",
     )  # fmt: skip
 
-    def __init__(self, router: Router, request: Request, front: Front) -> None:
-        self._front = front
-        self.has_answer_body = request.method != b"HEAD"
+    def __init__(self, router: WorkerState, request: Request, downstream: Downstream) -> None:
+        self._downstream = downstream
+        self.has_response_body = request.method != b"HEAD"
         self.router = router
         self.request = request
         self.id: bytes = router.next_id()
@@ -48,36 +71,38 @@ class Exchange(Asker):
         """The response status, once the response has started."""
         self.bytes_in: int = 0
         self.bytes_out: int = 0
-        self.is_asked: bool = True
+        self.is_request_complete: bool = True
         """Whether the whole request has been received."""
         self._pool: Pool | None = None
         self._upstream: Upstream | None = None
-        self._backend: Backend | Call | None = None
+        self._backend: Http1Upstream | UpstreamStream | None = None
         self._avoid: Upstream | None = None
-        self._sent: bytes | None = None
+        self._retry_buffer: bytes | None = None
         """The request so far, kept for as long as it can be retried."""
         self._sent_at: float = 0.0
         self._filtered: int = 0
         """Number of filters that the request has passed."""
-        self._is_over: bool = False
+        self._is_aborted: bool = False
         self._tries: int = 0
-        self._news: int = 0
+        self._informational_count: int = 0
 
     # --- the request
 
     def start(self, body: bytes) -> bool:
         """Route the request, with the body received so far. Return False to pause the client."""
-        request, site = self.request, self.router.site
+        request, config = self.request, self.router.config
         headers, is_tls = request.headers, request.forwarded.is_tls
-        matcher = site.matchers[is_tls]
+        matcher = config.matchers[is_tls]
         rule = matcher.find(
             headers.hop.host, request.path, request.method, headers.lines, request.forwarded.client
         )
         if rule is None:
-            return self._reply(Reply(404 if not is_tls or matcher.knows(headers.hop.host) else 421))
+            return self._reply(
+                LocalReply(404 if not is_tls or matcher.has_host(headers.hop.host) else 421)
+            )
         request.matched = rule.path
-        self.route = route = site.routes[rule.route]
-        self._sent = body
+        self.route = route = config.routes[rule.route]
+        self._retry_buffer = body
         self.bytes_in = len(body)
         return self._filter(route) if route.filters else self._choose(route)
 
@@ -85,10 +110,10 @@ class Exchange(Asker):
         """Apply the remaining filters."""
         while self._filtered < len(route.filters):
             reply = route.filters[self._filtered].apply(self.request, self.router.loop.now)
-            if isinstance(reply, Later):
-                if self.router.thread.do(reply.work, self):
+            if isinstance(reply, Deferred):
+                if self.router.thread.submit(reply.work, self):
                     return False
-                reply = Reply(503, TRY_LATER)
+                reply = LocalReply(503, RETRY_AFTER)
             if reply is not None:
                 return self._reply(reply)
             self._filtered += 1
@@ -98,18 +123,18 @@ class Exchange(Asker):
         """Choose a pool and build the upstream request."""
         self._pool = pool = route.pool(self.request)
         if pool is None:
-            return self._reply(Reply(503, TRY_LATER))
+            return self._reply(LocalReply(503, RETRY_AFTER))
         if 0 < pool.max_body_bytes < max(self.request.headers.hop.length, self.bytes_in):
-            return self._reply(Reply(413))
-        assert self._sent is not None
-        self._sent = self.request.head(self.id) + self._sent
-        return self._send(pool, self._sent)
+            return self._reply(LocalReply(413))
+        assert self._retry_buffer is not None
+        self._retry_buffer = self.request.head(self.id) + self._retry_buffer
+        return self._send(pool, self._retry_buffer)
 
     def _send(self, pool: Pool, sent: bytes) -> bool:
         loop = self.router.loop
-        upstream = pool.next(self.request, loop.now, self._avoid)
+        upstream = pool.pick(self.request, loop.now, self._avoid)
         if upstream is None:
-            return False if pool.wait(self) else self._reply(Reply(503, TRY_LATER))
+            return False if pool.enqueue(self) else self._reply(LocalReply(503, RETRY_AFTER))
         upstream.begin()
         self._upstream = upstream
         self._tries += 1
@@ -117,169 +142,182 @@ class Exchange(Asker):
         try:
             self._backend = backend = pool.connection(loop, upstream, self, self.request)
         except OSError:  # out of descriptors, or no route to the host
-            self.unanswered(REFUSED)
+            self.on_no_response(REFUSED)
             return False
-        return backend.ask(self, sent, pool.timeout_s)
+        return backend.send_request(self, sent, pool.timeout_s)
 
-    def more(self, data: bytes) -> bool:
+    def send_body(self, data: bytes) -> bool:
         """Send more of the request body. Return False to pause the client."""
         self.bytes_in += len(data)
         pool = self._pool
         if pool is not None and 0 < pool.max_body_bytes < self.bytes_in and not self.status:
-            self.give_up()
-            return self._reply(Reply(413))
-        if self._sent is not None:
+            self.abort()
+            return self._reply(LocalReply(413))
+        if self._retry_buffer is not None:
             # While the request is queued, flow control bounds how much the client can send.
-            is_kept = self.is_waiting or len(self._sent) + len(data) <= REPEAT_MAX_BYTES
-            self._sent = self._sent + data if is_kept else None
-        return self._backend is not None and self._backend.more(data)
+            is_kept = (
+                self.is_waiting or len(self._retry_buffer) + len(data) <= RETRY_BUFFER_MAX_BYTES
+            )
+            self._retry_buffer = self._retry_buffer + data if is_kept else None
+        return self._backend is not None and self._backend.send_body(data)
 
-    def go_on(self) -> None:
-        if self._is_over:
+    def resume(self) -> None:
+        if self._is_aborted:
             return
         if self._pool is None:
             assert self.route is not None
-            may_go_on = self._filter(self.route)
+            can_continue = self._filter(self.route)
         else:
-            assert self._sent is not None
-            may_go_on = self._send(self._pool, self._sent)
-        if may_go_on:
-            self._front.has_room()
+            assert self._retry_buffer is not None
+            can_continue = self._send(self._pool, self._retry_buffer)
+        if can_continue:
+            self._downstream.resume_request()
 
     @property
     def is_waiting(self) -> bool:
         """Whether the request is still waiting for an upstream."""
         return self._backend is None
 
-    def wait_no_more(self) -> None:
+    def on_queue_timeout(self) -> None:
         """Respond with 503 because no upstream had capacity in time."""
-        self.give_up()
-        self._reply(Reply(503, TRY_LATER))
+        self.abort()
+        self._reply(LocalReply(503, RETRY_AFTER))
 
-    def give_up(self) -> None:
+    def abort(self) -> None:
         """Abort the exchange, for example after a client disconnect or a malformed request."""
-        self._is_over = True
+        self._is_aborted = True
         if self._backend is not None:
             self._backend.abandon()
-            self._leave_upstream()
+            self._release_upstream()
         elif self._pool is not None:
-            self._pool.forget(self)
+            self._pool.dequeue(self)
 
     # --- the response
 
-    def has_room(self) -> None:
-        self._front.has_room()
+    def resume_request(self) -> None:
+        self._downstream.resume_request()
 
-    def take_more(self) -> None:
+    def resume_response(self) -> None:
         """Resume reading the response: the client has consumed everything so far."""
         if self._backend is not None:
             self._backend.read(more=True)
 
     def relay(self, data: bytes) -> bool:
         self.bytes_out += len(data)
-        return self._front.relay(data)
+        return self._downstream.relay(data)
 
     def sink(self, size: int) -> Connection | None:
-        sink = self._front.sink()
+        sink = self._downstream.sink()
         self.bytes_out += size if sink is not None else 0
         return sink
 
-    def begin(self, answer: AnswerHead, came: bytes) -> bool:
+    def on_response(self, response: ResponseHead, received: bytes) -> bool:
         pool, upstream, request = self._pool, self._upstream, self.request
-        if answer.status < 200:
-            self._news += 1
-            if self._news > NEWS_MAX:
-                raise Malformed("too many informational responses", 502)
-            if answer.status != 101:
-                return self._front.show(answer, answer.lines, came)
+        if response.status < 200:
+            self._informational_count += 1
+            if self._informational_count > INFORMATIONAL_MAX:
+                raise MalformedMessage("too many informational responses", 502)
+            if response.status != 101:
+                return self._downstream.send_response(response, response.lines, received)
             if not request.headers.hop.upgrade:
-                raise Malformed("101 response to a request without Upgrade", 502)
+                raise MalformedMessage("101 response to a request without Upgrade", 502)
         assert pool is not None
         assert upstream is not None
-        self.status = answer.status
+        self.status = response.status
         if self.route is not None and self.route.mirrors:
             self._mirror(self.route)
-        self._sent = None
+        self._retry_buffer = None
         now = self.router.loop.now
-        pool.answered(upstream, now, now - self._sent_at, answer.status)
-        self.bytes_out = len(came) - answer.size
-        lines = answer.lines
-        if request.answer_without:
-            lines = without(lines[:-2], request.answer_without) + b"\r\n"
-        if request.answer_lines or request.answer_cookie:
-            lines += request.answer_lines + request.answer_cookie
-        return self._front.show(answer, lines, came)
+        pool.record_response(upstream, now, now - self._sent_at, response.status)
+        self.bytes_out = len(received) - response.size
+        lines = response.lines
+        if request.response_removed:
+            lines = remove_headers(lines[:-2], request.response_removed) + b"\r\n"
+        if request.response_lines or request.response_cookie:
+            lines += request.response_lines + request.response_cookie
+        return self._downstream.send_response(response, lines, received)
 
     def _mirror(self, route: Route) -> None:
-        if self._sent is not None and self.is_asked and self.status != 101:
+        if self._retry_buffer is not None and self.is_request_complete and self.status != 101:
             for pool in route.mirrors_due():
-                mirror(self.router.loop, pool, self.request, self._sent)
+                mirror(self.router.loop, pool, self.request, self._retry_buffer)
 
-    def end(self) -> None:
+    def on_response_end(self) -> None:
         backend = self._backend
         assert backend is not None
-        if self.is_asked:
+        if self.is_request_complete:
             backend.release()
         else:
             backend.close()
-        self._leave_upstream()
-        self._note()
-        self._front.over(is_whole=True)
+        self._release_upstream()
+        self._record()
+        self._downstream.on_complete(is_complete=True)
 
-    def broken(self) -> None:
-        self._leave_upstream()
-        self._note()
-        self._front.over(is_whole=False)
+    def on_truncated(self) -> None:
+        self._release_upstream()
+        self._record()
+        self._downstream.on_complete(is_complete=False)
 
-    def unanswered(self, why: int) -> None:
+    def on_no_response(self, reason: int) -> None:
         pool, upstream, backend = self._pool, self._upstream, self._backend
         assert pool is not None
         assert upstream is not None
         now = self.router.loop.now
-        if why == LATE and not self.is_asked and backend is not None and not backend.has_unsent:
-            self._leave_upstream()  # the client stalled, not the upstream
-            self._reply(Reply(408))
+        if (
+            reason == TIMED_OUT
+            and not self.is_request_complete
+            and backend is not None
+            and not backend.has_unsent
+        ):
+            self._release_upstream()  # the client stalled, not the upstream
+            self._reply(LocalReply(408))
             return
-        if backend is not None and backend.is_used and why in {REFUSED, DROPPED}:
-            upstream.hang_up()  # a stale pooled connection; the others are likely stale too
+        if backend is not None and backend.is_reused and reason in {REFUSED, DROPPED}:
+            upstream.close_idle()  # a stale pooled connection; the others are likely stale too
         else:
             self._avoid = upstream
-            pool.unanswered(upstream, now, now - self._sent_at, why)
-        self._leave_upstream()
-        sent = self._sent
+            pool.record_failure(upstream, now, now - self._sent_at, reason)
+        self._release_upstream()
+        sent = self._retry_buffer
         if (
             sent is not None
             and self._tries < TRIES_MAX
-            and (why == REFUSED or (why == DROPPED and self.request.method in IDEMPOTENT))
+            and (reason == REFUSED or (reason == DROPPED and self.request.method in IDEMPOTENT))
             and pool.may_retry(now)
         ):
             if self._send(pool, sent):
-                self._front.has_room()
+                self._downstream.resume_request()
         else:
-            self._reply(Reply(504 if why == LATE else 502))
+            self._reply(LocalReply(504 if reason == TIMED_OUT else 502))
 
-    def _leave_upstream(self) -> None:
+    def _release_upstream(self) -> None:
         assert self._upstream is not None
         assert self._pool is not None
         self._backend = None
-        self._pool.left(self._upstream)
+        self._pool.release(self._upstream)
 
-    def _reply(self, reply: Reply) -> bool:
+    def _reply(self, reply: LocalReply) -> bool:
         self.status = reply.status
-        self._front.show_reply(reply, self.id, has_body=self.has_answer_body)
-        self._note()
+        self._downstream.send_local_reply(reply, self.id, has_body=self.has_response_body)
+        self._record()
         return False
 
-    def _note(self) -> None:
+    def _record(self) -> None:
         """Update the counters and, if the request is selected, the access log."""
         route, router, pool = self.route, self.router, self._pool
-        served = router.site.itself if pool is None else pool.counts()
+        stats = router.config.local_stats if pool is None else pool.counts()
         took_s = router.loop.now - self.begun_at
-        served.note(self.status, took_s)
+        stats.record(self.status, took_s)
         if route is not None:
-            router.site.tallies[route.id].note(self.status, self.bytes_in, self.bytes_out)
-        if router.log.wants(self.status):
-            told = router.log.add(self.id, self.request, self.status, took_s)
-            told.bytes_in, told.bytes_out, told.tries = self.bytes_in, self.bytes_out, self._tries
-            told.route = route.name if route is not None else ""
-            told.upstream = self._upstream.id if self._upstream is not None else ""
+            router.config.route_counters[route.id].record(
+                self.status, self.bytes_in, self.bytes_out
+            )
+        if router.log.should_log(self.status):
+            entry = router.log.add(self.id, self.request, self.status, took_s)
+            entry.bytes_in, entry.bytes_out, entry.tries = (
+                self.bytes_in,
+                self.bytes_out,
+                self._tries,
+            )
+            entry.route = route.name if route is not None else ""
+            entry.upstream = self._upstream.id if self._upstream is not None else ""

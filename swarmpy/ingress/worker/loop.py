@@ -9,11 +9,11 @@ from typing import Final
 
 IN: Final = 1
 OUT: Final = 4
-ENDED: Final = 8 | 16
+ERROR_EVENTS: Final = 8 | 16
 """EPOLLERR and EPOLLHUP, which epoll always reports."""
 
-EVENTS_AT_ONCE: Final = 256
-LOOK_EVERY_S: Final = 0.5
+EVENTS_MAX: Final = 256
+SWEEP_INTERVAL_S: Final = 0.5
 """The resolution of deadlines. They are checked in one sweep, so setting one costs nothing."""
 NEVER: Final = float("inf")
 
@@ -31,7 +31,7 @@ class Handler:
         """Handle epoll events without blocking."""
         raise NotImplementedError
 
-    def on_turn(self) -> None:
+    def on_deferred(self) -> None:
         """Called after all events of an iteration, if the handler is in `Loop.deferred`."""
         raise NotImplementedError
 
@@ -43,7 +43,7 @@ class Handler:
         """Handle a timeout. Called at every sweep until `deadline` is moved."""
         raise NotImplementedError
 
-    def on_bug(self, error: Exception) -> None:
+    def on_crash(self, error: Exception) -> None:
         """Clean up after an unexpected exception. Raise if the worker cannot continue."""
         raise error
 
@@ -55,18 +55,24 @@ class Loop:
     """Dispatches events for all descriptors of one worker."""
 
     __slots__ = (
-        "_epoll", "_handlers", "_last_look", "_tell_bug", "is_stopped", "now", "senders",
-        "turn_ended",
+        "_epoll",
+        "_handlers",
+        "_last_sweep",
+        "_log_crash",
+        "deferred",
+        "is_stopped",
+        "now",
+        "senders",
     )  # fmt: skip
 
-    def __init__(self, tell_bug: Callable[[Exception], None]) -> None:
-        self._tell_bug = tell_bug
+    def __init__(self, log_crash: Callable[[Exception], None]) -> None:
+        self._log_crash = log_crash
         self._epoll = select.epoll()
         self._handlers: dict[int, Handler] = {}
-        self._last_look: float = 0.0
+        self._last_sweep: float = 0.0
         self.now: float = time.monotonic()
         """The time at which the current events were received."""
-        self.turn_ended: list[Handler] = []
+        self.deferred: list[Handler] = []
         """Handlers whose `on_deferred` is due."""
         self.senders: list[Handler] = []
         """Handlers that wrote in this iteration. Sending in one batch wakes each peer only once."""
@@ -101,34 +107,34 @@ class Loop:
     def run(self) -> None:
         """Serve until `is_stopped`."""
         while not self.is_stopped:
-            self.turn(0 if self.turn_ended else LOOK_EVERY_S, time.monotonic)
+            self.run_once(0 if self.deferred else SWEEP_INTERVAL_S, time.monotonic)
 
-    def turn(self, wait_s: float, clock: Callable[[], float]) -> None:
+    def run_once(self, wait_s: float, clock: Callable[[], float]) -> None:
         """Run one iteration: wait up to `wait_s` for events and handle them."""
         handlers = self._handlers
-        events = self._epoll.poll(wait_s, EVENTS_AT_ONCE)
+        events = self._epoll.poll(wait_s, EVENTS_MAX)
         self.now = clock()
-        for fd, what in events:
+        for fd, mask in events:
             handler = handlers.get(fd)
             if handler is not None:
                 try:
-                    handler.on_event(what)
+                    handler.on_event(mask)
                 except Exception as error:  # noqa: BLE001 - isolate the failing connection
-                    self._contain(handler, error)
-        if self.now - self._last_look >= LOOK_EVERY_S:
-            self._look_at_deadlines()
-        if self.turn_ended:
-            waiting, self.turn_ended = self.turn_ended, []
+                    self._handle_crash(handler, error)
+        if self.now - self._last_sweep >= SWEEP_INTERVAL_S:
+            self._sweep_deadlines()
+        if self.deferred:
+            waiting, self.deferred = self.deferred, []
             for handler in waiting:
                 try:
-                    handler.on_turn()
+                    handler.on_deferred()
                 except Exception as error:  # noqa: BLE001 - likewise
-                    self._contain(handler, error)
+                    self._handle_crash(handler, error)
         for handler in self.senders:
             try:
                 handler.send()
             except Exception as error:  # noqa: BLE001 - likewise
-                self._contain(handler, error)
+                self._handle_crash(handler, error)
         self.senders.clear()
 
     def close(self) -> None:
@@ -137,15 +143,15 @@ class Loop:
             handler.close()
         self._epoll.close()
 
-    def _contain(self, handler: Handler, error: Exception) -> None:
-        self._tell_bug(error)
-        handler.on_bug(error)
+    def _handle_crash(self, handler: Handler, error: Exception) -> None:
+        self._log_crash(error)
+        handler.on_crash(error)
 
-    def _look_at_deadlines(self) -> None:
-        now = self._last_look = self.now
+    def _sweep_deadlines(self) -> None:
+        now = self._last_sweep = self.now
         for handler in [one for one in self._handlers.values() if one.deadline <= now]:
             if self._handlers.get(handler.fd) is handler:
                 try:
                     handler.on_deadline()
                 except Exception as error:  # noqa: BLE001 - isolate the failing connection
-                    self._contain(handler, error)
+                    self._handle_crash(handler, error)

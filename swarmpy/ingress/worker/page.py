@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from http import HTTPStatus
 
-from swarmpy.core.routes.filter import Reply
+from swarmpy.core.routes.filter import LocalReply
 
 
-def text_of(reply: Reply, request_id: bytes) -> bytes:
+def reply_body(reply: LocalReply, request_id: bytes) -> bytes:
     """Return the body. It includes the request id, for lookup in the access log."""
     return reply.text or b"%d %b\nrequest %b\n" % (reply.status, _phrase(reply.status), request_id)
 
 
-def page(reply: Reply, request_id: bytes, *, has_body: bool, keeps: bool) -> bytes:
+def render_reply(
+    reply: LocalReply, request_id: bytes, *, has_body: bool, keep_alive: bool
+) -> bytes:
     """Return the complete HTTP/1.1 response."""
-    text = text_of(reply, request_id)
+    text = reply_body(reply, request_id)
     head = (
         b"HTTP/1.1 %d %b\r\n%bContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\n"
         b"Cache-Control: no-store\r\nX-Request-Id: %b\r\n%b\r\n"
@@ -24,7 +26,7 @@ def page(reply: Reply, request_id: bytes, *, has_body: bool, keeps: bool) -> byt
         reply.lines,
         len(text),
         request_id,
-        b"" if keeps else b"Connection: close\r\n",
+        b"" if keep_alive else b"Connection: close\r\n",
     )
     return head + text if has_body else head
 

@@ -6,27 +6,27 @@ from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 from typing import Final
 
-from swarmpy.core.network.proxy_protocol import told
+from swarmpy.core.network.proxy_protocol import encode_proxy_header
 from swarmpy.core.routes.rate_limit import RetryBudget
 from swarmpy.core.routes.request import IDEMPOTENT, Request
-from swarmpy.core.routes.stats import Served
-from swarmpy.ingress.http1.upstream import Backend, Upstream
-from swarmpy.ingress.http2.upstream import Call, call_to
-from swarmpy.ingress.worker.balancing import Choice
+from swarmpy.core.routes.stats import RequestStats
+from swarmpy.ingress.http1.upstream import Http1Upstream, Upstream
+from swarmpy.ingress.http2.upstream import UpstreamStream, open_stream
+from swarmpy.ingress.worker.balancing import Picker
 from swarmpy.ingress.worker.loop import Loop
-from swarmpy.ingress.worker.protocols import REFUSED, Asker
+from swarmpy.ingress.worker.protocols import REFUSED, ResponseHandler
 from swarmpy.pb.http_pb2 import HTTP_VERSION_2, BackendPolicy
 
 IN_FLIGHT_MAX: Final = 1024
 TIMEOUT_S: Final = 60.0
-WAITING_MAX: Final = 256
+QUEUE_MAX: Final = 256
 """Maximum requests queued for upstream capacity. Further requests are rejected at once."""
 QUEUE_TIMEOUT_S: Final = 5.0
 """How long a request may stay in the queue."""
 FRESH_S: Final = 1.0
 """A connection idle for longer may be closing, so it only carries idempotent requests."""
 GATEWAY_ERRORS: Final = range(502, 505)
-_NOBODY: Final[Mapping[bytes, Upstream]] = {}
+_NO_UPSTREAMS: Final[Mapping[bytes, Upstream]] = {}
 
 
 class Pool:
@@ -34,18 +34,18 @@ class Pool:
 
     __slots__ = (
         "_cookie",
+        "_pending_resumes",
         "_pinned",
-        "_rooms",
         "_seed",
-        "_speaks_http2",
-        "_tells_client",
+        "_sends_proxy_header",
+        "_uses_http2",
         "_waiting",
         "budget",
-        "choice",
         "max_body_bytes",
         "name",
+        "picker",
         "retries",
-        "served",
+        "stats",
         "timeout_s",
         "upstreams",
     )
@@ -54,33 +54,35 @@ class Pool:
         """`name` is the display name, "service:port"."""
         self.name = name
         self._seed = seed
-        self.served: Served | None = None
+        self.stats: RequestStats | None = None
         """Allocated at the first response, because most pools of a large table are idle."""
         self.retries: int = 0
-        self._waiting: list[Asker] = []
-        self._rooms: int = 0
+        self._waiting: list[ResponseHandler] = []
+        self._pending_resumes: int = 0
         self.budget = RetryBudget()
-        self.follow(BackendPolicy(), [])
+        self.update(BackendPolicy(), [])
 
-    def follow(self, policy: BackendPolicy, upstreams: Sequence[Upstream]) -> None:
+    def update(self, policy: BackendPolicy, upstreams: Sequence[Upstream]) -> None:
         """Replace the policy and the upstreams."""
         self.upstreams = upstreams
-        self.choice = Choice(
+        self.picker = Picker(
             upstreams, policy.balancing, policy.max_in_flight or IN_FLIGHT_MAX, self._seed
         )
         self._cookie: bytes = policy.sticky_cookie.encode()
-        self._pinned = {_cookie_of(one.id): one for one in upstreams} if self._cookie else _NOBODY
+        self._pinned = (
+            {_cookie_of(one.id): one for one in upstreams} if self._cookie else _NO_UPSTREAMS
+        )
         """Upstreams by sticky cookie value."""
         self.timeout_s: float = policy.timeout_s or TIMEOUT_S
-        self._speaks_http2: bool = policy.version == HTTP_VERSION_2
-        self._tells_client: bool = policy.send_proxy_protocol
+        self._uses_http2: bool = policy.version == HTTP_VERSION_2
+        self._sends_proxy_header: bool = policy.send_proxy_protocol
         """With the PROXY protocol, each request needs its own connection."""
         self.max_body_bytes: int = policy.max_body_bytes
-        self._has_room()
+        self._resume_queued()
 
     # --- picking an upstream
 
-    def remembered(self, request: Request) -> Upstream | None:
+    def sticky_upstream(self, request: Request) -> Upstream | None:
         """Return the upstream that the client's sticky cookie names, if it is in this pool."""
         if self._pinned:
             for part in request.headers.cookie.split(b";"):
@@ -89,17 +91,17 @@ class Pool:
                     return self._pinned.get(value)
         return None
 
-    def next(self, request: Request, now: float, avoid: Upstream | None) -> Upstream | None:
+    def pick(self, request: Request, now: float, avoid: Upstream | None) -> Upstream | None:
         """Pick an upstream, using `avoid` only as a last resort. None if all are at capacity."""
         if not self._cookie:
-            return self.choice.next(now, request.forwarded.client, avoid)
-        known = self.remembered(request)
-        if known is not None and known is not avoid and self.choice.is_usable(known, now):
-            return known
-        upstream = self.choice.next(now, request.forwarded.client, avoid)
+            return self.picker.pick(now, request.forwarded.client, avoid)
+        sticky = self.sticky_upstream(request)
+        if sticky is not None and sticky is not avoid and self.picker.is_usable(sticky, now):
+            return sticky
+        upstream = self.picker.pick(now, request.forwarded.client, avoid)
         if upstream is not None:
             secure = b"; Secure" if request.forwarded.is_tls else b""
-            request.answer_cookie = b"Set-Cookie: %b=%b; Path=/; HttpOnly; SameSite=Lax%b\r\n" % (
+            request.response_cookie = b"Set-Cookie: %b=%b; Path=/; HttpOnly; SameSite=Lax%b\r\n" % (
                 self._cookie,
                 _cookie_of(upstream.id),
                 secure,
@@ -107,44 +109,48 @@ class Pool:
         return upstream
 
     def connection(
-        self, loop: Loop, upstream: Upstream, asker: Asker, request: Request
-    ) -> Backend | Call:
+        self, loop: Loop, upstream: Upstream, handler: ResponseHandler, request: Request
+    ) -> Http1Upstream | UpstreamStream:
         """Return an idle or new connection, or a stream. Raises OSError if it cannot connect."""
-        if self._speaks_http2:
-            return call_to(loop, upstream, asker)
-        if self._tells_client:
-            who = request.forwarded
-            return Backend(loop, upstream, told(who.client, who.client_port, who.port))
+        if self._uses_http2:
+            return open_stream(loop, upstream, handler)
+        if self._sends_proxy_header:
+            forwarded = request.forwarded
+            return Http1Upstream(
+                loop,
+                upstream,
+                encode_proxy_header(forwarded.client, forwarded.client_port, forwarded.port),
+            )
         idle = upstream.idle
         if idle and (request.method in IDEMPOTENT or loop.now - idle[-1].idle_since < FRESH_S):
             return idle.pop()
-        return Backend(loop, upstream)
+        return Http1Upstream(loop, upstream)
 
-    def left_alone(self, now: float) -> int:
+    def ejected_count(self, now: float) -> int:
         """Return the number of ejected or unhealthy upstreams."""
-        return sum(bool(one.why_left_alone(now)) for one in self.upstreams)
+        return sum(bool(one.ejection_reason(now)) for one in self.upstreams)
 
     # --- recording results
 
-    def counts(self) -> Served:
+    def counts(self) -> RequestStats:
         """Return the pool's request statistics."""
-        if self.served is None:
-            self.served = Served()
-        return self.served
+        if self.stats is None:
+            self.stats = RequestStats()
+        return self.stats
 
-    def answered(self, upstream: Upstream, now: float, took_s: float, status: int) -> None:
-        self.budget.request()
-        if upstream.answered(now, took_s, is_error=status in GATEWAY_ERRORS):
-            self.choice.failed(upstream, now)
+    def record_response(self, upstream: Upstream, now: float, took_s: float, status: int) -> None:
+        self.budget.record_request()
+        if upstream.record_response(now, took_s, is_error=status in GATEWAY_ERRORS):
+            self.picker.try_eject(upstream, now)
 
-    def unanswered(self, upstream: Upstream, now: float, took_s: float, why: int) -> None:
+    def record_failure(self, upstream: Upstream, now: float, took_s: float, reason: int) -> None:
         """Record a failure. `reason` is as for `ResponseHandler.on_no_response`."""
-        if why == REFUSED:
-            is_failing = upstream.refused(now)
+        if reason == REFUSED:
+            is_failing = upstream.record_connect_failure(now)
         else:
-            is_failing = upstream.answered(now, took_s, is_error=True)
+            is_failing = upstream.record_response(now, took_s, is_error=True)
         if is_failing:
-            self.choice.failed(upstream, now)
+            self.picker.try_eject(upstream, now)
 
     def may_retry(self, now: float) -> bool:
         """Return whether the budget allows a retry, and count it if so."""
@@ -153,34 +159,34 @@ class Pool:
         self.retries += 1
         return True
 
-    def left(self, upstream: Upstream) -> None:
+    def release(self, upstream: Upstream) -> None:
         """Record the end of a request and resume the oldest queued request."""
         upstream.in_flight -= 1
         if self._waiting:
-            self._has_room()
+            self._resume_queued()
 
     # --- the queue
 
-    def wait(self, asker: Asker) -> bool:
+    def enqueue(self, handler: ResponseHandler) -> bool:
         """Queue a request. Return False if the queue is full or the pool has no upstreams."""
-        if len(self._waiting) >= WAITING_MAX or not self.upstreams:
+        if len(self._waiting) >= QUEUE_MAX or not self.upstreams:
             return False
-        self._waiting.append(asker)
+        self._waiting.append(handler)
         return True
 
-    def forget(self, asker: Asker) -> None:
+    def dequeue(self, handler: ResponseHandler) -> None:
         """Remove a request from the queue."""
-        if asker in self._waiting:
-            self._waiting.remove(asker)
+        if handler in self._waiting:
+            self._waiting.remove(handler)
 
-    def _has_room(self) -> None:
+    def _resume_queued(self) -> None:
         """Resume one queued request. A loop avoids recursion when requests fail immediately."""
-        self._rooms += 1
-        if self._rooms == 1:
-            while self._rooms and self._waiting:
-                self._waiting.pop(0).go_on()
-                self._rooms -= 1
-            self._rooms = 0
+        self._pending_resumes += 1
+        if self._pending_resumes == 1:
+            while self._pending_resumes and self._waiting:
+                self._waiting.pop(0).resume()
+                self._pending_resumes -= 1
+            self._pending_resumes = 0
 
 
 def _cookie_of(upstream_id: str) -> bytes:

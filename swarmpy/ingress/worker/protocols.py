@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
-from swarmpy.core.routes.filter import Reply
-from swarmpy.ingress.http1.response import AnswerHead
+from swarmpy.core.routes.filter import LocalReply
+from swarmpy.ingress.http1.response import ResponseHead
 from swarmpy.ingress.worker.connection import Connection
 
 IDLE_TIMEOUT_S: Final = 75.0
@@ -14,10 +14,10 @@ STALL_TIMEOUT_S: Final = 60.0
 """Timeout for a client that stops sending its body or stops reading the response."""
 
 
-class Front(Protocol):
+class Downstream(Protocol):
     """The client side of an exchange."""
 
-    def show(self, answer: AnswerHead, lines: bytes, came: bytes) -> bool:
+    def send_response(self, response: ResponseHead, lines: bytes, received: bytes) -> bool:
         """Send a response with `lines` as its head. Return False to pause the upstream.
 
         `received` holds the original head and the start of the body, so that an unmodified response
@@ -30,25 +30,25 @@ class Front(Protocol):
     def sink(self) -> Connection | None:
         """Return the client's connection if the body can be spliced to it unchanged."""
 
-    def show_reply(self, reply: Reply, request_id: bytes, *, has_body: bool) -> None:
+    def send_local_reply(self, reply: LocalReply, request_id: bytes, *, has_body: bool) -> None:
         """Send a local reply and finish the exchange."""
 
-    def over(self, *, is_whole: bool) -> None:
+    def on_complete(self, *, is_complete: bool) -> None:
         """Finish the exchange. `is_complete` is False if the response was truncated."""
 
-    def has_room(self) -> None:
+    def resume_request(self) -> None:
         """Resume reading the request."""
 
 
-class Asker:
+class ResponseHandler:
     """Receives the events of an upstream request."""
 
-    __slots__ = ("has_answer_body",)
+    __slots__ = ("has_response_body",)
 
-    has_answer_body: bool
+    has_response_body: bool
     """False for HEAD."""
 
-    def begin(self, answer: AnswerHead, came: bytes) -> bool:
+    def on_response(self, response: ResponseHead, received: bytes) -> bool:
         """Handle a response head. `received` starts with the head. Return False to pause."""
         raise NotImplementedError
 
@@ -60,23 +60,23 @@ class Asker:
         """Return a connection to splice `size` body bytes to, or None to use `relay`."""
         raise NotImplementedError
 
-    def end(self) -> None:
+    def on_response_end(self) -> None:
         """Called when the response is complete."""
         raise NotImplementedError
 
-    def unanswered(self, why: int) -> None:
+    def on_no_response(self, reason: int) -> None:
         """Called if no response will arrive. `reason` is one of the constants below."""
         raise NotImplementedError
 
-    def broken(self) -> None:
+    def on_truncated(self) -> None:
         """Called when the response is truncated."""
         raise NotImplementedError
 
-    def has_room(self) -> None:
+    def resume_request(self) -> None:
         """Called when the upstream can accept more of the request."""
         raise NotImplementedError
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Continue a request that was waiting for upstream capacity or for a filter."""
         raise NotImplementedError
 
@@ -85,6 +85,6 @@ REFUSED: Final = 0
 """No part of the request could be sent."""
 DROPPED: Final = 1
 """The connection was closed."""
-LATE: Final = 2
-WRONG: Final = 3
+TIMED_OUT: Final = 2
+INVALID_RESPONSE: Final = 3
 """The response is not valid HTTP."""

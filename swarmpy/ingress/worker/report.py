@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from swarmpy.core.routes.stats import Served
-from swarmpy.ingress.http1.downstream import Client
-from swarmpy.ingress.http1.upstream import Backend
-from swarmpy.ingress.http2.downstream import Http2Client
-from swarmpy.ingress.http2.upstream import Http2Backend
+from swarmpy.core.routes.stats import RequestStats
+from swarmpy.ingress.http1.downstream import Http1Downstream
+from swarmpy.ingress.http1.upstream import Http1Upstream
+from swarmpy.ingress.http2.downstream import Http2Downstream
+from swarmpy.ingress.http2.upstream import Http2Upstream
 from swarmpy.ingress.worker.loop import Loop
 from swarmpy.ingress.worker.pool import Pool
-from swarmpy.ingress.worker.state import Router
+from swarmpy.ingress.worker.state import WorkerState
 from swarmpy.pb.http_pb2 import IngressReport, RouteReport, ServedReport, UpstreamReport
 
 
-def report(router: Router) -> IngressReport:
+def build_report(router: WorkerState) -> IngressReport:
     """Return this worker's report. The daemon merges the reports of all workers."""
-    site, now = router.site, router.loop.now
+    config, now = router.config, router.loop.now
     return IngressReport(
-        table_version=site.version,
+        table_version=config.version,
         upstreams=[
             UpstreamReport(
                 upstream_id=one.id,
@@ -28,28 +28,36 @@ def report(router: Router) -> IngressReport:
                 in_flight=one.in_flight,
                 latency_s=one.latency_s(now),
                 score=one.cost(now),
-                ejected=one.why_left_alone(now),
+                ejected=one.ejection_reason(now),
             )
-            for one in site.upstreams.values()
+            for one in config.upstreams.values()
         ],
         routes=[
             RouteReport(
                 route_id=route_id,
-                answers={first: count for first, count in enumerate(tally.answers) if count},
-                bytes_in=tally.bytes_in,
-                bytes_out=tally.bytes_out,
+                answers={
+                    status_class: count
+                    for status_class, count in enumerate(counters.responses)
+                    if count
+                },
+                bytes_in=counters.bytes_in,
+                bytes_out=counters.bytes_out,
             )
-            for route_id, tally in site.tallies.items()
+            for route_id, counters in config.route_counters.items()
         ],
-        services=[_served("", site.itself), *_services(site.pools(), now)],
-        connections=sum(isinstance(one, Client | Http2Client) for one in router.loop.handlers()),
+        services=[_service_report("", config.local_stats), *_services(config.pools(), now)],
+        connections=sum(
+            isinstance(one, Http1Downstream | Http2Downstream) for one in router.loop.handlers()
+        ),
     )
 
 
-def owes_answers(loop: Loop) -> bool:
+def has_draining_requests(loop: Loop) -> bool:
     """Return whether any request is waiting for a response from a removed upstream."""
     return any(
-        isinstance(one, Backend | Http2Backend) and one.upstream.is_gone and one.is_awaited
+        isinstance(one, Http1Upstream | Http2Upstream)
+        and one.upstream.is_removed
+        and one.is_awaiting_response
         for one in loop.handlers()
     )
 
@@ -57,17 +65,21 @@ def owes_answers(loop: Loop) -> bool:
 def _services(pools: Iterable[Pool], now: float) -> Iterator[ServedReport]:
     """Yield a report for each pool that has served requests or has ejected upstreams."""
     for pool in pools:
-        ejected = pool.left_alone(now)
-        if pool.served is not None or ejected:
-            yield _served(pool.name, pool.served or Served(), pool.retries, ejected)
+        ejected = pool.ejected_count(now)
+        if pool.stats is not None or ejected:
+            yield _service_report(pool.name, pool.stats or RequestStats(), pool.retries, ejected)
 
 
-def _served(name: str, served: Served, retries: int = 0, ejected: int = 0) -> ServedReport:
+def _service_report(
+    name: str, stats: RequestStats, retries: int = 0, ejected: int = 0
+) -> ServedReport:
     return ServedReport(
         name=name,
-        answers={first: count for first, count in enumerate(served.answers) if count},
-        durations=served.durations,
-        took_s=served.took_s,
+        answers={
+            status_class: count for status_class, count in enumerate(stats.responses) if count
+        },
+        durations=stats.durations,
+        took_s=stats.took_s,
         retries=retries,
         ejected=ejected,
     )

@@ -4,32 +4,37 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarmpy.core.routes.filters import HeaderFilter, RedirectFilter, TextFilter, filter_of
-from swarmpy.core.routes.matcher import rules_of
+from swarmpy.core.routes.filters import (
+    DirectResponseFilter,
+    HeaderFilter,
+    RedirectFilter,
+    build_filter,
+)
+from swarmpy.core.routes.matcher import compile_rules
 from swarmpy.core.routes.request import Request
 from swarmpy.ingress.worker.pool import Pool
 from swarmpy.pb.http_pb2 import HeaderChange, HttpRoute, Redirect
 
 
-class Tally:
+class RouteCounters:
     """Counters of one route since the worker started."""
 
-    __slots__ = ("answers", "bytes_in", "bytes_out")
+    __slots__ = ("bytes_in", "bytes_out", "responses")
 
     def __init__(self) -> None:
-        self.answers: list[int] = [0] * 10
+        self.responses: list[int] = [0] * 10
         """Response counts, indexed by the first digit of the status."""
         self.bytes_in: int = 0
         self.bytes_out: int = 0
 
-    def note(self, status: int, bytes_in: int, bytes_out: int) -> None:
+    def record(self, status: int, bytes_in: int, bytes_out: int) -> None:
         """Count one request."""
-        self.answers[status // 100] += 1
+        self.responses[status // 100] += 1
         self.bytes_in += bytes_in
         self.bytes_out += bytes_out
 
 
-class Share:
+class WeightedPool:
     """A pool and its weight within a route."""
 
     __slots__ = ("credit", "pool", "weight")
@@ -49,10 +54,10 @@ class Route:
         """Raises InvalidInput if the route is invalid."""
         self.id = spec.id
         self.name = spec.name
-        self.rules = rules_of(spec)
-        filters = [filter_of(one) for one in spec.filters]
+        self.rules = compile_rules(spec)
+        filters = [build_filter(one) for one in spec.filters]
         if spec.text:
-            filters.append(TextFilter(spec.text))
+            filters.append(DirectResponseFilter(spec.text))
         if spec.hsts_s:
             age = {"Strict-Transport-Security": f"max-age={spec.hsts_s:.0f}"}
             filters.insert(0, HeaderFilter(HeaderChange(response=age)))
@@ -62,9 +67,12 @@ class Route:
         self.filters = tuple(filters)
         is_weighted = any(share.weight for share in spec.shares)
         self._shares = tuple(
-            [Share(pools[one.pool_id], one.weight if is_weighted else 1) for one in spec.shares]
+            [
+                WeightedPool(pools[one.pool_id], one.weight if is_weighted else 1)
+                for one in spec.shares
+            ]
         )
-        self.mirrors = tuple([Share(pools[one.pool_id], one.weight) for one in spec.mirrors])
+        self.mirrors = tuple([WeightedPool(pools[one.pool_id], one.weight) for one in spec.mirrors])
 
     def mirrors_due(self) -> list[Pool]:
         """Return the pools that mirror the next request. A mirror's weight is a percentage."""
@@ -85,13 +93,13 @@ class Route:
         if len(self._shares) == 1:
             return self._shares[0].pool
         for share in self._shares:
-            if share.pool.remembered(request) is not None:
+            if share.pool.sticky_upstream(request) is not None:
                 return share.pool
-        best: Share | None = None
+        best: WeightedPool | None = None
         for share in self._shares:
             share.credit += share.weight
-            can_answer = share.weight and share.pool.upstreams
-            if can_answer and (best is None or share.credit > best.credit):
+            is_available = share.weight and share.pool.upstreams
+            if is_available and (best is None or share.credit > best.credit):
                 best = share
         if best is None:
             return None

@@ -9,10 +9,10 @@ from typing import Final
 
 from swarmpy.ingress.worker.connection import Connection
 
-WORTH_BYTES: Final = 256 << 10
+SPLICE_MIN_BYTES: Final = 256 << 10
 """Below this size, a pipe costs more than it saves."""
 PIPE_BYTES: Final = 1 << 20
-_NOW: Final = 1 | 2
+_FLAGS: Final = 1 | 2
 """SPLICE_F_MOVE and SPLICE_F_NONBLOCK."""
 _MORE: Final = 4
 """SPLICE_F_MORE: the next data may share the packet."""
@@ -34,7 +34,7 @@ class Splice:
         """Bytes still to be read from the source."""
         self._in_pipe: int = 0
 
-    def is_done(self) -> bool:
+    def pump(self) -> bool:
         """Move as much as possible. Return whether the transfer is complete.
 
         The source is paused while the sink is full. When the sink drains, the caller resumes the
@@ -50,17 +50,17 @@ class Splice:
             except BlockingIOError:
                 return False
             try:
-                flags = _NOW | _MORE if self._left else _NOW
+                flags = _FLAGS | _MORE if self._left else _FLAGS
                 self._in_pipe -= os.splice(self._reader, self._sink.fd, self._in_pipe, flags=flags)
             except BlockingIOError:
                 self._source.read(more=False)
-                self._sink.await_room()
+                self._sink.wait_writable()
                 return False
         return True
 
     def _fill(self) -> None:
         size = min(self._left, PIPE_BYTES)
-        self._in_pipe = os.splice(self._source.fd, self._writer, size, flags=_NOW)
+        self._in_pipe = os.splice(self._source.fd, self._writer, size, flags=_FLAGS)
         if not self._in_pipe:
             raise ConnectionResetError
         self._left -= self._in_pipe

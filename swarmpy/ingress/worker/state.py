@@ -7,30 +7,30 @@ from collections import defaultdict
 from collections.abc import Collection
 
 from swarmpy.core.routes.matcher import SCHEMES, Matcher
-from swarmpy.core.routes.stats import Served
+from swarmpy.core.routes.stats import RequestStats
 from swarmpy.errors import InvalidInput
 from swarmpy.ingress.http1.upstream import Upstream
 from swarmpy.ingress.worker.access_log import AccessLog
 from swarmpy.ingress.worker.loop import Loop
 from swarmpy.ingress.worker.pool import Pool
-from swarmpy.ingress.worker.route import Route, Tally
-from swarmpy.ingress.worker.thread import Thread
+from swarmpy.ingress.worker.route import Route, RouteCounters
+from swarmpy.ingress.worker.thread import BackgroundThread
 from swarmpy.pb.http_pb2 import BackendPolicy, HttpMatch, HttpRoute, UpstreamPool
 from swarmpy.pb.http_pb2 import Upstream as UpstreamSpec
 from swarmpy.pb.ingress_local_pb2 import IngressChange
 
 
-class Site:
+class RouteConfig:
     """The compiled routing table. Updates are atomic: a request sees the old table or the new."""
 
     __slots__ = (
         "_pools",
         "_seed",
         "_unhealthy",
-        "itself",
+        "local_stats",
         "matchers",
+        "route_counters",
         "routes",
-        "tallies",
         "upstreams",
         "version",
     )
@@ -44,42 +44,42 @@ class Site:
         """The matchers for plain HTTP and for HTTPS, in that order."""
         self.routes: list[Route] = []
         """In table order."""
-        self.itself = Served()
+        self.local_stats = RequestStats()
         """Statistics of the local replies for which no pool was chosen."""
-        self.tallies: defaultdict[str, Tally] = defaultdict(Tally)
+        self.route_counters: defaultdict[str, RouteCounters] = defaultdict(RouteCounters)
         """By route id, for routes that have received requests."""
         self.upstreams: dict[str, Upstream] = {}
         self.version: int = 0
 
-    def follow(self, change: IngressChange) -> str:
+    def update(self, change: IngressChange) -> str:
         """Apply a table diff. Return the errors of invalid routes, whose hosts then get 503."""
-        before: list[Upstream] = []
+        previous: list[Upstream] = []
         for spec in map(UpstreamPool.FromString, change.pools):
             pool = self._pools.get(spec.id)
             if pool is None:
                 pool = self._pools[spec.id] = Pool(spec.name, self._seed)
-            before += pool.upstreams
-            pool.follow(spec.policy, [self._upstream(one) for one in spec.upstreams])
-        faults: list[str] = []
+            previous += pool.upstreams
+            pool.update(spec.policy, [self._upstream(one) for one in spec.upstreams])
+        errors: list[str] = []
         if change.routes or change.routes_gone:
-            for place in reversed(change.routes_gone):
-                del self.routes[place]
-            for place, route in zip(change.places, change.routes, strict=True):
-                told = HttpRoute.FromString(route)
-                self.routes.insert(place, self._route(told, change.tls_port, faults))
-            come = [(place, self.routes[place].rules) for place in change.places]
+            for index in reversed(change.routes_gone):
+                del self.routes[index]
+            for index, route in zip(change.places, change.routes, strict=True):
+                route_spec = HttpRoute.FromString(route)
+                self.routes.insert(index, self._route(route_spec, change.tls_port, errors))
+            added = [(index, self.routes[index].rules) for index in change.places]
             for matcher in self.matchers:
-                matcher.follow(list(change.routes_gone), come)
-        for gone in change.pools_gone:
-            pool = self._pools.pop(gone)
-            before += pool.upstreams
-            pool.follow(BackendPolicy(), [])
-        for one in before:
+                matcher.update(list(change.routes_gone), added)
+        for pool_id in change.pools_gone:
+            pool = self._pools.pop(pool_id)
+            previous += pool.upstreams
+            pool.update(BackendPolicy(), [])
+        for one in previous:
             one.pools -= 1
             if not one.pools:
-                self.upstreams.pop(one.id).leave()
+                self.upstreams.pop(one.id).drain()
         self.version = change.version
-        return "; ".join(faults)
+        return "; ".join(errors)
 
     def pools(self) -> Collection[Pool]:
         return self._pools.values()
@@ -90,11 +90,11 @@ class Site:
         for upstream in self.upstreams.values():
             upstream.is_unhealthy = upstream.id in self._unhealthy
 
-    def _route(self, spec: HttpRoute, tls_port: int, faults: list[str]) -> Route:
+    def _route(self, spec: HttpRoute, tls_port: int, errors: list[str]) -> Route:
         try:
             return Route(spec, self._pools, tls_port)
         except InvalidInput as error:
-            faults.append(f"{spec.name}: {error.message}")
+            errors.append(f"{spec.name}: {error.message}")
             hosts = [HttpMatch(hosts=match.hosts) for match in spec.matches]
             return Route(HttpRoute(id=spec.id, name=spec.name, matches=hosts), {}, tls_port)
 
@@ -109,16 +109,16 @@ class Site:
         return upstream
 
 
-class Router:
+class WorkerState:
     """A worker's event loop, route configuration, access log and request id generator."""
 
-    __slots__ = ("_count", "_prefix", "is_draining", "log", "loop", "malformed", "site", "thread")
+    __slots__ = ("_count", "_prefix", "config", "is_draining", "log", "loop", "malformed", "thread")
 
-    def __init__(self, loop: Loop, site: Site, log: AccessLog, prefix: bytes) -> None:
+    def __init__(self, loop: Loop, config: RouteConfig, log: AccessLog, prefix: bytes) -> None:
         """`prefix` starts each request id and must be unique among all current and past workers."""
         self.loop = loop
-        self.thread = Thread(loop)
-        self.site = site
+        self.thread = BackgroundThread(loop)
+        self.config = config
         self.log = log
         self._prefix = prefix
         self._count: int = 0

@@ -9,25 +9,27 @@ from collections.abc import Callable
 from typing import Final
 
 from swarmpy.ingress.worker.loop import IN, Handler, Loop
-from swarmpy.ingress.worker.protocols import Asker
+from swarmpy.ingress.worker.protocols import ResponseHandler
 
-WAITING_MAX: Final = 64
+QUEUE_MAX: Final = 64
 
 
-class Thread(Handler):
+class BackgroundThread(Handler):
     """A thread that is started on first use. Requests resume on the event loop."""
 
-    __slots__ = ("_done", "_is_started", "_loop", "_wanted")
+    __slots__ = ("_done", "_is_started", "_loop", "_queue")
 
     def __init__(self, loop: Loop) -> None:
         super().__init__(os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC))
         self._loop = loop
         self._is_started = False
-        self._wanted: queue.Queue[tuple[Callable[[], None], Asker]] = queue.Queue(WAITING_MAX)
-        self._done: queue.SimpleQueue[Asker] = queue.SimpleQueue()
+        self._queue: queue.Queue[tuple[Callable[[], None], ResponseHandler]] = queue.Queue(
+            QUEUE_MAX
+        )
+        self._done: queue.SimpleQueue[ResponseHandler] = queue.SimpleQueue()
         loop.add(self, IN)
 
-    def do(self, work: Callable[[], None], asker: Asker) -> bool:
+    def submit(self, work: Callable[[], None], handler: ResponseHandler) -> bool:
         """Queue `work` and resume the handler when it is done. Return False if the queue
         is full.
         """
@@ -35,22 +37,22 @@ class Thread(Handler):
             self._is_started = True
             threading.Thread(target=self._run, name="passwords", daemon=True).start()
         try:
-            self._wanted.put_nowait((work, asker))
+            self._queue.put_nowait((work, handler))
         except queue.Full:
             return False
         return True
 
     def _run(self) -> None:
         while True:
-            work, asker = self._wanted.get()
+            work, handler = self._queue.get()
             work()
-            self._done.put(asker)
+            self._done.put(handler)
             os.eventfd_write(self.fd, 1)
 
     def on_event(self, events: int) -> None:
         os.eventfd_read(self.fd)
         while not self._done.empty():
-            self._done.get().go_on()
+            self._done.get().resume()
 
     def close(self) -> None:
         self._loop.remove(self)

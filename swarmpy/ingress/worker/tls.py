@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from swarmpy.pb.http_pb2 import ServerCertificate
-from swarmpy.security.tls_context import show
+from swarmpy.security.tls_context import load_certificate
 
 CHALLENGE: Final = "acme-tls/1"
 """The ALPN protocol of the ACME TLS-ALPN-01 challenge (RFC 8737)."""
@@ -27,32 +27,32 @@ class Certificates:
     def __init__(self) -> None:
         self._names: dict[str, ssl.SSLContext] = {}
         self._challenges: dict[str, ssl.SSLContext] = {}
-        self._first: ssl.SSLContext | None = None
+        self._default: ssl.SSLContext | None = None
 
-    def follow(self, certificates: Iterable[ServerCertificate]) -> dict[str, str]:
+    def update(self, certificates: Iterable[ServerCertificate]) -> dict[str, str]:
         """Replace the certificates. Return an error for each unusable one, keyed by its hosts."""
         names: dict[str, ssl.SSLContext] = {}
         challenges: dict[str, ssl.SSLContext] = {}
         first: ssl.SSLContext | None = None
-        wrong: dict[str, str] = {}
-        for one in certificates:
-            is_challenge = bool(one.tls_alpn_token)
+        errors: dict[str, str] = {}
+        for certificate in certificates:
+            is_challenge = bool(certificate.tls_alpn_token)
             try:
-                context = self._context(one, (CHALLENGE,) if is_challenge else PROTOCOLS)
+                context = self._context(certificate, (CHALLENGE,) if is_challenge else PROTOCOLS)
             except ssl.SSLError as error:
-                wrong[", ".join(one.hosts)] = str(error)
+                errors[", ".join(certificate.hosts)] = str(error)
                 continue
-            for host in one.hosts:
+            for host in certificate.hosts:
                 (challenges if is_challenge else names).setdefault(host.lower(), context)
             first = first or (None if is_challenge else context)
-        self._names, self._challenges, self._first = names, challenges, first
-        return wrong
+        self._names, self._challenges, self._default = names, challenges, first
+        return errors
 
     def context(self, hello: bytes) -> ssl.SSLContext | None:
         """Return the initial context for a ClientHello, or None if there is no certificate."""
         if _CHALLENGE_OFFER in hello and self._challenges:
             return next(iter(self._challenges.values()))
-        return self._first
+        return self._default
 
     def _context(self, certificate: ServerCertificate, protocols: Iterable[str]) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -60,16 +60,16 @@ class Certificates:
         context.options |= ssl.OP_NO_RENEGOTIATION
         context.set_alpn_protocols(list(protocols))
         context.num_tickets = 1  # workers do not share ticket keys, so more are of little use
-        show(context, certificate.key_pem, certificate.chain_pem)
-        context.sni_callback = self._on_name
+        load_certificate(context, certificate.key_pem, certificate.chain_pem)
+        context.sni_callback = self._on_sni
         return context
 
-    def _on_name(self, session: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
+    def _on_sni(self, session: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
         """Switch to the certificate for the SNI name. Challenges use their own certificates."""
         host = (name or "").lower()
         is_challenge = context in self._challenges.values()
-        known = self._challenges if is_challenge else self._names
-        found = known.get(host) or known.get(f"*.{host.partition('.')[2]}")
+        contexts = self._challenges if is_challenge else self._names
+        found = contexts.get(host) or contexts.get(f"*.{host.partition('.')[2]}")
         if found is not None:
             session.context = found
 
@@ -88,7 +88,7 @@ class TlsSession:
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._read = self._tls.read
 
-    def is_agreed(self, data: bytes) -> bool:
+    def handshake(self, data: bytes) -> bool:
         """Advance the handshake. Return whether it is done.
 
         Raises SSLError. Send `pending_output` in either case.
@@ -105,7 +105,7 @@ class TlsSession:
         """The protocol negotiated by ALPN, or ""."""
         return self._tls.selected_alpn_protocol() or ""
 
-    def opened(self, data: bytes) -> bytes:
+    def decrypt(self, data: bytes) -> bytes:
         """Return the plaintext of all complete records, or b"" if there is none yet.
 
         Any TLS output that this causes is sent with the next write. Raises SSLError, also on
@@ -125,7 +125,7 @@ class TlsSession:
             raise ssl.SSLZeroReturnError
         return plain  # the next read reports the end again
 
-    def sealed(self, data: bytes) -> bytes:
+    def encrypt(self, data: bytes) -> bytes:
         """Return the TLS records for `data`."""
         try:
             self._tls.write(data)
@@ -134,14 +134,14 @@ class TlsSession:
         return self._outgoing.read()
 
     @property
-    def has_more_to_say(self) -> bool:
+    def has_pending_output(self) -> bool:
         return bool(self._outgoing.pending)
 
-    def said(self) -> bytes:
+    def pending_output(self) -> bytes:
         """Return handshake messages and alerts that are waiting to be sent."""
         return self._outgoing.read()
 
-    def farewell(self) -> bytes:
+    def close_notify(self) -> bytes:
         """Return the close_notify alert, which distinguishes a clean close from truncation."""
         with contextlib.suppress(ssl.SSLError):
             self._tls.unwrap()

@@ -17,8 +17,8 @@ from typing import Any
 from swarmpy.kubernetes.encode.cluster import Object
 
 ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
-REMEMBERED = 1_000
-NOT_ASKED_FOR = frozenset({"clusterIP", "clusterIPs", "nodePort", "replicas", "status"})
+CACHE_SIZE = 1_000
+SERVER_ASSIGNED_FIELDS = frozenset({"clusterIP", "clusterIPs", "nodePort", "replicas", "status"})
 """Fields that the swarm assigns, or leaves unchanged when a manifest omits them."""
 DEFAULTS: Mapping[str, Any] = {
     "imagePullPolicy": "IfNotPresent",
@@ -32,7 +32,7 @@ DEFAULTS: Mapping[str, Any] = {
     "terminationGracePeriodSeconds": 30,
 }
 """Default values, which are omitted from the derived annotation."""
-NAMED = ("name", "namespace")
+METADATA_FIELDS = ("name", "namespace")
 """Labels and annotations are omitted so that apply keeps those that other clients set."""
 
 
@@ -42,50 +42,53 @@ class LastApplied:
     def __init__(self) -> None:
         self._texts: OrderedDict[str, tuple[str, str]] = OrderedDict()
 
-    def note(self, one: Object, asked: Object) -> None:
+    def record(self, obj: Object, submitted: Object) -> None:
         """Record the annotation of `submitted` as the configuration that produced `obj`."""
-        text = (asked.get("metadata", {}).get("annotations") or {}).get(ANNOTATION)
-        uid = one["metadata"].get("uid")
+        text = (submitted.get("metadata", {}).get("annotations") or {}).get(ANNOTATION)
+        uid = obj["metadata"].get("uid")
         if not text or not uid:
             return
-        self._texts[uid] = text, _as_manifest(one)
+        self._texts[uid] = text, _as_manifest(obj)
         self._texts.move_to_end(uid)
-        if len(self._texts) > REMEMBERED:
+        if len(self._texts) > CACHE_SIZE:
             self._texts.popitem(last=False)
 
-    def shown(self, one: Object) -> Object:
+    def annotate(self, obj: Object) -> Object:
         """Return a copy of the object with the last-applied-configuration annotation."""
-        manifest = _as_manifest(one)
-        text, led_to = self._texts.get(one["metadata"]["uid"], ("", ""))
-        about = one["metadata"]
-        notes = {
-            **about.get("annotations", {}),
-            ANNOTATION: text if led_to == manifest else manifest,
+        manifest = _as_manifest(obj)
+        text, result = self._texts.get(obj["metadata"]["uid"], ("", ""))
+        metadata = obj["metadata"]
+        annotations = {
+            **metadata.get("annotations", {}),
+            ANNOTATION: text if result == manifest else manifest,
         }
-        return {**one, "metadata": {**about, "annotations": notes}}
+        return {**obj, "metadata": {**metadata, "annotations": annotations}}
 
 
-def without_annotation(one: Object) -> Object:
-    about = {**one.get("metadata", {})}
-    notes = {**(about.pop("annotations", None) or {})}
-    notes.pop(ANNOTATION, None)
-    return {**one, "metadata": {**about, **({"annotations": notes} if notes else {})}}
-
-
-def _as_manifest(one: Object) -> str:
-    about = one["metadata"]
-    written = {
-        **one,
-        "metadata": {name: about[name] for name in NAMED if name in about},
+def without_annotation(obj: Object) -> Object:
+    metadata = {**obj.get("metadata", {})}
+    annotations = {**(metadata.pop("annotations", None) or {})}
+    annotations.pop(ANNOTATION, None)
+    return {
+        **obj,
+        "metadata": {**metadata, **({"annotations": annotations} if annotations else {})},
     }
-    return json.dumps(_asked_for(written), sort_keys=True, separators=(",", ":"))
 
 
-def _asked_for(value: Any) -> Any:
+def _as_manifest(obj: Object) -> str:
+    metadata = obj["metadata"]
+    manifest = {
+        **obj,
+        "metadata": {name: metadata[name] for name in METADATA_FIELDS if name in metadata},
+    }
+    return json.dumps(_requested_fields(manifest), sort_keys=True, separators=(",", ":"))
+
+
+def _requested_fields(value: Any) -> Any:
     if isinstance(value, Mapping):
         return {
-            name: _asked_for(one)
-            for name, one in value.items()
-            if name not in NOT_ASKED_FOR and DEFAULTS.get(name) != one
+            name: _requested_fields(item)
+            for name, item in value.items()
+            if name not in SERVER_ASSIGNED_FIELDS and DEFAULTS.get(name) != item
         }
-    return [_asked_for(one) for one in value] if isinstance(value, list) else value
+    return [_requested_fields(item) for item in value] if isinstance(value, list) else value

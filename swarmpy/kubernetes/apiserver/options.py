@@ -16,7 +16,7 @@ from typing import Any
 from starlette.datastructures import QueryParams
 
 from swarmpy.errors import Conflict, InvalidInput
-from swarmpy.kubernetes.apiserver.request import as_json
+from swarmpy.kubernetes.apiserver.request import parse_json
 from swarmpy.kubernetes.decode.load import UnknownFields
 from swarmpy.kubernetes.encode.cluster import Object
 
@@ -84,7 +84,7 @@ def write_options(query: QueryParams, body: str) -> WriteOptions:
     validation = _single(query, "fieldValidation") or ""
     if validation not in FIELD_VALIDATION:
         raise _invalid("fieldValidation", validation, "Strict, Warn or Ignore")
-    submitted = as_json(body)
+    submitted = parse_json(body)
     for name in submitted if isinstance(submitted, dict) else ():
         if _normalized(name) == _normalized(DRY_RUN):
             raise InvalidInput(
@@ -97,13 +97,13 @@ def write_options(query: QueryParams, body: str) -> WriteOptions:
 
 def delete_options(query: QueryParams, body: str) -> DeleteOptions:
     """Return the options of a DELETE, from its query and its body. Raises InvalidInput."""
-    return _delete_options(query, as_json(body) if body.strip() else None)
+    return _delete_options(query, parse_json(body) if body.strip() else None)
 
 
 def eviction_options(query: QueryParams, body: str, pod_name: str) -> DeleteOptions:
     """Return the options of an eviction, from its query and its body. Raises InvalidInput."""
     known = ("apiVersion", "kind", "metadata", "deleteOptions")
-    eviction = _fields("Eviction", as_json(body) if body.strip() else None, known)
+    eviction = _fields("Eviction", parse_json(body) if body.strip() else None, known)
     metadata = eviction.get("metadata")
     name = metadata.get("name") if isinstance(metadata, dict) else None
     if name and name != pod_name:
@@ -203,16 +203,18 @@ def _single(query: QueryParams, name: str) -> str | None:
     return query.get(name)
 
 
-def _fields(what: str, value: Any, known: Collection[str]) -> Object:
+def _fields(type_name: str, value: Any, known: Collection[str]) -> Object:
     """Return the non-null fields of an optional JSON object, which must all be known."""
     if value is None:
         return {}
     if not isinstance(value, dict):
-        raise _invalid(what, value, "an object")
+        raise _invalid(type_name, value, "an object")
     for name in value:
         if name not in known:
-            raise InvalidInput(f"unknown field {name!r} in {what}: expected {', '.join(known)}")
-    return {name: one for name, one in value.items() if one is not None}
+            raise InvalidInput(
+                f"unknown field {name!r} in {type_name}: expected {', '.join(known)}"
+            )
+    return {name: item for name, item in value.items() if item is not None}
 
 
 def _reject_misspelled(query: QueryParams, options: Iterable[str]) -> None:

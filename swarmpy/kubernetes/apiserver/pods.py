@@ -17,7 +17,7 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 from swarmpy.client.client import Client
 from swarmpy.errors import SwarmPyError
 from swarmpy.kubernetes.apiserver.port_forward import forward_to_pod
-from swarmpy.kubernetes.apiserver.request import Place, number
+from swarmpy.kubernetes.apiserver.request import ResourcePath, query_number
 from swarmpy.kubernetes.apiserver.reviews import require
 from swarmpy.kubernetes.apiserver.status import failure, status_of
 from swarmpy.kubernetes.encode.cluster import Object
@@ -26,63 +26,67 @@ PROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 STDIN, STDOUT, STDERR, STATUS, CLOSED = 0, 1, 2, 3, 255
 
 
-async def said(
-    client: Client, pod: Object, asked: Mapping[str, str], now_s: float
+async def stream_logs(
+    client: Client, pod: Object, query: Mapping[str, str], now_s: float
 ) -> AsyncIterator[bytes]:
     """Yield a container's log lines, according to the query parameters of `kubectl logs`."""
-    since_s = number(asked, "sinceSeconds", 0)
+    since_s = query_number(query, "sinceSeconds", 0)
     lines = client.logs(
         pod["metadata"]["uid"],
-        follow=asked.get("follow") == "true",
-        tail=int(number(asked, "tailLines", -1)),
+        follow=query.get("follow") == "true",
+        tail=int(query_number(query, "tailLines", -1)),
         since_ms=round((now_s - since_s) * 1000) if since_s else 0,
-        container=asked.get("container") or pod["spec"]["containers"][0]["name"],
+        container=query.get("container") or pod["spec"]["containers"][0]["name"],
     )
-    has_times = asked.get("timestamps") == "true"
-    async with aclosing(lines) as answers:
-        async for answer in answers:
-            for line in answer.lines:
-                yield (_moment(line.at_ms) if has_times else b"") + line.data + b"\n"
+    with_timestamps = query.get("timestamps") == "true"
+    async with aclosing(lines) as responses:
+        async for response in responses:
+            for line in response.lines:
+                yield (
+                    (_timestamp_prefix(line.at_ms) if with_timestamps else b"") + line.data + b"\n"
+                )
 
 
-def _moment(at_ms: int) -> bytes:
+def _timestamp_prefix(at_ms: int) -> bytes:
     at = datetime.fromtimestamp(at_ms / 1000, UTC)
     return at.isoformat(timespec="milliseconds").replace("+00:00", "Z ").encode()
 
 
-async def inside(
-    client: Client, place: Place, pod: Object
+async def websocket_handler(
+    client: Client, resource: ResourcePath, pod: Object
 ) -> Callable[[WebSocket], Awaitable[None]]:
     """Return the WebSocket handler for a pod subresource. Raises PermissionDenied."""
-    if place.part != "portforward":
-        return partial(run, client, pod)
-    await require(client, place, "create")
+    if resource.subresource != "portforward":
+        return partial(serve_exec, client, pod)
+    await require(client, resource, "create")
     return partial(forward_to_pod, client, pod, await client.task(pod["metadata"]["uid"]))
 
 
-async def run(client: Client, pod: Object, socket: WebSocket) -> None:
+async def serve_exec(client: Client, pod: Object, socket: WebSocket) -> None:
     """Run a command in a container and relay its streams over the WebSocket."""
-    asked = socket.query_params
-    protocol = next(one for one in PROTOCOLS if one in socket.scope["subprotocols"])
+    query = socket.query_params
+    protocol = next(
+        candidate for candidate in PROTOCOLS if candidate in socket.scope["subprotocols"]
+    )
     await socket.accept(protocol)
     outputs = client.exec(
         pod["metadata"]["uid"],
-        asked.getlist("command"),
-        stdin=_typed(socket) if asked.get("stdin") == "true" else None,
-        tty=asked.get("tty") == "true",
-        container=asked.get("container", ""),
+        query.getlist("command"),
+        stdin=_read_stdin(socket) if query.get("stdin") == "true" else None,
+        tty=query.get("tty") == "true",
+        container=query.get("container", ""),
     )
     status = failure(500, "InternalError", "the command did not report an exit code")
     try:
-        async with aclosing(outputs) as answers:
-            async for output in answers:
+        async with aclosing(outputs) as responses:
+            async for output in responses:
                 for channel, data in ((STDOUT, output.stdout), (STDERR, output.stderr)):
                     if data:
                         await socket.send_bytes(bytes([channel]) + data)
                 if output.error:
                     status = failure(500, "InternalError", output.error)
                 elif output.exited:
-                    status = _ended(output.exit_code)
+                    status = _exit_status(output.exit_code)
     except SwarmPyError as error:
         status = status_of(error)
     except WebSocketDisconnect:
@@ -91,7 +95,7 @@ async def run(client: Client, pod: Object, socket: WebSocket) -> None:
     await socket.close()
 
 
-async def _typed(socket: WebSocket) -> AsyncIterator[bytes]:
+async def _read_stdin(socket: WebSocket) -> AsyncIterator[bytes]:
     """Yield data from the stdin channel until it is closed."""
     while (message := await socket.receive())["type"] == "websocket.receive":
         data = message.get("bytes") or (message.get("text") or "").encode()
@@ -101,7 +105,7 @@ async def _typed(socket: WebSocket) -> AsyncIterator[bytes]:
             yield data[1:]
 
 
-def _ended(exit_code: int) -> Object:
+def _exit_status(exit_code: int) -> Object:
     if not exit_code:
         return {"metadata": {}, "status": "Success"}
     return {

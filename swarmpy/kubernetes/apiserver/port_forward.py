@@ -21,12 +21,12 @@ from swarmpy.client.client import Client
 from swarmpy.errors import SwarmPyError
 from swarmpy.kubernetes.apiserver.spdy import Frame, Spdy
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.pod_ports import Ends, PodPorts, pod_ports
+from swarmpy.kubernetes.pod_ports import PodPorts, StreamPair, pod_ports
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.task_group import TaskGroup
 
-TUNNEL, CHANNELS = "SPDY/3.1+portforward.k8s.io", "v4.channel.k8s.io"
-PIECE_BYTES = 64 * 1024
+TUNNEL_PROTOCOL, CHANNEL_PROTOCOL = "SPDY/3.1+portforward.k8s.io", "v4.channel.k8s.io"
+CHUNK_BYTES = 64 * 1024
 
 
 async def forward_to_pod(client: Client, pod: Object, task: Task, socket: WebSocket) -> None:
@@ -37,54 +37,56 @@ async def forward_to_pod(client: Client, pod: Object, task: Task, socket: WebSoc
 
 async def forward(ports: PodPorts, socket: WebSocket) -> None:
     """Serve until the client disconnects."""
-    if TUNNEL in socket.scope["subprotocols"]:
-        await socket.accept(TUNNEL)
+    if TUNNEL_PROTOCOL in socket.scope["subprotocols"]:
+        await socket.accept(TUNNEL_PROTOCOL)
         await _Tunnel(ports, socket).run()
     else:
-        await socket.accept(CHANNELS)
-        await _channels(ports, socket)
+        await socket.accept(CHANNEL_PROTOCOL)
+        await _serve_channels(ports, socket)
 
 
-async def _received(socket: WebSocket) -> AsyncIterator[bytes]:
+async def _receive_messages(socket: WebSocket) -> AsyncIterator[bytes]:
     while (message := await socket.receive())["type"] == "websocket.receive":
         yield message.get("bytes") or (message.get("text") or "").encode()
 
 
-async def _pour(reader: asyncio.StreamReader, send: Callable[[bytes], Awaitable[None]]) -> None:
-    while data := await reader.read(PIECE_BYTES):
+async def _copy_stream(
+    reader: asyncio.StreamReader, send: Callable[[bytes], Awaitable[None]]
+) -> None:
+    while data := await reader.read(CHUNK_BYTES):
         await send(data)
 
 
-async def _channels(ports: PodPorts, socket: WebSocket) -> None:
+async def _serve_channels(ports: PodPorts, socket: WebSocket) -> None:
     """Serve one connection per requested port, until the pod has closed all of them."""
-    asked = socket.query_params.getlist("ports")
-    numbers = [int(text) for one in asked for text in one.split(",") if text.isdecimal()]
+    values = socket.query_params.getlist("ports")
+    numbers = [int(text) for value in values for text in value.split(",") if text.isdecimal()]
     for channel in range(2 * len(numbers)):
         await socket.send_bytes(bytes([channel]) + struct.pack("<H", numbers[channel // 2]))
-    ends: list[Ends] = []
+    connections: list[StreamPair] = []
     try:
         for number in numbers:
-            ends.append(await ports.connect(number))  # noqa: PERF401  closed below
+            connections.append(await ports.connect(number))  # noqa: PERF401  closed below
     except SwarmPyError as error:
-        await socket.send_bytes(bytes([2 * len(ends) + 1]) + error.message.encode())
+        await socket.send_bytes(bytes([2 * len(connections) + 1]) + error.message.encode())
     else:
-        await _until_one_hangs_up(ends, socket)
-    for _, writer in ends:
+        await _relay_until_closed(connections, socket)
+    for _, writer in connections:
         writer.close()
     if socket.client_state is WebSocketState.CONNECTED:
         await socket.close()
 
 
-async def _until_one_hangs_up(ends: Sequence[Ends], socket: WebSocket) -> None:
+async def _relay_until_closed(connections: Sequence[StreamPair], socket: WebSocket) -> None:
     async def relay_to_client() -> None:
         async with TaskGroup() as group:
-            for place, (reader, _) in enumerate(ends):
-                group.create_task(_pour(reader, partial(_send, socket, 2 * place)))
+            for index, (reader, _) in enumerate(connections):
+                group.create_task(_copy_stream(reader, partial(_send, socket, 2 * index)))
 
     async def relay_to_pod() -> None:
-        async for data in _received(socket):
-            if data and data[0] // 2 < len(ends):
-                await _hand_on(Frame(data[0], data[1:]), ends[data[0] // 2][1])
+        async for data in _receive_messages(socket):
+            if data and data[0] // 2 < len(connections):
+                await _write_to_pod(Frame(data[0], data[1:]), connections[data[0] // 2][1])
 
     async with TaskGroup() as group:
         both = [group.create_task(relay_to_client()), group.create_task(relay_to_pod())]
@@ -111,50 +113,50 @@ class _Tunnel:
 
     async def run(self) -> None:
         async with TaskGroup() as group:
-            pouring: list[asyncio.Task[None]] = []
-            async for data in _received(self._socket):
+            relays: list[asyncio.Task[None]] = []
+            async for data in _receive_messages(self._socket):
                 for frame in self._spdy.read(data):
                     if frame.headers.get("streamtype") == "data":
-                        pouring += await self._connected(frame, group)
+                        relays += await self._connect(frame, group)
                     elif frame.headers:
                         self._errors[frame.headers["requestid"]] = frame.stream
                         await self._socket.send_bytes(self._spdy.accept(frame.stream))
                     elif writer := self._writers.get(frame.stream):
-                        await _hand_on(frame, writer)
-            for task in pouring:
+                        await _write_to_pod(frame, writer)
+            for task in relays:
                 task.cancel()
         for writer in self._writers.values():
             writer.close()
 
-    async def _connected(self, frame: Frame, group: TaskGroup) -> list[asyncio.Task[None]]:
+    async def _connect(self, frame: Frame, group: TaskGroup) -> list[asyncio.Task[None]]:
         """Connect to the pod and return the task that relays its data; none if connecting fails."""
         stream, errors = frame.stream, self._errors.pop(frame.headers["requestid"])
         await self._socket.send_bytes(self._spdy.accept(stream))
         try:
             reader, writer = await self._ports.connect(int(frame.headers["port"]))
         except SwarmPyError as error:
-            await self._end(stream, errors, error.message)
+            await self._close_streams(stream, errors, error.message)
             return []
         self._writers[stream] = writer
 
         async def relay_to_client() -> None:
-            await _pour(reader, lambda data: self._send(stream, data))
-            await self._end(stream, errors)
+            await _copy_stream(reader, lambda data: self._send(stream, data))
+            await self._close_streams(stream, errors)
 
         return [group.create_task(relay_to_client())]
 
     async def _send(self, stream: int, data: bytes) -> None:
         await self._socket.send_bytes(self._spdy.write(stream, data))
 
-    async def _end(self, stream: int, errors: int, message: str = "") -> None:
-        for number, said in ((errors, message.encode()), (stream, b"")):
-            await self._socket.send_bytes(self._spdy.write(number, said, ends=True))
+    async def _close_streams(self, stream: int, errors: int, message: str = "") -> None:
+        for number, data in ((errors, message.encode()), (stream, b"")):
+            await self._socket.send_bytes(self._spdy.write(number, data, fin=True))
 
 
-async def _hand_on(frame: Frame, writer: asyncio.StreamWriter) -> None:
+async def _write_to_pod(frame: Frame, writer: asyncio.StreamWriter) -> None:
     """Write a frame's data to the pod, which may have closed the connection."""
     with contextlib.suppress(OSError):
         writer.write(frame.data)
         await writer.drain()
-        if frame.ends:
+        if frame.fin:
             writer.write_eof()

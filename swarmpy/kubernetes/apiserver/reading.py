@@ -13,11 +13,11 @@ from dataclasses import dataclass
 
 from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
-from swarmpy.kubernetes.apiserver.request import Place
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.apiserver.request import ResourcePath
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.selectors import Selection
 
-REMEMBERED = 20_000
+CACHED_OBJECTS_MAX = 20_000
 """Total number of objects in cached listings. The oldest listings are evicted first."""
 ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
 
@@ -31,59 +31,64 @@ class Listing:
     by_uid: Mapping[str, Object]
 
     @classmethod
-    def of(cls, picture: Picture, place: Place) -> Listing:
-        objects = place.kind.objects(Swarm(picture))
-        return cls(picture.index, {one["metadata"]["uid"]: one for one in objects})
+    def of(cls, picture: Picture, resource: ResourcePath) -> Listing:
+        objects = resource.kind.objects(ClusterView(picture))
+        return cls(picture.index, {obj["metadata"]["uid"]: obj for obj in objects})
 
 
-class Listings:
+class ListingCache:
     """Recently served listings, from which a watch can resume."""
 
     def __init__(self) -> None:
-        self._kept: OrderedDict[tuple[str, int], Listing] = OrderedDict()
+        self._cached: OrderedDict[tuple[str, int], Listing] = OrderedDict()
 
-    def keep(self, place: Place, listing: Listing) -> None:
-        self._kept[place.kind.plural, listing.index] = listing
-        while len(self._kept) > 1 and sum(map(_size, self._kept.values())) > REMEMBERED:
-            self._kept.popitem(last=False)
+    def add(self, resource: ResourcePath, listing: Listing) -> None:
+        self._cached[resource.kind.plural, listing.index] = listing
+        while len(self._cached) > 1 and sum(map(_size, self._cached.values())) > CACHED_OBJECTS_MAX:
+            self._cached.popitem(last=False)
 
-    def find(self, place: Place, index: int) -> Listing | None:
-        return self._kept.get((place.kind.plural, index))
+    def find(self, resource: ResourcePath, index: int) -> Listing | None:
+        return self._cached.get((resource.kind.plural, index))
 
 
 def _size(listing: Listing) -> int:
     return len(listing.by_uid) + 1
 
 
-async def look(client: Client, place: Place, verb: str, also: Iterable[str] = ()) -> Picture:
+async def fetch_snapshot(
+    client: Client, resource: ResourcePath, verb: str, extra_tables: Iterable[str] = ()
+) -> Picture:
     """Return a snapshot of the tables that a kind is built from, plus `extra_tables`.
 
     Raises:
         PermissionDenied: the caller may not `verb` the resource.
     """
     picture = Picture()
-    tables = sorted({*place.kind.tables, *also})
-    async with aclosing(client.watch(tables, reads=[place.question(verb)])) as changes:
+    tables = sorted({*resource.kind.tables, *extra_tables})
+    async with aclosing(client.watch(tables, reads=[resource.permission(verb)])) as changes:
         picture.take(await anext(changes))
     return picture
 
 
-async def listings(client: Client, place: Place) -> AsyncGenerator[Listing, None]:
+async def watch_listings(client: Client, resource: ResourcePath) -> AsyncGenerator[Listing, None]:
     """Yield the current listing, then a new one after each change."""
     picture = Picture()
-    reads = [place.question("watch")]
-    async with aclosing(client.watch(place.kind.tables, reads=reads)) as changes:
-        async for one in changes:
-            picture.take(one)
-            yield Listing.of(picture, place)
+    reads = [resource.permission("watch")]
+    async with aclosing(client.watch(resource.kind.tables, reads=reads)) as changes:
+        async for change in changes:
+            picture.take(change)
+            yield Listing.of(picture, resource)
 
 
-def difference(
-    before: Mapping[str, Object], after: Mapping[str, Object], wanted: Wanted, place: Place
+def diff_listings(
+    before: Mapping[str, Object],
+    after: Mapping[str, Object],
+    selection: Selection,
+    resource: ResourcePath,
 ) -> Sequence[tuple[str, Object]]:
     """Return the watch events between two listings, for the selected objects."""
-    old = {one["metadata"]["uid"]: one for one in wanted.filter(place.kind, before.values())}
-    new = {one["metadata"]["uid"]: one for one in wanted.filter(place.kind, after.values())}
+    old = {obj["metadata"]["uid"]: obj for obj in selection.filter(resource.kind, before.values())}
+    new = {obj["metadata"]["uid"]: obj for obj in selection.filter(resource.kind, after.values())}
     return [
         *((DELETED, old[uid]) for uid in old if uid not in new),
         *((ADDED, new[uid]) for uid in new if uid not in old),

@@ -10,24 +10,24 @@ from dataclasses import dataclass
 
 from swarmpy.client.client import Client
 from swarmpy.errors import NotFound
-from swarmpy.kubernetes.apiserver.request import Place
+from swarmpy.kubernetes.apiserver.request import ResourcePath
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.pb.access_pb2 import AccessQuestion
 
 
-async def _what_may_be_done(client: Client, review: Object) -> Object:
-    asked = review.get("spec", {}).get("resourceAttributes") or {}
-    resource = "/".join(filter(None, (asked.get("resource"), asked.get("subresource"))))
+async def _review_access(client: Client, review: Object) -> Object:
+    attributes = review.get("spec", {}).get("resourceAttributes") or {}
+    resource = "/".join(filter(None, (attributes.get("resource"), attributes.get("subresource"))))
     question = AccessQuestion(
-        verb=asked.get("verb", ""),
+        verb=attributes.get("verb", ""),
         resource=resource,
-        namespace=asked.get("namespace", ""),
-        name=asked.get("name", ""),
+        namespace=attributes.get("namespace", ""),
+        name=attributes.get("name", ""),
     )
-    answer = await client.check_access(question)
-    if answer.allowed:
+    response = await client.check_access(question)
+    if response.allowed:
         return {"allowed": True}
-    return {"allowed": False, "reason": f"no role of {answer.user} has {answer.missing}"}
+    return {"allowed": False, "reason": f"no role of {response.user} has {response.missing}"}
 
 
 async def _list_rules(client: Client, review: Object) -> Object:
@@ -44,7 +44,7 @@ async def _list_rules(client: Client, review: Object) -> Object:
     return {"resourceRules": resource_rules, "nonResourceRules": [], "incomplete": False}
 
 
-async def _who_it_is(client: Client, _: Object) -> Object:
+async def _review_identity(client: Client, _: Object) -> Object:
     user = (await client.check_access()).user
     return {"userInfo": {"username": user or "system:admin"}}
 
@@ -62,7 +62,7 @@ REVIEWS = (
         "authorization.k8s.io/v1",
         "selfsubjectaccessreviews",
         "SelfSubjectAccessReview",
-        _what_may_be_done,
+        _review_access,
     ),
     Review(
         "authorization.k8s.io/v1",
@@ -74,22 +74,22 @@ REVIEWS = (
         "authentication.k8s.io/v1",
         "selfsubjectreviews",
         "SelfSubjectReview",
-        _who_it_is,
+        _review_identity,
     ),
 )
 
 
-async def reviewed(client: Client, path: str, asked: Object) -> Object:
+async def create_review(client: Client, path: str, submitted: Object) -> Object:
     """Return the submitted review with its status filled in. Raises NotFound."""
     for review in REVIEWS:
         if path == f"/apis/{review.version}/{review.plural}":
-            return {**asked, "status": await review.status(client, asked)}
+            return {**submitted, "status": await review.status(client, submitted)}
     raise NotFound("the server could not find the requested resource")
 
 
-async def require(client: Client, place: Place, verb: str) -> None:
+async def require(client: Client, resource: ResourcePath, verb: str) -> None:
     """Raise PermissionDenied unless the caller may `verb` the object or its subresource."""
-    question = place.question(verb)
-    if place.part:
-        question.resource += f"/{place.part}"
+    question = resource.permission(verb)
+    if resource.subresource:
+        question.resource += f"/{resource.subresource}"
     await client.check_access(question, enforce=True)

@@ -30,42 +30,47 @@ from swarmpy.kubernetes.apiserver.options import (
     reject_dry_run,
     write_options,
 )
-from swarmpy.kubernetes.apiserver.reading import Listing, Listings, listings, look
+from swarmpy.kubernetes.apiserver.reading import (
+    Listing,
+    ListingCache,
+    fetch_snapshot,
+    watch_listings,
+)
 from swarmpy.kubernetes.apiserver.request import (
-    Place,
-    as_json,
-    as_object,
-    number,
+    ResourcePath,
+    parse_json,
+    parse_object,
+    parse_resource_path,
     patch_type,
-    place_of,
-    refuse_pages,
-    text_of,
-    wanted,
+    query_number,
+    read_body,
+    reject_cross_origin,
+    request_selection,
     wants_table,
 )
 from swarmpy.kubernetes.apiserver.scale import scale_of
 from swarmpy.kubernetes.apiserver.status import failure, status_of, success
 from swarmpy.kubernetes.apiserver.table import table
 from swarmpy.kubernetes.apiserver.warning_headers import WarningHeaders
-from swarmpy.kubernetes.apiserver.watching import LONGEST_S, Watch
+from swarmpy.kubernetes.apiserver.watching import DEFAULT_TIMEOUT_S, Watch
 from swarmpy.kubernetes.apiserver.writing import Change, Writer
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.selectors import check_selectors, pick
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.selectors import check_selectors, find_by_name
 from swarmpy.kubernetes.ui import files as ui
 from swarmpy.kubernetes.update.delete import TABLES, may_be_evicted
-from swarmpy.kubernetes.update.patch import PATCHES, merged
+from swarmpy.kubernetes.update.patch import PATCHES, merge_patch
 
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE")
-HERE = ("localhost", "127.0.0.1")
-GIVEN_BACK = frozenset(
+LOCAL_HOSTS = ("localhost", "127.0.0.1")
+RETURNED_ON_DELETE = frozenset(
     {"PersistentVolume", "PersistentVolumeClaim", "Pod", "Service", "ServiceAccount"}
 )
 """Kinds for which DELETE returns the object. For other kinds it returns a Status."""
-OLD_SCHEMA = "/openapi/v2"
-OLD_SCHEMA_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
+OPENAPI_V2_PATH = "/openapi/v2"
+OPENAPI_V2_MEDIA_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 
 
-class Api:
+class ApiServer:
     """The Kubernetes API for one client identity."""
 
     def __init__(
@@ -74,227 +79,243 @@ class Api:
         """`now_s` returns seconds since the Unix epoch."""
         self._client = client
         self._now_s = now_s
-        self._listings = Listings()
+        self._listings = ListingCache()
         self._applied = LastApplied() if applied is None else applied
-        self.handlers: dict[tuple[str, str], Callable[[Request, Place], Awaitable[Response]]] = {
+        self.handlers: dict[
+            tuple[str, str], Callable[[Request, ResourcePath], Awaitable[Response]]
+        ] = {
             ("GET", ""): self._read,
             ("GET", "status"): self._read,
-            ("POST", ""): self._written,
-            ("PUT", ""): self._written,
-            ("PATCH", ""): self._written,
-            ("DELETE", ""): self._removed,
-            ("POST", "eviction"): self._evicted,
+            ("POST", ""): self._write,
+            ("PUT", ""): self._write,
+            ("PATCH", ""): self._write,
+            ("DELETE", ""): self._handle_delete,
+            ("POST", "eviction"): self._evict,
             ("GET", "scale"): self._read_scale,
-            ("PUT", "scale"): self._scaled,
-            ("PATCH", "scale"): self._scaled,
-            ("GET", "log"): self._said,
+            ("PUT", "scale"): self._write_scale,
+            ("PATCH", "scale"): self._write_scale,
+            ("GET", "log"): self._read_log,
         }
         """By HTTP method and subresource. All but GET must honour dry runs; a test checks each."""
 
-    def app(self, hosts: Sequence[str] = HERE) -> Starlette:
+    def app(self, hosts: Sequence[str] = LOCAL_HOSTS) -> Starlette:
         """Return the ASGI app. It only accepts requests whose Host header is in `hosts`."""
         routes = [
-            WebSocketRoute("/{path:path}", self._converse),
-            Route("/{path:path}", self._answer, methods=METHODS),
+            WebSocketRoute("/{path:path}", self._handle_websocket),
+            Route("/{path:path}", self._handle, methods=METHODS),
         ]
-        named = Middleware(TrustedHostMiddleware, allowed_hosts=hosts)
+        trusted_hosts = Middleware(TrustedHostMiddleware, allowed_hosts=hosts)
         caller = Middleware(CallerMetadata, client=self._client)
-        return Starlette(routes=routes, middleware=[named, Middleware(WarningHeaders), caller])
+        return Starlette(
+            routes=routes, middleware=[trusted_hosts, Middleware(WarningHeaders), caller]
+        )
 
-    async def _answer(self, request: Request) -> Response:
+    async def _handle(self, request: Request) -> Response:
         try:
-            refuse_pages(request.headers)
-            return await self._above_objects(request) or await self._of_objects(request)
+            reject_cross_origin(request.headers)
+            return await self._handle_non_resource(request) or await self._handle_resource(request)
         except SwarmPyError as error:
-            return _refusal(error)
+            return _error_response(error)
 
-    async def _above_objects(self, request: Request) -> Response | None:
+    async def _handle_non_resource(self, request: Request) -> Response | None:
         """Serve the UI, discovery, metrics and reviews. Return None for any other path."""
         path = _path(request)
         if path.startswith(ui.ROOT):
-            return ui.file_of(path)
-        found = discovery.answer(path)
+            return ui.serve_file(path)
+        found = discovery.discovery_document(path)
         if found is not None:
             return JSONResponse(found)
-        if path == OLD_SCHEMA:
+        if path == OPENAPI_V2_PATH:
             # An empty schema disables client-side validation in kubectl.
-            return Response(media_type=OLD_SCHEMA_TYPE)
+            return Response(media_type=OPENAPI_V2_MEDIA_TYPE)
         if path.startswith(metrics.PATH):
-            return await self._measured(request, metrics.measured_place(path))
+            return await self._read_metrics(request, metrics.parse_metrics_path(path))
         if request.method == "POST" and path.endswith("reviews"):
-            review = as_object(await text_of(request))
-            return JSONResponse(await reviews.reviewed(self._client, path, review), 201)
+            review = parse_object(await read_body(request))
+            return JSONResponse(await reviews.create_review(self._client, path, review), 201)
         return None
 
-    async def _of_objects(self, request: Request) -> Response:
-        place = place_of(_path(request))
-        answer = self.handlers.get((request.method, place.part))
-        if answer is None:
+    async def _handle_resource(self, request: Request) -> Response:
+        resource = parse_resource_path(_path(request))
+        handler = self.handlers.get((request.method, resource.subresource))
+        if handler is None:
             raise InvalidInput(
-                f"{request.method} is not supported for {place.part or 'this resource'}",
+                f"{request.method} is not supported for {resource.subresource or 'this resource'}",
                 remedy="exec, attach and port-forward need WebSockets (kubectl 1.31 or later)",
             )
-        return await answer(request, place)
+        return await handler(request, resource)
 
     # --- reading
 
-    async def _read(self, request: Request, place: Place) -> Response:
-        if place.name:
-            return self._shown(request, place, [await self._find(place)], 0)
+    async def _read(self, request: Request, resource: ResourcePath) -> Response:
+        if resource.name:
+            return self._respond_with(request, resource, [await self._find(resource)], 0)
         if request.query_params.get("watch") in {"1", "true"}:
-            return await self._watched(request, place)
-        listing = Listing.of(await look(self._client, place, "list"), place)
-        self._listings.keep(place, listing)
-        selection = wanted(request, place)
+            return await self._watch(request, resource)
+        listing = Listing.of(await fetch_snapshot(self._client, resource, "list"), resource)
+        self._listings.add(resource, listing)
+        selection = request_selection(request, resource)
         check_selectors(selection.labels, selection.fields, listing.by_uid.values())
-        found = selection.filter(place.kind, listing.by_uid.values())
-        return self._shown(request, place, found, listing.index)
+        found = selection.filter(resource.kind, listing.by_uid.values())
+        return self._respond_with(request, resource, found, listing.index)
 
-    async def _find(self, place: Place) -> Object:
-        listing = Listing.of(await look(self._client, place, "get"), place)
-        objects = place.wanted().filter(place.kind, listing.by_uid.values())
-        [found] = pick(place.kind, objects, [place.name])
+    async def _find(self, resource: ResourcePath) -> Object:
+        listing = Listing.of(await fetch_snapshot(self._client, resource, "get"), resource)
+        objects = resource.selection().filter(resource.kind, listing.by_uid.values())
+        [found] = find_by_name(resource.kind, objects, [resource.name])
         return found
 
-    def _shown(
-        self, request: Request, place: Place, objects: Sequence[Object], index: int
+    def _respond_with(
+        self, request: Request, resource: ResourcePath, objects: Sequence[Object], index: int
     ) -> Response:
         if wants_table(request):
-            return JSONResponse(self._table(request, place, objects, index))
-        if place.name:
-            return JSONResponse(self._applied.shown(objects[0]))
+            return JSONResponse(self._table(request, resource, objects, index))
+        if resource.name:
+            return JSONResponse(self._applied.annotate(objects[0]))
         return JSONResponse(
             {
-                "kind": f"{place.kind.name}List",
-                "apiVersion": place.kind.api_version,
+                "kind": f"{resource.kind.name}List",
+                "apiVersion": resource.kind.api_version,
                 "metadata": {"resourceVersion": str(index)},
                 "items": objects,
             }
         )
 
     def _table(
-        self, request: Request, place: Place, objects: Sequence[Object], index: int
+        self, request: Request, resource: ResourcePath, objects: Sequence[Object], index: int
     ) -> Object:
-        whole = request.query_params.get("includeObject") == "Object"
-        return table(place.kind, objects, self._now_s(), index, whole=whole)
+        include_objects = request.query_params.get("includeObject") == "Object"
+        return table(resource.kind, objects, self._now_s(), index, include_objects=include_objects)
 
-    async def _watched(self, request: Request, place: Place) -> Response:
-        asked = request.query_params
-        source = listings(self._client, place)
-        now = await anext(source)  # Raises PermissionDenied before the response starts.
-        since = int(number(asked, "resourceVersion", 0))
-        is_told_all = asked.get("sendInitialEvents") == "true"
-        known = Listing(0, {}) if is_told_all or not since else self._listings.find(place, since)
-        if known is None and since == now.index:
-            known = now
+    async def _watch(self, request: Request, resource: ResourcePath) -> Response:
+        query = request.query_params
+        source = watch_listings(self._client, resource)
+        current = await anext(source)  # Raises PermissionDenied before the response starts.
+        since = int(query_number(query, "resourceVersion", 0))
+        send_initial_events = query.get("sendInitialEvents") == "true"
+        known = (
+            Listing(0, {})
+            if send_initial_events or not since
+            else self._listings.find(resource, since)
+        )
+        if known is None and since == current.index:
+            known = current
         watch = Watch(
-            place,
-            wanted(request, place),
+            resource,
+            request_selection(request, resource),
             known.by_uid if known else None,
-            is_told_all=is_told_all,
-            timeout_s=number(asked, "timeoutSeconds", LONGEST_S),
+            send_initial_events=send_initial_events,
+            timeout_s=query_number(query, "timeoutSeconds", DEFAULT_TIMEOUT_S),
         )
 
         async def lines() -> AsyncIterator[bytes]:
-            async with aclosing(watch.events(_again(now, source))) as events:
+            async with aclosing(watch.events(_prepend(current, source))) as events:
                 async for event in events:
-                    if wants_table(request) and event.is_of_object:
-                        shown = self._table(request, place, [event.object], now.index)
+                    if wants_table(request) and event.is_object_change:
+                        payload = self._table(request, resource, [event.object], current.index)
                     else:
-                        shown = event.object
-                    yield json.dumps({"type": event.type, "object": shown}).encode() + b"\n"
+                        payload = event.object
+                    yield json.dumps({"type": event.type, "object": payload}).encode() + b"\n"
 
         return StreamingResponse(lines(), media_type="application/json")
 
-    async def _measured(self, request: Request, place: Place) -> Response:
-        picture = await look(self._client, place, "list")
-        objects = wanted(request, place).filter(place.kind, place.kind.objects(Swarm(picture)))
-        if place.name:
-            objects = pick(place.kind, objects, [place.name])
-        return JSONResponse(await metrics.uses_of(self._client, place, objects, self._now_s()))
+    async def _read_metrics(self, request: Request, resource: ResourcePath) -> Response:
+        picture = await fetch_snapshot(self._client, resource, "list")
+        objects = request_selection(request, resource).filter(
+            resource.kind, resource.kind.objects(ClusterView(picture))
+        )
+        if resource.name:
+            objects = find_by_name(resource.kind, objects, [resource.name])
+        return JSONResponse(
+            await metrics.collect_metrics(self._client, resource, objects, self._now_s())
+        )
 
-    async def _read_scale(self, _request: Request, place: Place) -> Response:
-        return JSONResponse(scale_of(await self._find(place)))
+    async def _read_scale(self, _request: Request, resource: ResourcePath) -> Response:
+        return JSONResponse(scale_of(await self._find(resource)))
 
     # --- writing
 
-    async def _written(self, request: Request, place: Place) -> Response:
-        text, code = await text_of(request), 200
+    async def _write(self, request: Request, resource: ResourcePath) -> Response:
+        text, code = await read_body(request), 200
         options = write_options(request.query_params, text)
-        writer = Writer(self._client, place, options)
+        writer = Writer(self._client, resource, options)
         if request.method == "POST":
-            one, code = await writer.create(text), 201
+            obj, code = await writer.create(text), 201
         elif request.method == "PATCH" and patch_type(request) == "apply":
-            one = await writer.apply(text)
+            obj = await writer.apply(text)
         else:
-            one = await writer.change(_change(request, text))
+            obj = await writer.change(_update_function(request, text))
         if not options.dry_run:
-            self._applied.note(one, writer.asked)
-        return _with_warnings(JSONResponse(one, code), writer.warnings)
+            self._applied.record(obj, writer.submitted)
+        return _with_warnings(JSONResponse(obj, code), writer.warnings)
 
-    async def _scaled(self, request: Request, place: Place) -> Response:
-        text = await text_of(request)
-        writer = Writer(self._client, place, write_options(request.query_params, text))
-        scale = await writer.scale(_change(request, text))
+    async def _write_scale(self, request: Request, resource: ResourcePath) -> Response:
+        text = await read_body(request)
+        writer = Writer(self._client, resource, write_options(request.query_params, text))
+        scale = await writer.scale(_update_function(request, text))
         return _with_warnings(JSONResponse(scale), writer.warnings)
 
-    async def _removed(self, request: Request, place: Place) -> Response:
-        options = delete_options(request.query_params, await text_of(request))
-        return await self._delete(request, place, options)
+    async def _handle_delete(self, request: Request, resource: ResourcePath) -> Response:
+        options = delete_options(request.query_params, await read_body(request))
+        return await self._delete(request, resource, options)
 
-    async def _evicted(self, request: Request, place: Place) -> Response:
-        if place.kind.name != "Pod":
-            raise NotFound(f"a {place.kind.name} has no eviction subresource")
-        options = eviction_options(request.query_params, await text_of(request), place.name)
-        picture = await look(self._client, place, "get", TABLES)
-        if not may_be_evicted(picture, await self._find(place)):
-            busy = f"cannot evict {place.name} now: it would violate a disruption budget"
-            return JSONResponse(failure(429, "TooManyRequests", busy), 429)
-        return await self._delete(request, place, options)
+    async def _evict(self, request: Request, resource: ResourcePath) -> Response:
+        if resource.kind.name != "Pod":
+            raise NotFound(f"a {resource.kind.name} has no eviction subresource")
+        options = eviction_options(request.query_params, await read_body(request), resource.name)
+        picture = await fetch_snapshot(self._client, resource, "get", TABLES)
+        if not may_be_evicted(picture, await self._find(resource)):
+            message = f"cannot evict {resource.name} now: it would violate a disruption budget"
+            return JSONResponse(failure(429, "TooManyRequests", message), 429)
+        return await self._delete(request, resource, options)
 
-    async def _delete(self, request: Request, place: Place, options: DeleteOptions) -> Response:
-        found, warnings = await delete(self._client, place, wanted(request, place), options)
-        if not place.name:
-            response = self._shown(request, place, found, 0)
-        elif place.kind.name in GIVEN_BACK:
+    async def _delete(
+        self, request: Request, resource: ResourcePath, options: DeleteOptions
+    ) -> Response:
+        found, warnings = await delete(
+            self._client, resource, request_selection(request, resource), options
+        )
+        if not resource.name:
+            response = self._respond_with(request, resource, found, 0)
+        elif resource.kind.name in RETURNED_ON_DELETE:
             response = JSONResponse(found[0])
         else:
             uid = found[0]["metadata"]["uid"]
-            response = JSONResponse(success(place.kind.plural, place.name, uid))
+            response = JSONResponse(success(resource.kind.plural, resource.name, uid))
         return _with_warnings(response, warnings)
 
     # --- pod subresources
 
-    async def _said(self, request: Request, place: Place) -> Response:
-        pod = await self._find(place)
-        await reviews.require(self._client, place, "get")
-        lines = pods.said(self._client, pod, request.query_params, self._now_s())
+    async def _read_log(self, request: Request, resource: ResourcePath) -> Response:
+        pod = await self._find(resource)
+        await reviews.require(self._client, resource, "get")
+        lines = pods.stream_logs(self._client, pod, request.query_params, self._now_s())
         return StreamingResponse(lines, media_type="text/plain")
 
-    async def _converse(self, socket: WebSocket) -> None:
+    async def _handle_websocket(self, socket: WebSocket) -> None:
         try:
-            refuse_pages(socket.headers)
+            reject_cross_origin(socket.headers)
             reject_dry_run(socket.query_params)
-            place = place_of(_path(socket))
-            serve = await pods.inside(self._client, place, await self._find(place))
+            resource = parse_resource_path(_path(socket))
+            serve = await pods.websocket_handler(self._client, resource, await self._find(resource))
         except SwarmPyError as error:
-            await socket.send_denial_response(_refusal(error))
+            await socket.send_denial_response(_error_response(error))
             return
         await serve(socket)
 
 
-def _path(call: HTTPConnection) -> str:
+def _path(connection: HTTPConnection) -> str:
     """Return the request path relative to the app's mount point."""
-    return f"/{call.path_params['path']}"
+    return f"/{connection.path_params['path']}"
 
 
-def _change(request: Request, text: str) -> Change:
+def _update_function(request: Request, text: str) -> Change:
     """Return the function that a PUT or PATCH applies to the current object."""
     if request.method == "PUT":
-        replacement = as_object(text)
+        replacement = parse_object(text)
         return lambda _: replacement
     # Server-side apply only gets here for a scale, where it is the same as a merge patch.
-    patch, body = PATCHES.get(patch_type(request), merged), as_json(text)
+    patch, body = PATCHES.get(patch_type(request), merge_patch), parse_json(text)
     return lambda current: patch(current, body)
 
 
@@ -304,16 +325,16 @@ def _with_warnings(response: Response, warnings: Iterable[str]) -> Response:
     return response
 
 
-def _refusal(error: SwarmPyError) -> Response:
-    said = status_of(error)
-    return JSONResponse(said, said["code"])
+def _error_response(error: SwarmPyError) -> Response:
+    status = status_of(error)
+    return JSONResponse(status, status["code"])
 
 
-async def _again(
+async def _prepend(
     first: Listing, rest: AsyncGenerator[Listing, None]
 ) -> AsyncGenerator[Listing, None]:
     """Yield `first`, then the rest of the stream."""
     async with aclosing(rest):
         yield first
-        async for one in rest:
-            yield one
+        async for listing in rest:
+            yield listing

@@ -10,11 +10,16 @@ from typing import Any
 
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.columns import NAME
-from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.kind import ResourceType
 
 
 def table(
-    kind: Kind, objects: Iterable[Object], now_s: float, index: int, *, whole: bool
+    kind: ResourceType,
+    objects: Iterable[Object],
+    now_s: float,
+    index: int,
+    *,
+    include_objects: bool,
 ) -> dict[str, Any]:
     """Return a Table. Each row has the full object if `include_objects`, otherwise its metadata."""
     return {
@@ -33,17 +38,17 @@ def table(
         ],
         "rows": [
             {
-                "cells": [column.cell(one, now_s) for column in kind.columns],
-                "object": one if whole else _metadata_alone(one),
+                "cells": [column.cell(obj, now_s) for column in kind.columns],
+                "object": obj if include_objects else _partial_metadata(obj),
             }
-            for one in objects
+            for obj in objects
         ],
     }
 
 
-def _metadata_alone(one: Object) -> Object:
+def _partial_metadata(obj: Object) -> Object:
     return {
         "kind": "PartialObjectMetadata",
         "apiVersion": "meta.k8s.io/v1",
-        "metadata": one["metadata"],
+        "metadata": obj["metadata"],
     }

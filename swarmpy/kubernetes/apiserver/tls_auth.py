@@ -19,19 +19,19 @@ from swarmpy.client.client import Client
 from swarmpy.core.auth.audit import ANONYMOUS, printable
 from swarmpy.kubernetes.apiserver.caller_metadata import source_of
 from swarmpy.kubernetes.apiserver.last_applied import LastApplied
-from swarmpy.kubernetes.apiserver.server import Api
+from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.kubernetes.apiserver.status import failure
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
 from swarmpy.rpc.peer import PeerCertificate, peer_of_certificate
 
 CERTIFICATE = "swarmpy.certificate"
-CALLS_AT_ONCE = 500
+CONCURRENT_REQUESTS_MAX = 500
 """Further requests get 503 and must be retried."""
-FAREWELL_S = 1
+SHUTDOWN_TIMEOUT_S = 1
 """How long open requests may take to finish when the manager stops."""
 
 
-class ForAccounts:
+class ClientCertificateApp:
     """An ASGI app that dispatches each request to the `ApiServer` for its client certificate."""
 
     def __init__(
@@ -50,23 +50,29 @@ class ForAccounts:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         der: bytes | None = scope["state"].get(CERTIFICATE)
-        shown = None if der is None else x509.load_der_x509_certificate(der)
-        if shown is None or not peer_of_certificate(shown).account_id or self._has_expired(shown):
-            why = (
+        certificate = None if der is None else x509.load_der_x509_certificate(der)
+        if (
+            certificate is None
+            or not peer_of_certificate(certificate).account_id
+            or self._has_expired(certificate)
+        ):
+            message = (
                 "a valid service account certificate is required; "
                 "create one with: kubectl create token NAME --kubeconfig"
             )
-            refusal = JSONResponse(failure(401, "Unauthorized", why), 401)
+            response = JSONResponse(failure(401, "Unauthorized", message), 401)
             self._audit(_unauthenticated(scope))
-            await refusal(scope, receive, send)
+            await response(scope, receive, send)
             return
-        if shown not in self._apps:
-            peer = peer_of_certificate(shown)
+        if certificate not in self._apps:
+            peer = peer_of_certificate(certificate)
             client = self._client_of(peer.certificate)
-            api = Api(client, self._now_s, self._applied[peer.account_id])
-            self._apps[shown] = client, api.app(hosts=["*"])
-        app = self._apps[shown][1]
-        for expired in [self._apps.pop(one) for one in list(self._apps) if self._has_expired(one)]:
+            api = ApiServer(client, self._now_s, self._applied[peer.account_id])
+            self._apps[certificate] = client, api.app(hosts=["*"])
+        app = self._apps[certificate][1]
+        for expired in [
+            self._apps.pop(cached) for cached in list(self._apps) if self._has_expired(cached)
+        ]:
             await expired[0].close()
         await app(scope, receive, send)
 
@@ -90,7 +96,7 @@ def _unauthenticated(scope: Scope) -> AuditEntry:
     )
 
 
-class _ShowsCertificate(H11Protocol):
+class _ClientCertificateProtocol(H11Protocol):
     """Passes the client certificate to the app, which ASGI has no standard field for yet."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
@@ -99,25 +105,27 @@ class _ShowsCertificate(H11Protocol):
         self.app_state = {**self.app_state, CERTIFICATE: tls.getpeercert(binary_form=True)}
 
 
-async def serve(listening: socket.socket, context: ssl.SSLContext, app: ForAccounts) -> None:
+async def serve(
+    listener: socket.socket, context: ssl.SSLContext, app: ClientCertificateApp
+) -> None:
     """Serve until cancelled."""
     config = uvicorn.Config(
         app,
-        http=_ShowsCertificate,
+        http=_ClientCertificateProtocol,
         lifespan="off",
         log_config=None,
         access_log=False,
         proxy_headers=False,  # X-Forwarded-For must not change the audited address
         ssl_context_factory=lambda _config, _default: context,
-        limit_concurrency=CALLS_AT_ONCE,
-        timeout_graceful_shutdown=FAREWELL_S,
+        limit_concurrency=CONCURRENT_REQUESTS_MAX,
+        timeout_graceful_shutdown=SHUTDOWN_TIMEOUT_S,
         ws="wsproto",
     )
     server = uvicorn.Server(config)
     try:
-        await server.serve([listening])
+        await server.serve([listener])
     except asyncio.CancelledError:
-        await server.shutdown([listening])
+        await server.shutdown([listener])
         raise
     finally:
         await app.close()

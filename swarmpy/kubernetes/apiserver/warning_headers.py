@@ -21,7 +21,10 @@ class WarningHeaders:
         async def send_with_warnings(message: Message) -> None:
             if message["type"] == "http.response.start":
                 values = (f"299 - {json.dumps(text)}".encode() for text in dict.fromkeys(texts))
-                message["headers"] = [*message["headers"], *((b"warning", one) for one in values)]
+                message["headers"] = [
+                    *message["headers"],
+                    *((b"warning", value) for value in values),
+                ]
             await send(message)
 
         with call_warnings.handled_by(texts.append):

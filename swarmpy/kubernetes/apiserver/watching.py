@@ -11,64 +11,68 @@ from contextlib import aclosing
 from dataclasses import dataclass
 
 from swarmpy.errors import SwarmPyError
-from swarmpy.kubernetes.apiserver.reading import ADDED, DELETED, MODIFIED, Listing, difference
-from swarmpy.kubernetes.apiserver.request import Place
+from swarmpy.kubernetes.apiserver.reading import ADDED, DELETED, MODIFIED, Listing, diff_listings
+from swarmpy.kubernetes.apiserver.request import ResourcePath
 from swarmpy.kubernetes.apiserver.status import failure, status_of
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.kubernetes.encode.selectors import Selection
 
-LONGEST_S = 3600.0
+DEFAULT_TIMEOUT_S = 3600.0
 """How long a watch lasts if the client sets no timeout. Clients then start another."""
 
 
 @dataclass(frozen=True, slots=True)
-class Event:
+class WatchEvent:
     type: str
     object: Object
 
     @property
-    def is_of_object(self) -> bool:
+    def is_object_change(self) -> bool:
         """Return whether the event reports an added, modified or deleted object."""
         return self.type in {ADDED, MODIFIED, DELETED}
 
 
 @dataclass(frozen=True, slots=True)
 class Watch:
-    place: Place
-    wanted: Wanted
+    resource: ResourcePath
+    selection: Selection
     since: Mapping[str, Object] | None
     """The objects that the client already has, by UID. None if its resourceVersion expired."""
-    is_told_all: bool
+    send_initial_events: bool
     """Whether to send the existing objects first, followed by a bookmark."""
     timeout_s: float
 
-    async def events(self, listings: AsyncGenerator[Listing, None]) -> AsyncGenerator[Event, None]:
+    async def events(
+        self, listings: AsyncGenerator[Listing, None]
+    ) -> AsyncGenerator[WatchEvent, None]:
         """Yield the events for the selected objects until the timeout."""
         if self.since is None:
-            yield Event(
+            yield WatchEvent(
                 "ERROR", failure(410, "Expired", "the resource version is too old; list again")
             )
             return
         known = self.since
-        is_marked = not self.is_told_all
+        bookmark_sent = not self.send_initial_events
         try:
             async with asyncio.timeout(self.timeout_s), aclosing(listings):
                 async for listing in listings:
-                    for what, one in difference(known, listing.by_uid, self.wanted, self.place):
-                        yield Event(what, one)
+                    for event_type, obj in diff_listings(
+                        known, listing.by_uid, self.selection, self.resource
+                    ):
+                        yield WatchEvent(event_type, obj)
                     known = listing.by_uid
-                    if not is_marked:
-                        is_marked = True
-                        yield Event("BOOKMARK", self._mark(listing.index))
+                    if not bookmark_sent:
+                        bookmark_sent = True
+                        yield WatchEvent("BOOKMARK", self._bookmark(listing.index))
         except TimeoutError:
             return
         except SwarmPyError as error:
-            yield Event("ERROR", status_of(error))
+            yield WatchEvent("ERROR", status_of(error))
 
-    def _mark(self, index: int) -> Object:
-        notes = {"k8s.io/initial-events-end": "true"}
+    def _bookmark(self, index: int) -> Object:
+        annotations = {"k8s.io/initial-events-end": "true"}
         return {
-            "kind": self.place.kind.name,
-            "apiVersion": self.place.kind.api_version,
-            "metadata": {"resourceVersion": str(index), "annotations": notes},
+            "kind": self.resource.kind.name,
+            "apiVersion": self.resource.kind.api_version,
+            "metadata": {"resourceVersion": str(index), "annotations": annotations},
         }

@@ -16,52 +16,54 @@ from swarmpy.errors import Ambiguous, InvalidInput, InvalidManifest, NotFound
 from swarmpy.kubernetes.apiserver import reviews
 from swarmpy.kubernetes.apiserver.last_applied import without_annotation
 from swarmpy.kubernetes.apiserver.options import Preconditions, WriteOptions
-from swarmpy.kubernetes.apiserver.reading import look
-from swarmpy.kubernetes.apiserver.request import Place, as_object, checked
+from swarmpy.kubernetes.apiserver.reading import fetch_snapshot
+from swarmpy.kubernetes.apiserver.request import ResourcePath, check_object, parse_object
 from swarmpy.kubernetes.apiserver.scale import scale_of
 from swarmpy.kubernetes.decode.load import UNKNOWN_FIELD, LoadedObjects, UnknownFields, load_objects
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.pod_spec import new_ending
-from swarmpy.kubernetes.encode.selectors import pick
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.pod_spec import random_name_suffix
+from swarmpy.kubernetes.encode.selectors import find_by_name
 from swarmpy.kubernetes.update.node_change import change_node
-from swarmpy.kubernetes.update.rewrite import FIELD_OF, rewrite
+from swarmpy.kubernetes.update.rewrite import STACK_FIELDS, write_back
 from swarmpy.pb.control_pb2 import APPLY_MODE_ANY, APPLY_MODE_CREATE, APPLY_MODE_REPLACE, ApplyMode
 
 BODY = "request"
 """The file name under which a request body is loaded as a manifest."""
-_IN_BODY = re.compile(rf"^{BODY}:\d+(:\d+)? ", re.MULTILINE)
-RESTARTED = "kubectl.kubernetes.io/restartedAt"
+_POSITION_PREFIX = re.compile(rf"^{BODY}:\d+(:\d+)? ", re.MULTILINE)
+RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 """The template annotation that `kubectl rollout restart` sets to replace all pods."""
 PART_OF_SERVICE = frozenset({"HorizontalPodAutoscaler", "PodDisruptionBudget"})
 """Kinds that are stored in a service and share its uid."""
 Change = Callable[[Object], Object]
-Turn = Callable[[Client, str], Awaitable[object]]
+RolloutAction = Callable[[Client, str], Awaitable[object]]
 
 
 class Writer:
     """Performs one write request. Warnings about the manifest are collected in `warnings`."""
 
-    def __init__(self, client: Client, place: Place, options: WriteOptions) -> None:
+    def __init__(self, client: Client, resource: ResourcePath, options: WriteOptions) -> None:
         self._client = client
-        self._place = place
+        self._resource = resource
         self._options = options
         self.warnings: list[str] = []
-        self.asked: Object = {}
+        self.submitted: Object = {}
         """The object as the client last submitted it."""
 
     async def create(self, text: str) -> Object:
         """Create an object and return it. Raises AlreadyExists, InvalidInput."""
-        self.asked = self._identified(text)
-        return await self._apply(json.dumps(self.asked), APPLY_MODE_CREATE)
+        self.submitted = self._parse_body(text)
+        return await self._apply(json.dumps(self.submitted), APPLY_MODE_CREATE)
 
     async def apply(self, text: str) -> Object:
         """Create or update an object from a manifest."""
-        self.asked = self._identified(text)
-        preconditions = Preconditions.of(self.asked)
+        self.submitted = self._parse_body(text)
+        preconditions = Preconditions.of(self.submitted)
         if preconditions != Preconditions():
             with suppress(NotFound):
-                preconditions.check(self._found(await look(self._client, self._place, "get")))
-        return await self._apply(json.dumps(self.asked), APPLY_MODE_ANY)
+                preconditions.check(
+                    self._find(await fetch_snapshot(self._client, self._resource, "get"))
+                )
+        return await self._apply(json.dumps(self.submitted), APPLY_MODE_ANY)
 
     async def change(self, change: Change) -> Object:
         """Update an existing object and return it.
@@ -70,34 +72,38 @@ class Writer:
             NotFound, InvalidInput
             Conflict: the object has changed since the client read it.
         """
-        picture = await look(self._client, self._place, "get", ("stacks", *FIELD_OF))
-        before = self._found(picture)
-        self.asked = checked(change(copy.deepcopy(before)))
-        after = without_annotation(self.asked)
+        picture = await fetch_snapshot(
+            self._client, self._resource, "get", ("stacks", *STACK_FIELDS)
+        )
+        before = self._find(picture)
+        self.submitted = check_object(change(copy.deepcopy(before)))
+        after = without_annotation(self.submitted)
         self._check_identity(after)
         Preconditions.of(after).check(before)
-        if self._place.kind.name != "Node":
+        if self._resource.kind.name != "Node":
             loaded = self._load(json.dumps(after))  # Validates fully before any change.
             self.warnings += [
-                _IN_BODY.sub("", one) for one in loaded.warnings if UNKNOWN_FIELD in one
+                _POSITION_PREFIX.sub("", warning)
+                for warning in loaded.warnings
+                if UNKNOWN_FIELD in warning
             ]
         if after == before:
-            return self.asked
+            return self.submitted
         if self._options.dry_run:
-            await reviews.require(self._client, self._place, "patch")
+            await reviews.require(self._client, self._resource, "patch")
         await self._write(picture, before, copy.deepcopy(after))
         if self._options.dry_run:
-            return self.asked
+            return self.submitted
         try:
-            return self._found(await look(self._client, self._place, "get"))
+            return self._find(await fetch_snapshot(self._client, self._resource, "get"))
         except Ambiguous:  # a replaced pod and its successor
-            return self.asked
+            return self.submitted
 
     async def scale(self, change: Change) -> Object:
         """Change the scale subresource and return it. Raises as `change`."""
-        picture = await look(self._client, self._place, "get", ("services",))
-        scale = scale_of(self._found(picture))
-        after = checked(change(copy.deepcopy(scale)))
+        picture = await fetch_snapshot(self._client, self._resource, "get", ("services",))
+        scale = scale_of(self._find(picture))
+        after = check_object(change(copy.deepcopy(scale)))
         Preconditions.of(after).check(scale)
         spec = after.get("spec", {})
         unknown = [name for name in after if name not in scale]
@@ -116,84 +122,92 @@ class Writer:
         service = picture.services.get(scale["metadata"]["uid"])
         if service is None or not can_be_scaled(service):
             raise InvalidInput(
-                f"{self._place.kind.name} {self._place.name} cannot be scaled",
+                f"{self._resource.kind.name} {self._resource.name} cannot be scaled",
                 remedy="scale a Deployment, a StatefulSet or a ReplicaSet that has no owner",
             )
         if self._options.dry_run:
-            await reviews.require(self._client, self._place, "patch")
+            await reviews.require(self._client, self._resource, "patch")
         else:
             scaled = await self._client.scale(service.id, replicas)
             scale["metadata"]["resourceVersion"] = str(scaled.version)
         return {**scale, "spec": {"replicas": replicas}}
 
-    def _found(self, picture: Picture, name: str = "") -> Object:
-        kind = self._place.kind
-        objects = self._place.wanted().filter(kind, kind.objects(Swarm(picture)))
-        [found] = pick(kind, objects, [name or self._place.name])
+    def _find(self, picture: Picture, name: str = "") -> Object:
+        kind = self._resource.kind
+        objects = self._resource.selection().filter(kind, kind.objects(ClusterView(picture)))
+        [found] = find_by_name(kind, objects, [name or self._resource.name])
         return found
 
-    def _identified(self, text: str) -> Object:
+    def _parse_body(self, text: str) -> Object:
         """Parse the body, taking a missing apiVersion or kind from the URL.
 
         Raises:
             InvalidInput: the body contradicts the URL.
         """
-        kind = self._place.kind
-        said = {"apiVersion": kind.api_version, "kind": kind.name, **as_object(text)}
-        self._check_identity(said)
-        return said
+        kind = self._resource.kind
+        obj = {"apiVersion": kind.api_version, "kind": kind.name, **parse_object(text)}
+        self._check_identity(obj)
+        return obj
 
-    def _check_identity(self, said: Object) -> None:
+    def _check_identity(self, obj: Object) -> None:
         """Raise InvalidInput if the body names another object than the URL does."""
-        place, kind = self._place, self._place.kind
-        about = said.get("metadata", {})
-        for what, found, meant in (
-            ("kind", said.get("kind"), kind.name),
-            ("namespace", about.get("namespace"), place.namespace),
-            ("name", about.get("name"), "" if place.name == about.get("uid") else place.name),
+        resource, kind = self._resource, self._resource.kind
+        metadata = obj.get("metadata", {})
+        for field, actual, expected in (
+            ("kind", obj.get("kind"), kind.name),
+            ("namespace", metadata.get("namespace"), resource.namespace),
+            (
+                "name",
+                metadata.get("name"),
+                "" if resource.name == metadata.get("uid") else resource.name,
+            ),
         ):
-            if found and meant and found != meant:
-                raise InvalidInput(f"{what} is {found!r} in the body but {meant!r} in the URL")
+            if actual and expected and actual != expected:
+                raise InvalidInput(f"{field} is {actual!r} in the body but {expected!r} in the URL")
 
     def _load(self, text: str) -> LoadedObjects:
         """Load a manifest, without positions in error messages. Raises InvalidManifest."""
         try:
             return load_objects(
                 [(BODY, text)],
-                namespace=self._place.namespace or "",
-                new_ending=new_ending,
+                namespace=self._resource.namespace or "",
+                generate_suffix=random_name_suffix,
                 unknown_fields=self._options.unknown_fields,
             )
-        except InvalidManifest as wrong:
-            raise InvalidManifest(_IN_BODY.sub("", wrong.message), remedy=wrong.remedy) from wrong
+        except InvalidManifest as error:
+            raise InvalidManifest(
+                _POSITION_PREFIX.sub("", error.message), remedy=error.remedy
+            ) from error
 
     async def _apply(self, text: str, mode: ApplyMode.ValueType) -> Object:
         loaded = self._load(text)
-        self.warnings += [_IN_BODY.sub("", one) for one in loaded.warnings]
-        request = loaded.asked.request()
+        self.warnings += [_POSITION_PREFIX.sub("", warning) for warning in loaded.warnings]
+        request = loaded.builder.request()
         request.mode, request.dry_run = mode, self._options.dry_run
         await self._client.apply_objects(request)
-        [made] = loaded.asked.objects
+        [applied] = loaded.builder.objects
         if self._options.dry_run:
-            return self.asked
+            return self.submitted
         try:
-            return self._found(await look(self._client, self._place, "get"), made.name)
+            return self._find(
+                await fetch_snapshot(self._client, self._resource, "get"), applied.name
+            )
         # The new pod appears, and the old one is removed, a moment later.
         except (NotFound, Ambiguous):
-            return self.asked
+            return self.submitted
 
     async def _write(self, picture: Picture, before: Object, after: Object) -> None:
         dry_run, unknown = self._options.dry_run, self._options.unknown_fields
-        if self._place.kind.name == "Node":
+        if self._resource.kind.name == "Node":
             if not dry_run:
                 await change_node(self._client, before, after)
             return
-        turns = _taken_turns(before, after)
+        actions = _extract_rollout_actions(before, after)
         if after != before:
             uid, text = before["metadata"]["uid"], json.dumps(after)
-            is_row = any(uid in picture.tables[table] for table in FIELD_OF)
-            if is_row and self._place.kind.name not in PART_OF_SERVICE:
-                await rewrite(
+            is_stored = any(uid in picture.tables[table] for table in STACK_FIELDS)
+            if is_stored and self._resource.kind.name not in PART_OF_SERVICE:
+                await write_back(
                     self._client,
                     picture,
                     before,
@@ -204,22 +218,22 @@ class Writer:
                 )
             else:
                 await self._apply(text, APPLY_MODE_REPLACE)
-        for turn in () if dry_run else turns:
-            await turn(self._client, before["metadata"]["uid"])
+        for action in () if dry_run else actions:
+            await action(self._client, before["metadata"]["uid"])
 
 
-def _taken_turns(before: Object, after: Object) -> list[Turn]:
+def _extract_rollout_actions(before: Object, after: Object) -> list[RolloutAction]:
     """Convert changes to `paused` and `restartedAt` into client calls, and undo them in `after`."""
-    turns: list[Turn] = []
-    was, now = before.get("spec", {}), after.get("spec", {})
-    if was.get("paused", False) != now.get("paused", False):
-        turns.append(Client.pause if now.pop("paused", False) else Client.resume)
-        if "paused" in was:
-            now["paused"] = was["paused"]
-    about = now.get("template", {}).get("metadata", {})
-    if RESTARTED in about.get("annotations", {}):
-        turns.append(Client.restart)
-        del about["annotations"][RESTARTED]
-        if not about["annotations"]:
-            del about["annotations"]
-    return turns
+    actions: list[RolloutAction] = []
+    old_spec, new_spec = before.get("spec", {}), after.get("spec", {})
+    if old_spec.get("paused", False) != new_spec.get("paused", False):
+        actions.append(Client.pause if new_spec.pop("paused", False) else Client.resume)
+        if "paused" in old_spec:
+            new_spec["paused"] = old_spec["paused"]
+    metadata = new_spec.get("template", {}).get("metadata", {})
+    if RESTARTED_AT in metadata.get("annotations", {}):
+        actions.append(Client.restart)
+        del metadata["annotations"][RESTARTED_AT]
+        if not metadata["annotations"]:
+            del metadata["annotations"]
+    return actions

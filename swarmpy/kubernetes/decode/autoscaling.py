@@ -2,28 +2,28 @@
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_selector
-from swarmpy.kubernetes.decode.pod.scope import stored
-from swarmpy.kubernetes.decode.request import Asked, read_metrics
+from swarmpy.kubernetes.decode.pod.scope import to_stored_name
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder, read_metrics
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName, ServiceCare
 from swarmpy.pb.types_pb2 import AutoscaleConfig, DisruptionBudget
 
-CPU_PERCENT = 80
+DEFAULT_CPU_PERCENT = 80
 """The target CPU utilization of an autoscaler that has no metrics."""
-POLICIES = dict.fromkeys(
+IGNORED_POLICY_FIELDS = dict.fromkeys(
     ("policies", "selectPolicy"), "one step at most doubles the replicas or adds four"
 )
 
 
 def read_autoscaler(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     """Read an autoscaler of any API version."""
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "a scaleTargetRef and maxReplicas")
+        item.error("spec", "is missing", "a scaleTargetRef and maxReplicas")
         return []
     config = AutoscaleConfig(
         name=metadata.stored_name,
@@ -34,34 +34,36 @@ def read_autoscaler(
     target = section.section("scaleTargetRef")
     name = target.text("name") if target else ""
     if not name:
-        section.fault("scaleTargetRef", "has no name", "the kind and name of a Deployment")
+        section.error("scaleTargetRef", "has no name", "the kind and name of a Deployment")
     if target is not None:
         target.text("kind")
         target.text("apiVersion")
         target.done()
     averages = read_metrics(section, config, context)
     if not (config.cpu_ratio or config.memory_ratio or averages):
-        config.cpu_ratio = CPU_PERCENT / 100
+        config.cpu_ratio = DEFAULT_CPU_PERCENT / 100
     _read_behaviour(section, config, context)
     section.done()
-    service = stored(metadata.namespace, name)
-    asked.care.append(ServiceCare(stack=metadata.namespace, service=service, autoscale=config))
-    asked.averages.extend((asked.care[-1], average) for average in averages)
-    asked.stack(metadata)
+    service = to_stored_name(metadata.namespace, name)
+    builder.service_policies.append(
+        ServiceCare(stack=metadata.namespace, service=service, autoscale=config)
+    )
+    builder.averages.extend((builder.service_policies[-1], average) for average in averages)
+    builder.stack(metadata)
     return [ObjectName(kind="autoscaler", name=config.name)]
 
 
 def read_disruption_budget(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "minAvailable or maxUnavailable, and a selector")
+        item.error("spec", "is missing", "minAvailable or maxUnavailable, and a selector")
         return []
     budget = DisruptionBudget(name=metadata.stored_name)
     if section.has("minAvailable") == section.has("maxUnavailable"):
-        what = "has both or neither of minAvailable and maxUnavailable"
-        section.problems.add(section.place, section.path, what, "exactly one")
+        message = "has both or neither of minAvailable and maxUnavailable"
+        section.problems.add(section.place, section.path, message, "exactly one")
     elif section.has("minAvailable"):
         budget.min_available.CopyFrom(section.budget("minAvailable"))
     else:
@@ -69,12 +71,14 @@ def read_disruption_budget(
     tasks = read_selector(section, "selector")
     context.ignore(section, {"unhealthyPodEvictionPolicy": "unready pods can always be evicted"})
     section.done()
-    asked.care.append(ServiceCare(stack=metadata.namespace, tasks=tasks, disruption=budget))
-    asked.stack(metadata)
+    builder.service_policies.append(
+        ServiceCare(stack=metadata.namespace, tasks=tasks, disruption=budget)
+    )
+    builder.stack(metadata)
     return [ObjectName(kind="disruption budget", name=budget.name)]
 
 
-def _read_behaviour(section: Reader, config: AutoscaleConfig, context: Context) -> None:
+def _read_behaviour(section: Reader, config: AutoscaleConfig, context: DecodeContext) -> None:
     behaviour = section.section("behavior")
     if behaviour is None:
         return
@@ -89,6 +93,6 @@ def _read_behaviour(section: Reader, config: AutoscaleConfig, context: Context) 
             setattr(config, field, inner.integer("stabilizationWindowSeconds"))
         if inner.has("tolerance"):
             config.tolerance = inner.number("tolerance")
-        context.ignore(inner, POLICIES)
+        context.ignore(inner, IGNORED_POLICY_FIELDS)
         inner.done()
     behaviour.done()

@@ -5,9 +5,9 @@ from __future__ import annotations
 import base64
 import binascii
 
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata
-from swarmpy.kubernetes.decode.request import Asked
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
@@ -16,45 +16,45 @@ IGNORED = {"immutable": "each change creates a new version, and old versions nev
 
 
 def read_config_map(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
-    entries = {**_plain(item, "data"), **_decoded(item, "binaryData")}
+    entries = {**_read_text_entries(item, "data"), **_read_base64_entries(item, "binaryData")}
     context.ignore(item, IGNORED)
     spec = ConfigSpec(name=metadata.stored_name, labels=metadata.labels, entries=entries)
-    asked.stack(metadata).configs.append(spec)
+    builder.stack(metadata).configs.append(spec)
     return [ObjectName(kind="config", name=spec.name)]
 
 
 def read_secret(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     """Read a Secret. `stringData` takes precedence over `data`, as in Kubernetes."""
-    entries = {**_decoded(item, "data"), **_plain(item, "stringData")}
+    entries = {**_read_base64_entries(item, "data"), **_read_text_entries(item, "stringData")}
     item.text("type")
     if "sizes" in item.names() and (data := item.section("data")) is not None:
         # The API shows a Secret with `sizes` and null values. Storing that would erase them.
         for name in data.names():
             if not data.has(name) and not entries.get(name):
-                data.fault(name, "is redacted", remedy="give the value of every key")
+                data.error(name, "is redacted", remedy="give the value of every key")
     context.ignore(item, IGNORED)
     spec = SecretSpec(name=metadata.stored_name, labels=metadata.labels, entries=entries)
-    asked.stack(metadata).secrets.append(spec)
+    builder.stack(metadata).secrets.append(spec)
     return [ObjectName(kind="secret", name=spec.name)]
 
 
-def _plain(item: Reader, key: str) -> dict[str, bytes]:
+def _read_text_entries(item: Reader, key: str) -> dict[str, bytes]:
     section = item.section(key)
     texts = section.texts_by_key() if section else {}
     return {name: (text or "").encode() for name, text in texts.items()}
 
 
-def _decoded(item: Reader, key: str) -> dict[str, bytes]:
+def _read_base64_entries(item: Reader, key: str) -> dict[str, bytes]:
     section = item.section(key)
-    found = {}
+    entries = {}
     for name, text in section.texts_by_key().items() if section else ():
         try:
-            found[name] = base64.b64decode("".join((text or "").split()), validate=True)
+            entries[name] = base64.b64decode("".join((text or "").split()), validate=True)
         except (binascii.Error, ValueError):
             assert section is not None, "it has keys"
-            section.fault(name, "is not base64", remedy="encode it, or write it under stringData")
-    return found
+            section.error(name, "is not base64", remedy="encode it, or write it under stringData")
+    return entries

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.scalars import as_boolean
-from swarmpy.manifest.tree import Fields, Items, Place, Scalar, Value
+from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, SourcePosition, Value
 
 DEFAULT_NAMESPACE = "default"
 DEFAULTS = {
@@ -44,15 +44,15 @@ class PriorityClass:
 
 
 @dataclass(frozen=True, slots=True)
-class Context:
+class DecodeContext:
     problems: Problems
-    asked_namespace: str = ""
+    requested_namespace: str = ""
     """The namespace given on the command line."""
-    new_ending: Callable[[], str] | None = None
+    generate_suffix: Callable[[], str] | None = None
     """Generates the suffix for `generateName`. If None, every object needs a name."""
-    _ignored: dict[tuple[str, str], dict[Place, str]] = field(default_factory=dict)
+    _ignored: dict[tuple[str, str], dict[SourcePosition, str]] = field(default_factory=dict)
     """(key, reason) -> position -> field path."""
-    parts: dict[str, str] = field(default_factory=dict)
+    sub_paths: dict[str, str] = field(default_factory=dict)
     """Swarm volume -> the only subPath that pods may use. The whole volume is mounted for it."""
     priorities: dict[str, PriorityClass] = field(default_factory=dict)
     """Priority classes by name. The entry "" applies to pods that name no class."""
@@ -60,14 +60,14 @@ class Context:
     @property
     def namespace(self) -> str:
         """The namespace of objects that specify none."""
-        return self.asked_namespace or DEFAULT_NAMESPACE
+        return self.requested_namespace or DEFAULT_NAMESPACE
 
     def namespace_of(self, metadata: Reader) -> str:
         """Return the object's own namespace, or else the default one."""
         named = metadata.text("namespace")
-        if named and self.asked_namespace and named != self.asked_namespace:
-            what = f"is {named!r} but the command line has {self.asked_namespace!r}"
-            metadata.fault("namespace", what, remedy="remove one of them")
+        if named and self.requested_namespace and named != self.requested_namespace:
+            message = f"is {named!r} but the command line has {self.requested_namespace!r}"
+            metadata.error("namespace", message, remedy="remove one of them")
         return named or self.namespace
 
     def ignore(self, section: Reader, keys: Mapping[str, str]) -> None:
@@ -76,26 +76,26 @@ class Context:
 
         False, empty and default values cause no warning.
         """
-        for key, why in keys.items():
-            if _asks(section.value(key), DEFAULTS.get(key, "")):
-                places = self._ignored.setdefault((key, why), {})
-                places[section.place_of(key)] = section.path_of(key)
+        for key, reason in keys.items():
+            if _is_set(section.value(key), DEFAULTS.get(key, "")):
+                places = self._ignored.setdefault((key, reason), {})
+                places[section.position_of(key)] = section.path_of(key)
 
-    def warn_of_ignored(self) -> None:
+    def warn_about_ignored(self) -> None:
         """Emit one warning per ignored key, however often it occurs."""
-        for (_, why), places in self._ignored.items():
+        for (_, reason), places in self._ignored.items():
             place, path = next(iter(places.items()))
-            more = f" ({len(places)} occurrences)" if len(places) > 1 else ""
-            self.problems.warn(place, path, f"has no effect: {why}{more}")
+            suffix = f" ({len(places)} occurrences)" if len(places) > 1 else ""
+            self.problems.warn(place, path, f"has no effect: {reason}{suffix}")
 
 
-def _asks(value: Value | None, default: str) -> bool:
+def _is_set(value: Value | None, default: str) -> bool:
     match value:
         case Scalar(_, text, _):
             return text not in {"", default} and as_boolean(text) is not False
-        case Items(_, items):
-            return any(_asks(item, default) for item in items)
-        case Fields(_, entries):
+        case SequenceNode(_, items):
+            return any(_is_set(item, default) for item in items)
+        case MappingNode(_, entries):
             return bool(entries)
         case None:
             return False

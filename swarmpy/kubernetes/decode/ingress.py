@@ -6,11 +6,17 @@ import re
 from collections.abc import Iterator
 
 from swarmpy.core.routes.route_parts import part_name
-from swarmpy.kubernetes.decode.context import Context
-from swarmpy.kubernetes.decode.ingress_annotations import ANY_CASE, CLASS, REST, Wishes, read_wishes
+from swarmpy.kubernetes.decode.context import DecodeContext
+from swarmpy.kubernetes.decode.ingress_annotations import (
+    ANY_SUFFIX,
+    CLASS,
+    IGNORE_CASE,
+    IngressOptions,
+    read_ingress_options,
+)
 from swarmpy.kubernetes.decode.metadata import Metadata
-from swarmpy.kubernetes.decode.pod.scope import read_port, stored
-from swarmpy.kubernetes.decode.request import Asked, Lock
+from swarmpy.kubernetes.decode.pod.scope import read_port, to_stored_name
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder, BasicAuthRoutes
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.http_pb2 import (
@@ -31,80 +37,82 @@ PATH_TYPES = {
     "ImplementationSpecific": PATH_MATCH_PREFIX,
 }
 NGINX = "nginx"
-_REST = re.compile(r"(/[^()]*?)/?\((?:/\|\$|/\|\$\)\(|\.\*)[()./|$*]*\)")
+_PREFIX_PATTERN = re.compile(r"(/[^()]*?)/?\((?:/\|\$|/\|\$\)\(|\.\*)[()./|$*]*\)")
 """Matches paths such as /shop(/|$)(.*), which make nginx forward the part below /shop."""
-_PATTERN = re.compile(r"[][()*+?|^${}\\]")
+_REGEX_CHARACTER = re.compile(r"[][()*+?|^${}\\]")
 
 
 def read_ingress(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "rules, or a default backend")
+        item.error("spec", "is missing", "rules, or a default backend")
         return []
-    wishes = read_wishes(item)
+    options = read_ingress_options(item)
     router = section.text("ingressClassName") or metadata.annotations.get(CLASS)
-    if wishes.redirects is None:
-        wishes.redirects = router == NGINX  # the default of ingress-nginx
-    certificates = _certificates(section, metadata, wishes)
+    if options.ssl_redirect is None:
+        options.ssl_redirect = router == NGINX  # the default of ingress-nginx
+    certificates = _certificates(section, metadata, options)
     routes: dict[bytes, RouteSpec] = {}
-    for host, match, backend, filters in _rules(section, metadata, wishes):
+    for host, match, backend, filters in _rules(section, metadata, options):
         route = RouteSpec(
             labels=metadata.labels,
-            filters=[*wishes.filters, *filters],
+            filters=[*options.filters, *filters],
             backends=[backend],
             tls=certificates.get(host, certificates.get("")),
-            priority=wishes.priority,
-            policy=wishes.policy if wishes.policy != BackendPolicy() else None,
+            priority=options.priority,
+            policy=options.policy if options.policy != BackendPolicy() else None,
         )
         key = route.SerializeToString(deterministic=True)
         routes.setdefault(key, route).matches.append(match)
     section.done()
     for number, route in enumerate(routes.values(), 1):
         route.name = part_name(metadata.stored_name, number)
-    asked.stack(metadata).routes.extend(routes.values())
-    if wishes.passwords:
+    builder.stack(metadata).routes.extend(routes.values())
+    if options.auth_secret:
         names = frozenset(route.name for route in routes.values())
-        secret = stored(metadata.namespace, wishes.passwords)
-        asked.locks.append(Lock(names, secret, wishes.realm, item.place_of("metadata")))
+        secret = to_stored_name(metadata.namespace, options.auth_secret)
+        builder.basic_auth_routes.append(
+            BasicAuthRoutes(names, secret, options.realm, item.position_of("metadata"))
+        )
     return [ObjectName(kind="route", name=route.name) for route in routes.values()]
 
 
 def _rules(
-    section: Reader, metadata: Metadata, wishes: Wishes
+    section: Reader, metadata: Metadata, options: IngressOptions
 ) -> Iterator[tuple[str, HttpMatch, RouteBackend, list[HttpFilter]]]:
     for key in ("defaultBackend", "backend"):
         default = section.section(key)
         if default is not None:
-            yield "", HttpMatch(headers=wishes.headers), _backend(default, metadata), []
+            yield "", HttpMatch(headers=options.headers), _backend(default, metadata), []
     for rule in section.readers("rules"):
         host = rule.text("host")
         http = rule.section("http")
-        found = list(_paths(http, host, metadata, wishes)) if http else []
-        yield from ((host, *one) for one in found)
-        for alias in wishes.aliases if host else ():
-            for match, backend, filters in found:
-                again = HttpMatch()
-                again.CopyFrom(match)
-                again.hosts[:] = [alias]
-                yield host, again, backend, filters
+        paths = list(_paths(http, host, metadata, options)) if http else []
+        yield from ((host, *path) for path in paths)
+        for alias in options.aliases if host else ():
+            for match, backend, filters in paths:
+                alias_match = HttpMatch()
+                alias_match.CopyFrom(match)
+                alias_match.hosts[:] = [alias]
+                yield host, alias_match, backend, filters
 
 
 def _paths(
-    http: Reader, host: str, metadata: Metadata, wishes: Wishes
+    http: Reader, host: str, metadata: Metadata, options: IngressOptions
 ) -> Iterator[tuple[HttpMatch, RouteBackend, list[HttpFilter]]]:
     for entry in http.readers("paths"):
         match = HttpMatch(
             hosts=[host] if host else [],
-            headers=wishes.headers,
+            headers=options.headers,
             path=entry.text("path"),
             path_match=entry.choice("pathType", PATH_TYPES, PATH_MATCH_PREFIX),
         )
-        filters = _rewritten(entry, match, wishes)
+        filters = _convert_path(entry, match, options)
         backend = entry.section("backend")
         if backend is None:
-            entry.fault("backend", "is missing", "a Service", "add it")
+            entry.error("backend", "is missing", "a Service", "add it")
         else:
             yield match, _backend(backend, metadata), filters
     http.done()
@@ -121,44 +129,48 @@ def _backend(section: Reader, metadata: Metadata) -> RouteBackend:
         name = service.text("name")
         number, port_name = read_port(port, "number") if port else (0, "")
         port_name = port_name or (port.text("name") if port else "")
-    for one in (port, service):
-        if one is not None:
-            one.done()
+    for reader in (port, service):
+        if reader is not None:
+            reader.done()
     section.done({"resource": "name a Service"})
     if not name or not (number or port_name):
-        what = "a Service and one of its ports"
-        section.problems.add(section.place, section.path, "is incomplete", what)
-    return RouteBackend(service=stored(metadata.namespace, name), port=number, port_name=port_name)
+        expected = "a Service and one of its ports"
+        section.problems.add(section.place, section.path, "is incomplete", expected)
+    return RouteBackend(
+        service=to_stored_name(metadata.namespace, name), port=number, port_name=port_name
+    )
 
 
-def _certificates(section: Reader, metadata: Metadata, wishes: Wishes) -> dict[str, RouteTls]:
+def _certificates(
+    section: Reader, metadata: Metadata, options: IngressOptions
+) -> dict[str, RouteTls]:
     """Return the TLS settings of each host in `tls`."""
-    found = {}
+    by_host = {}
     for entry in section.readers("tls"):
         secret = entry.text("secretName")
-        tls = RouteTls(redirect=bool(wishes.redirects))
-        if wishes.is_issued:
+        tls = RouteTls(redirect=bool(options.ssl_redirect))
+        if options.use_acme:
             tls.acme = True
         elif secret:
-            tls.secret = stored(metadata.namespace, secret)
+            tls.secret = to_stored_name(metadata.namespace, secret)
         else:
             tls.cluster = True
-        found.update(dict.fromkeys(entry.texts("hosts") or [""], tls))
-    return found
+        by_host.update(dict.fromkeys(entry.texts("hosts") or [""], tls))
+    return by_host
 
 
-def _rewritten(entry: Reader, match: HttpMatch, wishes: Wishes) -> list[HttpFilter]:
+def _convert_path(entry: Reader, match: HttpMatch, options: IngressOptions) -> list[HttpFilter]:
     """Convert an nginx path pattern in `match` in place, and return the filters that rewrite it."""
-    rest = _REST.fullmatch(match.path) if wishes.has_patterns else None
+    rest = _PREFIX_PATTERN.fullmatch(match.path) if options.use_regex else None
     if rest is not None:
         match.path, match.path_match = rest[1], PATH_MATCH_PREFIX
-    elif wishes.has_patterns and _PATTERN.search(match.path):
-        match.path, match.path_match = f"{ANY_CASE}{match.path}{REST}", PATH_MATCH_REGEX
-        if wishes.rewrite_target is not None:
-            entry.fault("path", "cannot be rewritten", "a pattern such as /shop(/|$)(.*)")
-    if wishes.rewrite_target is None:
+    elif options.use_regex and _REGEX_CHARACTER.search(match.path):
+        match.path, match.path_match = f"{IGNORE_CASE}{match.path}{ANY_SUFFIX}", PATH_MATCH_REGEX
+        if options.rewrite_target is not None:
+            entry.error("path", "cannot be rewritten", "a pattern such as /shop(/|$)(.*)")
+    if options.rewrite_target is None:
         return []
-    prefix = re.sub(r"\$\d.*", "", wishes.rewrite_target)
+    prefix = re.sub(r"\$\d.*", "", options.rewrite_target)
     if match.path in {"", "/"} and prefix == "/":
         return []
     return [HttpFilter(replace_prefix=prefix)]

@@ -27,20 +27,20 @@ from swarmpy.pb.http_pb2 import (
 NGINX = "nginx.ingress.kubernetes.io/"
 CLASS = "kubernetes.io/ingress.class"
 ISSUERS = ("cert-manager.io/cluster-issuer", "cert-manager.io/issuer", "kubernetes.io/tls-acme")
-UNSAID = "swarmpy/also"
+UNSUPPORTED_FEATURES = "swarmpy/also"
 """Set on an encoded Ingress. Lists the route features that no annotation can express."""
 BALANCING = {"round_robin": BALANCING_ROUND_ROBIN, "ewma": BALANCING_PEAK_EWMA}
-BY_CLIENT = ("$remote_addr", "$binary_remote_addr")
+CLIENT_ADDRESS_VARIABLES = ("$remote_addr", "$binary_remote_addr")
 PROTOCOLS = {"HTTP": HTTP_VERSION_1, "GRPC": HTTP_VERSION_2}
-ALL, FRONT_PAGE = "^.*$", "^(https?://[^/]+)/?$"
+ANY_URL, ROOT_URL = "^.*$", "^(https?://[^/]+)/?$"
 """Regular expressions for the URLs to redirect."""
-ANY_CASE, REST = "(?i)", ".*"
+IGNORE_CASE, ANY_SUFFIX = "(?i)", ".*"
 """Prefix and suffix that make a path pattern match as it does in nginx."""
-BURST = 5
+DEFAULT_BURST_MULTIPLIER = 5
 """The default burst size, as a multiple of the rate limit."""
-IN_ORDER = ("ip_allow_list", "rate_limit", "redirect")
+FILTER_ORDER = ("ip_allow_list", "rate_limit", "redirect")
 """Access checks run first, so that a rejected client does not see a redirect."""
-GUARDS = (
+ACCESS_RESTRICTIONS = (
     *("auth-tls-secret", "auth-url", "denylist-source-range", "global-rate-limit"),
     *("modsecurity-snippet",),
 )
@@ -48,166 +48,170 @@ GUARDS = (
 
 
 @dataclass(slots=True)
-class Wishes:
+class IngressOptions:
     """Settings that apply to all routes of an Ingress."""
 
     rewrite_target: str | None = None
-    has_patterns: bool = False
+    use_regex: bool = False
     """Paths that contain regex characters are treated as regular expressions."""
-    redirects: bool | None = None
+    ssl_redirect: bool | None = None
     """Whether HTTP requests are redirected to HTTPS. None if no annotation sets it."""
-    is_issued: bool = False
+    use_acme: bool = False
     """Whether certificates are obtained through ACME."""
     priority: int = 0
     aliases: list[str] = field(default_factory=list)
     headers: list[HeaderMatch] = field(default_factory=list)
     filters: list[HttpFilter] = field(default_factory=list)
-    passwords: str = ""
+    auth_secret: str = ""
     """The name of the Secret with the basic auth credentials for `realm`."""
     realm: str = ""
     policy: BackendPolicy = field(default_factory=BackendPolicy)
 
 
-def read_wishes(item: Reader) -> Wishes:
+def read_ingress_options(item: Reader) -> IngressOptions:
     """Read the annotations, and warn about those that have no effect."""
-    wishes = Wishes()
+    options = IngressOptions()
     metadata = item.section("metadata")
     annotations = metadata.section("annotations") if metadata else None
     for name in annotations.names() if annotations else ():
         assert annotations is not None
         short = name.removeprefix(NGINX)
         if name in ISSUERS:
-            wishes.is_issued = True
-        elif name == UNSAID:
-            what = f"the routes use {annotations.text(name)}, which an Ingress cannot express"
-            annotations.fault(name, what, remedy="change the routes where they were defined")
-        elif name == CLASS or short in COMPANIONS:
+            options.use_acme = True
+        elif name == UNSUPPORTED_FEATURES:
+            message = f"the routes use {annotations.text(name)}, which an Ingress cannot express"
+            annotations.error(name, message, remedy="change the routes where they were defined")
+        elif name == CLASS or short in SECONDARY_ANNOTATIONS:
             pass
         elif short in READERS:
-            READERS[short](annotations, name, wishes)
-        elif short in GUARDS:
+            READERS[short](annotations, name, options)
+        elif short in ACCESS_RESTRICTIONS:
             remedy = "remove it only if all clients may have access"
-            annotations.fault(name, "restricts access but is not supported", remedy=remedy)
+            annotations.error(name, "restricts access but is not supported", remedy=remedy)
         elif "ingress" in name:
             path = annotations.path_of(name)
-            annotations.problems.warn(annotations.place_of(name), path, "has no effect")
-    wishes.filters.sort(key=lambda one: IN_ORDER.index(one.WhichOneof("filter") or ""))
-    return wishes
+            annotations.problems.warn(annotations.position_of(name), path, "has no effect")
+    options.filters.sort(
+        key=lambda http_filter: FILTER_ORDER.index(http_filter.WhichOneof("filter") or "")
+    )
+    return options
 
 
-def _listed(annotations: Reader, name: str) -> list[str]:
-    return [one.strip() for one in annotations.text(name).split(",") if one.strip()]
+def _comma_separated(annotations: Reader, name: str) -> list[str]:
+    return [entry.strip() for entry in annotations.text(name).split(",") if entry.strip()]
 
 
-def _rewrite(annotations: Reader, name: str, wishes: Wishes) -> None:
-    wishes.rewrite_target = annotations.text(name)
-    wishes.has_patterns = True
+def _rewrite(annotations: Reader, name: str, options: IngressOptions) -> None:
+    options.rewrite_target = annotations.text(name)
+    options.use_regex = True
 
 
-def _patterns(annotations: Reader, name: str, wishes: Wishes) -> None:
-    wishes.has_patterns |= annotations.boolean(name)
+def _use_regex(annotations: Reader, name: str, options: IngressOptions) -> None:
+    options.use_regex |= annotations.boolean(name)
 
 
-def _redirects(annotations: Reader, name: str, wishes: Wishes) -> None:
-    wishes.redirects = annotations.boolean(name) or bool(wishes.redirects)
+def _ssl_redirect(annotations: Reader, name: str, options: IngressOptions) -> None:
+    options.ssl_redirect = annotations.boolean(name) or bool(options.ssl_redirect)
 
 
-def _redirect(annotations: Reader, name: str, wishes: Wishes) -> None:
+def _redirect(annotations: Reader, name: str, options: IngressOptions) -> None:
     is_permanent = name.endswith("permanent-redirect")
-    redirect = Redirect(regex=ALL, replacement=annotations.text(name), permanent=is_permanent)
-    wishes.filters.append(HttpFilter(redirect=redirect))
+    redirect = Redirect(regex=ANY_URL, replacement=annotations.text(name), permanent=is_permanent)
+    options.filters.append(HttpFilter(redirect=redirect))
 
 
-def _first_page(annotations: Reader, name: str, wishes: Wishes) -> None:
-    redirect = Redirect(regex=FRONT_PAGE, replacement=f"${{1}}{annotations.text(name)}")
-    wishes.filters.append(HttpFilter(redirect=redirect))
+def _app_root(annotations: Reader, name: str, options: IngressOptions) -> None:
+    redirect = Redirect(regex=ROOT_URL, replacement=f"${{1}}{annotations.text(name)}")
+    options.filters.append(HttpFilter(redirect=redirect))
 
 
-def _allowed(annotations: Reader, name: str, wishes: Wishes) -> None:
-    ranges = IpAllowList(ranges=_listed(annotations, name))
-    wishes.filters.append(HttpFilter(ip_allow_list=ranges))
+def _allow_list(annotations: Reader, name: str, options: IngressOptions) -> None:
+    ranges = IpAllowList(ranges=_comma_separated(annotations, name))
+    options.filters.append(HttpFilter(ip_allow_list=ranges))
 
 
-def _passwords(annotations: Reader, name: str, wishes: Wishes) -> None:
+def _basic_auth(annotations: Reader, name: str, options: IngressOptions) -> None:
     annotations.choice(name, {"basic": True}, default=True)
-    wishes.passwords = annotations.text(f"{NGINX}auth-secret")
-    if not wishes.passwords:
-        annotations.fault(name, "requires auth-secret", "the Secret with the passwords", "add it")
-    wishes.realm = annotations.text(f"{NGINX}auth-realm")
+    options.auth_secret = annotations.text(f"{NGINX}auth-secret")
+    if not options.auth_secret:
+        annotations.error(name, "requires auth-secret", "the Secret with the passwords", "add it")
+    options.realm = annotations.text(f"{NGINX}auth-realm")
 
 
-def _rate(annotations: Reader, name: str, wishes: Wishes) -> None:
+def _rate_limit(annotations: Reader, name: str, options: IngressOptions) -> None:
     average = annotations.integer(name, 1, least=1)
-    burst = average * annotations.integer(f"{NGINX}limit-burst-multiplier", BURST, least=1)
+    burst = average * annotations.integer(
+        f"{NGINX}limit-burst-multiplier", DEFAULT_BURST_MULTIPLIER, least=1
+    )
     limit = RateLimit(average=average, period_s=60 if name.endswith("rpm") else 1, burst=burst)
-    wishes.filters.append(HttpFilter(rate_limit=limit))
+    options.filters.append(HttpFilter(rate_limit=limit))
 
 
-def _cookie(annotations: Reader, name: str, wishes: Wishes) -> None:
+def _cookie(annotations: Reader, name: str, options: IngressOptions) -> None:
     cookie = annotations.text(f"{NGINX}session-cookie-name", "INGRESSCOOKIE")
-    wishes.policy.sticky_cookie = annotations.choice(name, {"cookie": cookie}, "")
+    options.policy.sticky_cookie = annotations.choice(name, {"cookie": cookie}, "")
 
 
-def _balancing(annotations: Reader, name: str, wishes: Wishes) -> None:
-    wishes.policy.balancing = annotations.choice(name, BALANCING, BALANCING_PEAK_EWMA)
+def _balancing(annotations: Reader, name: str, options: IngressOptions) -> None:
+    options.policy.balancing = annotations.choice(name, BALANCING, BALANCING_PEAK_EWMA)
 
 
-def _by_client(annotations: Reader, name: str, wishes: Wishes) -> None:
-    choices = dict.fromkeys(BY_CLIENT, BALANCING_CLIENT_HASH)
-    wishes.policy.balancing = annotations.choice(name, choices, BALANCING_PEAK_EWMA)
+def _hash_by_client(annotations: Reader, name: str, options: IngressOptions) -> None:
+    choices = dict.fromkeys(CLIENT_ADDRESS_VARIABLES, BALANCING_CLIENT_HASH)
+    options.policy.balancing = annotations.choice(name, choices, BALANCING_PEAK_EWMA)
 
 
-def _protocol(annotations: Reader, name: str, wishes: Wishes) -> None:
-    wishes.policy.version = annotations.choice(name, PROTOCOLS, HTTP_VERSION_1)
+def _protocol(annotations: Reader, name: str, options: IngressOptions) -> None:
+    options.policy.version = annotations.choice(name, PROTOCOLS, HTTP_VERSION_1)
 
 
-def _body(annotations: Reader, name: str, wishes: Wishes) -> None:
-    wishes.policy.max_body_bytes = annotations.size_bytes(name)
+def _body_size(annotations: Reader, name: str, options: IngressOptions) -> None:
+    options.policy.max_body_bytes = annotations.size_bytes(name)
 
 
-def _timeout(annotations: Reader, name: str, wishes: Wishes) -> None:
-    wishes.policy.timeout_s = annotations.scalar(name, "seconds, or 1m", _seconds, 0.0)
+def _timeout(annotations: Reader, name: str, options: IngressOptions) -> None:
+    options.policy.timeout_s = annotations.scalar(name, "seconds, or 1m", _seconds, 0.0)
 
 
 def _seconds(text: str) -> float | None:
     return float(text) if text.isdecimal() else duration_s(text)
 
 
-def _aliases(annotations: Reader, name: str, wishes: Wishes) -> None:
-    wishes.aliases = _listed(annotations, name)
+def _aliases(annotations: Reader, name: str, options: IngressOptions) -> None:
+    options.aliases = _comma_separated(annotations, name)
 
 
-def _canary(annotations: Reader, name: str, wishes: Wishes) -> None:
+def _canary(annotations: Reader, name: str, options: IngressOptions) -> None:
     value = annotations.text(f"{name}-value", "always")
-    wishes.headers.append(HeaderMatch(name=annotations.text(name), value=value))
-    wishes.priority = 1  # takes precedence over the primary Ingress
+    options.headers.append(HeaderMatch(name=annotations.text(name), value=value))
+    options.priority = 1  # takes precedence over the primary Ingress
 
 
-COMPANIONS = (
+SECONDARY_ANNOTATIONS = (
     *("auth-realm", "auth-secret", "canary", "canary-by-header-value"),
     *("limit-burst-multiplier", "session-cookie-name"),
 )
 """Annotations that are read together with another one."""
-READERS: Mapping[str, Callable[[Reader, str, Wishes], None]] = {
+READERS: Mapping[str, Callable[[Reader, str, IngressOptions], None]] = {
     "affinity": _cookie,
-    "allowlist-source-range": _allowed,
-    "app-root": _first_page,
-    "auth-type": _passwords,
+    "allowlist-source-range": _allow_list,
+    "app-root": _app_root,
+    "auth-type": _basic_auth,
     "backend-protocol": _protocol,
     "canary-by-header": _canary,
-    "force-ssl-redirect": _redirects,
-    "limit-rpm": _rate,
-    "limit-rps": _rate,
+    "force-ssl-redirect": _ssl_redirect,
+    "limit-rpm": _rate_limit,
+    "limit-rps": _rate_limit,
     "load-balance": _balancing,
     "permanent-redirect": _redirect,
-    "proxy-body-size": _body,
+    "proxy-body-size": _body_size,
     "proxy-read-timeout": _timeout,
     "rewrite-target": _rewrite,
     "server-alias": _aliases,
-    "ssl-redirect": _redirects,
+    "ssl-redirect": _ssl_redirect,
     "temporal-redirect": _redirect,
-    "upstream-hash-by": _by_client,
-    "use-regex": _patterns,
-    "whitelist-source-range": _allowed,
+    "upstream-hash-by": _hash_by_client,
+    "use-regex": _use_regex,
+    "whitelist-source-range": _allow_list,
 }
 """Keyed by the name after nginx.ingress.kubernetes.io/."""

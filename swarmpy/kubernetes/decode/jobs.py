@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata
 from swarmpy.kubernetes.decode.pod.pod import read_pod
 from swarmpy.kubernetes.decode.pod.scope import PodScope
-from swarmpy.kubernetes.decode.request import Asked
-from swarmpy.kubernetes.decode.workloads import add_own, add_service, new_service, read_template
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
+from swarmpy.kubernetes.decode.workloads import (
+    add_pod_objects,
+    add_service,
+    new_service,
+    read_template,
+)
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.schedule import check_schedule
 from swarmpy.pb.control_pb2 import ObjectName
@@ -21,7 +26,7 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.types_pb2 import RESTART_CONDITION_ON_FAILURE
 
-POLICIES = {
+CONCURRENCY_POLICIES = {
     "Allow": CONCURRENCY_POLICY_ALLOW,
     "Forbid": CONCURRENCY_POLICY_FORBID,
     "Replace": CONCURRENCY_POLICY_REPLACE,
@@ -42,35 +47,39 @@ IGNORED = {
 
 
 def read_bare_pod(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     spec = new_service(metadata)
     spec.bare.SetInParent()
     scope = PodScope(context, spec.name, metadata.namespace, metadata.labels, metadata.annotations)
     read_pod(item, spec, scope)
-    return add_service(asked, metadata, spec, scope)
+    return add_service(builder, metadata, spec, scope)
 
 
-def read_job(item: Reader, metadata: Metadata, context: Context, asked: Asked) -> list[ObjectName]:
+def read_job(
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
+) -> list[ObjectName]:
     spec = new_service(metadata)
     scope = _read_job_spec(item, spec, metadata, context)
-    return add_service(asked, metadata, spec, scope)
+    return add_service(builder, metadata, spec, scope)
 
 
 def read_cron_job(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     """Read a CronJob. Its schedule is in UTC unless it sets a time zone."""
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "a schedule and a jobTemplate")
+        item.error("spec", "is missing", "a schedule and a jobTemplate")
         return []
     cron_job = CronJobSpec(
         name=metadata.stored_name,
         labels=metadata.labels,
         schedule=section.text("schedule"),
         time_zone=section.text("timeZone"),
-        concurrency_policy=section.choice("concurrencyPolicy", POLICIES, CONCURRENCY_POLICY_ALLOW),
+        concurrency_policy=section.choice(
+            "concurrencyPolicy", CONCURRENCY_POLICIES, CONCURRENCY_POLICY_ALLOW
+        ),
         suspend=section.boolean("suspend"),
         successful_history=section.integer("successfulJobsHistoryLimit", 3),
         failed_history=section.integer("failedJobsHistoryLimit", 1),
@@ -81,28 +90,28 @@ def read_cron_job(
     check_schedule(section, "timeZone", "@daily", cron_job.time_zone)
     template = section.section("jobTemplate")
     if template is None:
-        section.fault("jobTemplate", "is missing", "a Job template")
+        section.error("jobTemplate", "is missing", "a Job template")
         return []
-    of_runs = read_metadata(template, context, is_whole=False)
-    job = ServiceSpec(labels=of_runs.labels or metadata.labels)
+    job_metadata = read_metadata(template, context, require_name=False)
+    job = ServiceSpec(labels=job_metadata.labels or metadata.labels)
     scope = _read_job_spec(template, job, metadata, context)
     cron_job.job.CopyFrom(job)
     template.done()
     section.done()
-    asked.stack(metadata).cron_jobs.append(cron_job)
-    asked.note_networks(job.task)
+    builder.stack(metadata).cron_jobs.append(cron_job)
+    builder.add_networks(job.task)
     return [
         ObjectName(kind="cron job", name=cron_job.name),
-        *add_own(asked, metadata, scope),
+        *add_pod_objects(builder, metadata, scope),
     ]
 
 
 def _read_job_spec(
-    item: Reader, spec: ServiceSpec, metadata: Metadata, context: Context
+    item: Reader, spec: ServiceSpec, metadata: Metadata, context: DecodeContext
 ) -> PodScope:
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "a pod template")
+        item.error("spec", "is missing", "a pod template")
         return PodScope(context, spec.name, metadata.namespace, {}, {})
     parallelism = section.integer("parallelism", 1)
     spec.replicated_job.parallelism = parallelism
@@ -114,9 +123,9 @@ def _read_job_spec(
     context.ignore(section, IGNORED)
     scope = read_template(section, spec, metadata, context)
     if spec.task.container_restart == CONTAINER_RESTART_ALWAYS:
-        where, expected = section.section("template"), "restartPolicy: OnFailure or Never"
-        if where is not None:
-            where.fault(
+        template, expected = section.section("template"), "restartPolicy: OnFailure or Never"
+        if template is not None:
+            template.error(
                 "spec", "restarts its containers forever", expected, "set it in the pod spec"
             )
     spec.ClearField("endpoint")  # jobs do not receive traffic

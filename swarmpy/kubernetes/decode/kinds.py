@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 from swarmpy.kubernetes.decode.autoscaling import read_autoscaler, read_disruption_budget
 from swarmpy.kubernetes.decode.config import read_config_map, read_secret
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.ingress import read_ingress
 from swarmpy.kubernetes.decode.jobs import read_bare_pod, read_cron_job, read_job
 from swarmpy.kubernetes.decode.metadata import Metadata
@@ -21,7 +21,7 @@ from swarmpy.kubernetes.decode.rbac import (
     read_role_binding,
     read_service_account,
 )
-from swarmpy.kubernetes.decode.request import Asked, read_namespace
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder, read_namespace
 from swarmpy.kubernetes.decode.services import read_service
 from swarmpy.kubernetes.decode.stateful_set import read_stateful_set
 from swarmpy.kubernetes.decode.volume_claims import read_claim, read_volume
@@ -34,54 +34,58 @@ from swarmpy.kubernetes.decode.workloads import (
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 
-Read: TypeAlias = Callable[[Reader, Metadata, Context, Asked], list[ObjectName]]
+DecodeFunction: TypeAlias = Callable[
+    [Reader, Metadata, DecodeContext, ApplyRequestBuilder], list[ObjectName]
+]
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
-    read: Read
+class KindDecoder:
+    read: DecodeFunction
     versions: tuple[str, ...]
     """The accepted `apiVersion` values, the current one first."""
-    has_colons: bool = False
+    allows_colons: bool = False
     """Whether names may contain colons, because they are not used as host names."""
 
 
-APPS = ("apps/v1", "apps/v1beta2", "apps/v1beta1")
-OLD = "extensions/v1beta1"
-ACCESS = ("rbac.authorization.k8s.io/v1", "rbac.authorization.k8s.io/v1beta1")
-KINDS: Mapping[str, Kind] = {
-    "Pod": Kind(read_bare_pod, ("v1",)),
-    "ReplicationController": Kind(read_replication_controller, ("v1",)),
-    "ReplicaSet": Kind(read_replica_set, (*APPS, OLD)),
-    "Deployment": Kind(read_deployment, (*APPS, OLD)),
-    "DaemonSet": Kind(read_daemon_set, (*APPS, OLD)),
-    "StatefulSet": Kind(read_stateful_set, APPS),
-    "Job": Kind(read_job, ("batch/v1",)),
-    "CronJob": Kind(read_cron_job, ("batch/v1", "batch/v1beta1", "batch/v2alpha1")),
-    "ConfigMap": Kind(read_config_map, ("v1",)),
-    "Secret": Kind(read_secret, ("v1",)),
-    "Service": Kind(read_service, ("v1",)),
-    "Ingress": Kind(read_ingress, ("networking.k8s.io/v1", "networking.k8s.io/v1beta1", OLD)),
-    "NetworkPolicy": Kind(read_network_policy, ("networking.k8s.io/v1", OLD)),
-    "HorizontalPodAutoscaler": Kind(
+APPS_VERSIONS = ("apps/v1", "apps/v1beta2", "apps/v1beta1")
+EXTENSIONS_V1BETA1 = "extensions/v1beta1"
+RBAC_VERSIONS = ("rbac.authorization.k8s.io/v1", "rbac.authorization.k8s.io/v1beta1")
+KINDS: Mapping[str, KindDecoder] = {
+    "Pod": KindDecoder(read_bare_pod, ("v1",)),
+    "ReplicationController": KindDecoder(read_replication_controller, ("v1",)),
+    "ReplicaSet": KindDecoder(read_replica_set, (*APPS_VERSIONS, EXTENSIONS_V1BETA1)),
+    "Deployment": KindDecoder(read_deployment, (*APPS_VERSIONS, EXTENSIONS_V1BETA1)),
+    "DaemonSet": KindDecoder(read_daemon_set, (*APPS_VERSIONS, EXTENSIONS_V1BETA1)),
+    "StatefulSet": KindDecoder(read_stateful_set, APPS_VERSIONS),
+    "Job": KindDecoder(read_job, ("batch/v1",)),
+    "CronJob": KindDecoder(read_cron_job, ("batch/v1", "batch/v1beta1", "batch/v2alpha1")),
+    "ConfigMap": KindDecoder(read_config_map, ("v1",)),
+    "Secret": KindDecoder(read_secret, ("v1",)),
+    "Service": KindDecoder(read_service, ("v1",)),
+    "Ingress": KindDecoder(
+        read_ingress, ("networking.k8s.io/v1", "networking.k8s.io/v1beta1", EXTENSIONS_V1BETA1)
+    ),
+    "NetworkPolicy": KindDecoder(read_network_policy, ("networking.k8s.io/v1", EXTENSIONS_V1BETA1)),
+    "HorizontalPodAutoscaler": KindDecoder(
         read_autoscaler,
         ("autoscaling/v2", "autoscaling/v1", "autoscaling/v2beta2", "autoscaling/v2beta1"),
     ),
-    "PodDisruptionBudget": Kind(read_disruption_budget, ("policy/v1", "policy/v1beta1")),
-    "PersistentVolumeClaim": Kind(read_claim, ("v1",)),
-    "PersistentVolume": Kind(read_volume, ("v1",)),
-    "PriorityClass": Kind(
+    "PodDisruptionBudget": KindDecoder(read_disruption_budget, ("policy/v1", "policy/v1beta1")),
+    "PersistentVolumeClaim": KindDecoder(read_claim, ("v1",)),
+    "PersistentVolume": KindDecoder(read_volume, ("v1",)),
+    "PriorityClass": KindDecoder(
         read_priority_class,
         ("scheduling.k8s.io/v1", "scheduling.k8s.io/v1beta1", "scheduling.k8s.io/v1alpha1"),
     ),
-    "ServiceAccount": Kind(read_service_account, ("v1",)),
-    "Role": Kind(read_role, ACCESS, has_colons=True),
-    "ClusterRole": Kind(read_cluster_role, ACCESS, has_colons=True),
-    "RoleBinding": Kind(read_role_binding, ACCESS, has_colons=True),
-    "ClusterRoleBinding": Kind(read_cluster_role_binding, ACCESS, has_colons=True),
-    "Namespace": Kind(read_namespace, ("v1",)),
+    "ServiceAccount": KindDecoder(read_service_account, ("v1",)),
+    "Role": KindDecoder(read_role, RBAC_VERSIONS, allows_colons=True),
+    "ClusterRole": KindDecoder(read_cluster_role, RBAC_VERSIONS, allows_colons=True),
+    "RoleBinding": KindDecoder(read_role_binding, RBAC_VERSIONS, allows_colons=True),
+    "ClusterRoleBinding": KindDecoder(read_cluster_role_binding, RBAC_VERSIONS, allows_colons=True),
+    "Namespace": KindDecoder(read_namespace, ("v1",)),
 }
-LEFT_OUT: Mapping[str, str] = {
+SKIPPED_KINDS: Mapping[str, str] = {
     "StorageClass": "volumes are created by each node's container engine",
     "IngressClass": "there is only one ingress router",
     "RuntimeClass": "all pods use the container engine's default runtime",

@@ -13,23 +13,27 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
-from swarmpy.core.validation.stack import faults_of_roles, faults_of_stack
+from swarmpy.core.validation.stack import role_errors, stack_errors
 from swarmpy.errors import InvalidInput, InvalidManifest
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.objects import read_object
-from swarmpy.kubernetes.decode.request import Asked, AskedObject, aim_at_averages
-from swarmpy.kubernetes.decode.services import warn_of_shared_ports
+from swarmpy.kubernetes.decode.request import (
+    ApplyRequestBuilder,
+    ManifestObject,
+    resolve_average_targets,
+)
+from swarmpy.kubernetes.decode.services import warn_about_port_conflicts
 from swarmpy.kubernetes.decode.slash_comments import read_tolerantly
-from swarmpy.kubernetes.decode.volume_claims import bind
+from swarmpy.kubernetes.decode.volume_claims import bind_claims
 from swarmpy.manifest.json_text import json_as_yaml
 from swarmpy.manifest.problems import Problems
-from swarmpy.manifest.reader import is_nothing
+from swarmpy.manifest.reader import is_null_node
 from swarmpy.manifest.text_file import name_of, read_text
-from swarmpy.manifest.tree import Fields, Place, Scalar, Value
+from swarmpy.manifest.tree import MappingNode, Scalar, SourcePosition, Value
 from swarmpy.pb.control_pb2 import StackChange
 
 MISSING = "not found"
-WORDS = {
+OUTCOMES = {
     "created": "created",
     "updated": "configured",
     "unchanged": "unchanged",
@@ -38,8 +42,8 @@ WORDS = {
 }
 
 
-def results(
-    objects: Iterable[AskedObject], changes: Iterable[StackChange]
+def apply_outcomes(
+    objects: Iterable[ManifestObject], changes: Iterable[StackChange]
 ) -> Iterator[tuple[str, str]]:
     """Yield a pair such as ("deployment.apps/web", "created") for each object.
 
@@ -47,14 +51,14 @@ def results(
     swarm objects changed.
     """
     actions = {(change.kind, change.name): change.action for change in changes}
-    for one in objects:
-        parts = [(part.kind, part.name) for part in one.parts]
+    for obj in objects:
+        parts = [(part.kind, part.name) for part in obj.parts]
         first, *others = [actions[part] for part in parts if part in actions] or ["unchanged"]
         is_changed = first == "unchanged" and set(others) - {"unchanged"}
-        yield f"{one.kind}/{one.name}", WORDS["updated" if is_changed else first]
+        yield f"{obj.kind}/{obj.name}", OUTCOMES["updated" if is_changed else first]
 
 
-KINDS = {
+OBJECT_KINDS = {
     "services": "service",
     "cron_jobs": "cron job",
     "configs": "config",
@@ -68,26 +72,26 @@ KINDS = {
     "role_bindings": "role binding",
 }
 """StackSpec field -> the `ObjectName.kind` of its entries."""
-_LINE = re.compile(r"(\w+)\[(.+?)\]\.?(.*)")
+_VALIDATION_ERROR = re.compile(r"(\w+)\[(.+?)\]\.?(.*)")
 """Matches a validation error such as `services[shop_web].task.containers[0].user: ...`."""
 
 
-def check_stacks(asked: Asked, problems: Problems) -> None:
+def check_stacks(builder: ApplyRequestBuilder, problems: Problems) -> None:
     """Run the managers' validation and record each error at the object that caused it."""
-    objects = {(part.kind, part.name): one for one in asked.objects for part in one.parts}
-    faults = [faults_of_stack(stack) for stack in asked.stacks.values()]
-    for one in (*faults, faults_of_roles(asked.roles, asked.role_bindings)):
-        for line in one.lines:
-            match = _LINE.fullmatch(line)
-            field, name, what = match.groups() if match else ("",) * 3
-            found = objects.get((KINDS.get(field, ""), name))
+    objects = {(part.kind, part.name): entry for entry in builder.objects for part in entry.parts}
+    errors = [stack_errors(stack) for stack in builder.stacks.values()]
+    for entry in (*errors, role_errors(builder.roles, builder.role_bindings)):
+        for line in entry.lines:
+            match = _VALIDATION_ERROR.fullmatch(line)
+            field, name, message = match.groups() if match else ("",) * 3
+            found = objects.get((OBJECT_KINDS.get(field, ""), name))
             if found is None:
-                one.raise_any()
+                entry.raise_any()
             else:
-                problems.add(found.place, f"{found.kind}/{found.name}", what)
+                problems.add(found.place, f"{found.kind}/{found.name}", message)
 
 
-ENDINGS = frozenset({".json", ".yaml", ".yml", ".ymal", ".yam"})
+MANIFEST_EXTENSIONS = frozenset({".json", ".yaml", ".yml", ".ymal", ".yam"})
 """Extensions of the files that are read from a directory, including common typos."""
 
 
@@ -114,7 +118,7 @@ def read_sources(files: Sequence[str], *, recursive: bool = False) -> Iterator[t
 
 def _in_directory(directory: Path, *, recursive: bool) -> Iterator[tuple[str, str]]:
     found = directory.rglob("*") if recursive else directory.iterdir()
-    files = sorted(path for path in found if path.suffix in ENDINGS and path.is_file())
+    files = sorted(path for path in found if path.suffix in MANIFEST_EXTENSIONS and path.is_file())
     if not files:
         hint = "" if recursive else ", or use -R to include subdirectories"
         raise InvalidInput(f"{directory} contains no manifest", remedy=f"name a file{hint}")
@@ -122,8 +126,10 @@ def _in_directory(directory: Path, *, recursive: bool) -> Iterator[tuple[str, st
         yield str(path), read_text(path)
 
 
-_OF_HELM = re.compile(r"\{\{-? *(\.(Values|Release|Chart)\.|(include|template|if|with|range) )")
-_NEXT_IN_JSON = re.compile(r"(?<=\})(\s*\n)(?=\{)")
+_HELM_TEMPLATE = re.compile(
+    r"\{\{-? *(\.(Values|Release|Chart)\.|(include|template|if|with|range) )"
+)
+_JSON_BOUNDARY = re.compile(r"(?<=\})(\s*\n)(?=\{)")
 """The boundary between concatenated JSON objects, as jq prints them. YAML needs `---` there."""
 
 
@@ -143,7 +149,7 @@ class _Problems(Problems):
         super().__init__()
         self._unknown_fields = unknown_fields
 
-    def unknown_key(self, place: Place, path: str, key: str, known: Iterable[str]) -> None:
+    def unknown_key(self, place: SourcePosition, path: str, key: str, known: Iterable[str]) -> None:
         if self._unknown_fields is UnknownFields.REJECT:
             super().unknown_key(place, path, key, known)
         elif self._unknown_fields is UnknownFields.WARN:
@@ -152,7 +158,7 @@ class _Problems(Problems):
 
 @dataclass(frozen=True, slots=True)
 class LoadedObjects:
-    asked: Asked
+    builder: ApplyRequestBuilder
     warnings: list[str]
     """Non-fatal problems, formatted as `file:line:col path: message`."""
 
@@ -162,7 +168,7 @@ def load_objects(
     *,
     namespace: str = "",
     values: Mapping[str, str] | None = None,
-    new_ending: Callable[[], str] | None = None,
+    generate_suffix: Callable[[], str] | None = None,
     unknown_fields: UnknownFields = UnknownFields.REJECT,
 ) -> LoadedObjects:
     """Decode manifests, given as (file name, text) pairs.
@@ -174,35 +180,35 @@ def load_objects(
         InvalidManifest: lists every error with its position, or there is no object.
     """
     problems = _Problems(unknown_fields)
-    context = Context(problems, namespace, new_ending)
-    asked = Asked()
+    context = DecodeContext(problems, namespace, generate_suffix)
+    builder = ApplyRequestBuilder()
     documents: list[Value] = []
     for file, text in texts:
         for name, value in (values or {}).items():
             text = text.replace(f"<{name}>", value).replace(f"${{{name}}}", value)  # noqa: PLW2901
         try:
             documents += _documents(text, file, problems)
-        except InvalidManifest as wrong:
-            if _OF_HELM.search(text):
+        except InvalidManifest as error:
+            if _HELM_TEMPLATE.search(text):
                 remedy = "render it first: helm template CHART | swarmpy apply -f -"
                 raise InvalidManifest(
-                    f"{wrong.message}: this looks like a Helm template", remedy=remedy
-                ) from wrong
+                    f"{error.message}: this looks like a Helm template", remedy=remedy
+                ) from error
             raise
-    found = list(_newest(documents, context))
-    for document in sorted(found, key=_is_named_by_none):
-        read_object(document, context, asked)
-    bind(asked)
-    stacks = asked.stacks.values()
-    aim_at_averages(stacks, asked.averages, problems)
-    warn_of_shared_ports(asked, problems)
-    context.warn_of_ignored()
+    found = list(_deduplicate(documents, context))
+    for document in sorted(found, key=_decode_order):
+        read_object(document, context, builder)
+    bind_claims(builder)
+    stacks = builder.stacks.values()
+    resolve_average_targets(stacks, builder.averages, problems)
+    warn_about_port_conflicts(builder, problems)
+    context.warn_about_ignored()
     if problems.is_clean:
-        check_stacks(asked, problems)
+        check_stacks(builder, problems)
     problems.raise_if_any()
-    if not asked.objects:
+    if not builder.objects:
         raise InvalidManifest("\n".join(["no object to apply", *problems.warnings]))
-    return LoadedObjects(asked, problems.warnings)
+    return LoadedObjects(builder, problems.warnings)
 
 
 def _documents(text: str, file: str, problems: Problems) -> list[Value]:
@@ -210,16 +216,16 @@ def _documents(text: str, file: str, problems: Problems) -> list[Value]:
     try:
         return read_tolerantly(text, file, problems)
     except InvalidManifest:
-        if not _NEXT_IN_JSON.search(text):
+        if not _JSON_BOUNDARY.search(text):
             raise
-    return read_tolerantly(_NEXT_IN_JSON.sub(r"\1--- ", json_as_yaml(text)), file, problems)
+    return read_tolerantly(_JSON_BOUNDARY.sub(r"\1--- ", json_as_yaml(text)), file, problems)
 
 
-def _newest(documents: Iterable[Value], context: Context) -> Iterator[Value]:
+def _deduplicate(documents: Iterable[Value], context: DecodeContext) -> Iterator[Value]:
     """Yield each object once. If it is defined more than once, the last definition wins."""
     found: dict[tuple[str, ...], Value] = {}
     for document in documents:
-        if is_nothing(document):
+        if is_null_node(document):
             continue
         identity = _identity(document, context)
         if identity in found:
@@ -230,24 +236,24 @@ def _newest(documents: Iterable[Value], context: Context) -> Iterator[Value]:
     yield from found.values()
 
 
-def _identity(document: Value, context: Context) -> tuple[str, ...]:
+def _identity(document: Value, context: DecodeContext) -> tuple[str, ...]:
     """Return group, kind, namespace and name, or the position of an object without a name."""
-    metadata = _at(document, "metadata")
-    name = _text(_at(metadata, "name"))
+    metadata = _get_field(document, "metadata")
+    name = _text(_get_field(metadata, "name"))
     if not name:
         return (str(document.place),)
-    group = _text(_at(document, "apiVersion")).rpartition("/")[0]
-    namespace = _text(_at(metadata, "namespace")) or context.namespace
-    return group, _text(_at(document, "kind")), namespace, name
+    group = _text(_get_field(document, "apiVersion")).rpartition("/")[0]
+    namespace = _text(_get_field(metadata, "namespace")) or context.namespace
+    return group, _text(_get_field(document, "kind")), namespace, name
 
 
-def _is_named_by_none(document: Value) -> bool:
+def _decode_order(document: Value) -> bool:
     """Sort key that puts PriorityClasses first, because pods look them up while being decoded."""
-    return _text(_at(document, "kind")) != "PriorityClass"
+    return _text(_get_field(document, "kind")) != "PriorityClass"
 
 
-def _at(value: Value | None, key: str) -> Value | None:
-    entry = value.entries.get(key) if isinstance(value, Fields) else None
+def _get_field(value: Value | None, key: str) -> Value | None:
+    entry = value.entries.get(key) if isinstance(value, MappingNode) else None
     return entry.value if entry else None
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from swarmpy.core.validation.access import NAME as ROLE_NAME
 from swarmpy.core.validation.errors import NAME
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.slash_comments import OBVIOUS_COMMENT
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
@@ -29,21 +29,21 @@ OPERATORS = {
 
 def read_selector(item: Reader, key: str) -> LabelSelector:
     """Return the selector under `key`. An absent selector has no requirements."""
-    found = LabelSelector()
+    selector = LabelSelector()
     section = item.section(key)
     if section is None:
-        return found
+        return selector
     labels = section.section("matchLabels")
     if labels is not None:
-        found.labels.update(read_selected_labels(labels))
+        selector.labels.update(read_selected_labels(labels))
     for expression in section.readers("matchExpressions"):
-        found.requirements.add(
+        selector.requirements.add(
             key=expression.text("key"),
             operator=expression.choice("operator", OPERATORS, LABEL_OPERATOR_IN),
             values=expression.texts("values"),
         )
     section.done()
-    return found
+    return selector
 
 
 def read_selected_labels(labels: Reader) -> dict[str, str]:
@@ -52,14 +52,14 @@ def read_selected_labels(labels: Reader) -> dict[str, str]:
     kubectl sends a `//` comment as part of the string. Such a selector would match nothing, so it
     is rejected, as in Kubernetes.
     """
-    found = {name: text or "" for name, text in labels.texts_by_key().items()}
-    for name, text in found.items():
+    selected = {name: text or "" for name, text in labels.texts_by_key().items()}
+    for name, text in selected.items():
         if OBVIOUS_COMMENT.search(text):
-            labels.fault(name, f"invalid label value {text!r}", remedy="write comments with #")
-    return found
+            labels.error(name, f"invalid label value {text!r}", remedy="write comments with #")
+    return selected
 
 
-WRITTEN_BY_MACHINES = (
+SERVER_SET_FIELDS = (
     "creationTimestamp",
     "deletionGracePeriodSeconds",
     "deletionTimestamp",
@@ -74,7 +74,7 @@ IGNORED = {
     "finalizers": "deletion does not wait for finalizers",
     "ownerReferences": "objects are not deleted with their owners",
 }
-REWRITTEN = frozenset(
+TRANSIENT_ANNOTATIONS = frozenset(
     {"deployment.kubernetes.io/revision", "kubectl.kubernetes.io/last-applied-configuration"}
 )
 _NAME = re.compile(r"[a-z0-9]([a-z0-9.-]*[a-z0-9])?")
@@ -93,53 +93,61 @@ class Metadata:
         return f"{self.namespace}_{self.name}"
 
     @property
-    def notes(self) -> dict[str, str]:
+    def stored_annotations(self) -> dict[str, str]:
         """The annotations to store: all except those that tools rewrite on every change."""
-        return {key: self.annotations[key] for key in self.annotations if key not in REWRITTEN}
+        return {
+            key: self.annotations[key]
+            for key in self.annotations
+            if key not in TRANSIENT_ANNOTATIONS
+        }
 
 
 def read_metadata(
-    item: Reader, context: Context, *, is_whole: bool = True, has_colons: bool = False
+    item: Reader, context: DecodeContext, *, require_name: bool = True, allows_colons: bool = False
 ) -> Metadata:
     """Read `metadata`. For a template, pass `require_name=False`."""
     section = item.section("metadata")
     if section is None:
-        if is_whole:
-            item.fault("metadata", "is missing", "the object's name", "add metadata: {name: NAME}")
+        if require_name:
+            item.error("metadata", "is missing", "the object's name", "add metadata: {name: NAME}")
         return Metadata("", context.namespace, {}, {})
-    for key in WRITTEN_BY_MACHINES:
+    for key in SERVER_SET_FIELDS:
         section.value(key)
     context.ignore(section, IGNORED)
-    beginning = section.text("generateName")
-    made_up = beginning + context.new_ending() if beginning and context.new_ending else ""
+    prefix = section.text("generateName")
+    generated = prefix + context.generate_suffix() if prefix and context.generate_suffix else ""
     metadata = Metadata(
-        name=section.text("name") or made_up,
+        name=section.text("name") or generated,
         namespace=context.namespace_of(section),
-        labels=_texts(section, "labels"),
-        annotations=_texts(section, "annotations"),
+        labels=_read_string_map(section, "labels"),
+        annotations=_read_string_map(section, "annotations"),
     )
-    if is_whole:
-        _check_name(section, metadata, has_colons=has_colons)
+    if require_name:
+        _check_name(section, metadata, allows_colons=allows_colons)
     section.done()
     return metadata
 
 
-def _texts(section: Reader, key: str) -> dict[str, str]:
+def _read_string_map(section: Reader, key: str) -> dict[str, str]:
     inner = section.section(key)
     return {name: text or "" for name, text in inner.texts_by_key().items()} if inner else {}
 
 
-def _check_name(section: Reader, metadata: Metadata, *, has_colons: bool) -> None:
+def _check_name(section: Reader, metadata: Metadata, *, allows_colons: bool) -> None:
     if not metadata.name:
-        is_open = section.has("generateName")
-        what = "is missing, and generateName cannot be used here" if is_open else "is missing"
-        remedy = "add it or use create" if is_open else "add it"
-        section.fault("name", what, "the object's name", remedy)
-    elif has_colons and ROLE_NAME.fullmatch(metadata.name):
+        has_generate_name = section.has("generateName")
+        message = (
+            "is missing, and generateName cannot be used here"
+            if has_generate_name
+            else "is missing"
+        )
+        remedy = "add it or use create" if has_generate_name else "add it"
+        section.error("name", message, "the object's name", remedy)
+    elif allows_colons and ROLE_NAME.fullmatch(metadata.name):
         pass
     elif not _NAME.fullmatch(metadata.name):
         expected = "lower-case letters, digits, '-' and '.'"
-        section.fault("name", f"found {metadata.name!r}", expected, "rename it")
+        section.error("name", f"found {metadata.name!r}", expected, "rename it")
     elif not NAME.fullmatch(metadata.stored_name):
-        what = f"is {len(metadata.stored_name)} characters long including its namespace"
-        section.fault("name", what, "at most 63", "shorten it")
+        message = f"is {len(metadata.stored_name)} characters long including its namespace"
+        section.error("name", message, "at most 63", "shorten it")

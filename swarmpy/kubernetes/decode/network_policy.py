@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_selector
 from swarmpy.kubernetes.decode.pod.container import PROTOCOLS
 from swarmpy.kubernetes.decode.pod.scope import read_port
-from swarmpy.kubernetes.decode.request import Asked
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import (
@@ -23,17 +23,17 @@ INGRESS, EGRESS = "Ingress", "Egress"
 
 
 def read_network_policy(
-    item: Reader, metadata: Metadata, _context: Context, asked: Asked
+    item: Reader, metadata: Metadata, _context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "a podSelector")
+        item.error("spec", "is missing", "a podSelector")
         return []
     types = section.texts("policyTypes")
     if not types:
         types = [INGRESS, EGRESS] if section.has("egress") else [INGRESS]
-    for wrong in set(types) - {INGRESS, EGRESS}:
-        section.fault("policyTypes", f"has {wrong!r}", f"{INGRESS} and {EGRESS}")
+    for unknown in set(types) - {INGRESS, EGRESS}:
+        section.error("policyTypes", f"has {unknown!r}", f"{INGRESS} and {EGRESS}")
     spec = NetworkPolicySpec(
         name=metadata.stored_name,
         labels=metadata.labels,
@@ -44,15 +44,15 @@ def read_network_policy(
         egress=_rules(section, "egress", "to"),
     )
     section.done()
-    asked.stack(metadata).network_policies.append(spec)
+    builder.stack(metadata).network_policies.append(spec)
     return [ObjectName(kind="network policy", name=spec.name)]
 
 
 def _rules(section: Reader, key: str, peers: str) -> Iterator[PolicyRule]:
     for rule in section.readers(key):
         yield PolicyRule(
-            peers=[_peer(one) for one in rule.readers(peers)],
-            ports=[_port(one) for one in rule.readers("ports")],
+            peers=[_peer(entry) for entry in rule.readers(peers)],
+            ports=[_port(entry) for entry in rule.readers("ports")],
         )
 
 

@@ -9,7 +9,7 @@ import re
 from decimal import Decimal
 from math import ceil
 
-MOST = 1 << 62
+AMOUNT_LIMIT = 1 << 62
 _QUANTITY = re.compile(r"(\d+(?:\.\d*)?|\.\d+)([eE][+-]?\d{1,2})?(Ki|Mi|Gi|Ti|Pi|Ei|[numkMGTPE])?")
 _FACTORS = {
     **{letter: Decimal(1000) ** power for power, letter in enumerate(("", *"kMGTPE"))},
@@ -28,16 +28,16 @@ def quantity(text: str) -> Decimal | None:
 
 def nano_cpus(text: str) -> int | None:
     """Parse a CPU quantity into billionths of a core."""
-    found = quantity(text)
-    return None if found is None else _bounded(found * 10**9)
+    amount = quantity(text)
+    return None if amount is None else _bounded(amount * 10**9)
 
 
-def whole(text: str) -> int | None:
+def integer_quantity(text: str) -> int | None:
     """Parse a quantity, such as bytes, into an integer, rounding up."""
-    found = quantity(text)
-    return None if found is None else _bounded(found)
+    amount = quantity(text)
+    return None if amount is None else _bounded(amount)
 
 
 def _bounded(amount: Decimal) -> int | None:
     """Round up. Return None if the amount is too large to store."""
-    return ceil(amount) if amount < MOST else None
+    return ceil(amount) if amount < AMOUNT_LIMIT else None

@@ -18,13 +18,13 @@ from dataclasses import dataclass, field
 
 from swarmpy.core.model.requests import reservations_of
 from swarmpy.errors import InvalidManifest
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata
-from swarmpy.kubernetes.decode.pod.resources import AMOUNT
-from swarmpy.kubernetes.decode.quantity import nano_cpus, whole
+from swarmpy.kubernetes.decode.pod.resources import QUANTITY_HINT
+from swarmpy.kubernetes.decode.quantity import integer_quantity, nano_cpus
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.tree import Place
+from swarmpy.manifest.tree import SourcePosition
 from swarmpy.pb.access_pb2 import RoleBindingSpec, RoleSpec
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest, ObjectName, ServiceCare
 from swarmpy.pb.http_pb2 import BasicAuth, HttpFilter
@@ -40,159 +40,167 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, AutoscaleConfig, PortConfig, Protocol
 
 
-def open_undeclared(stacks: Iterable[StackSpec]) -> None:
+def add_undeclared_ports(stacks: Iterable[StackSpec]) -> None:
     """Add to each workload the numeric target ports of its Services that it does not declare."""
     for stack in stacks:
         for balancer in stack.load_balancers:
-            for service in _behind(balancer, stack.services):
-                there = {(port.protocol, port.target) for port in service.endpoint.ports}
+            for service in _selected_services(balancer, stack.services):
+                declared = {(port.protocol, port.target) for port in service.endpoint.ports}
                 service.endpoint.ports.extend(
                     PortConfig(protocol=protocol, target=target, mode=PUBLISH_MODE_ROUTED)
-                    for protocol, target in _targets(balancer)
-                    if (protocol, target) not in there
+                    for protocol, target in _target_ports(balancer)
+                    if (protocol, target) not in declared
                 )
 
 
-def _behind(balancer: LoadBalancerSpec, services: Collection[ServiceSpec]) -> Iterator[ServiceSpec]:
-    wanted = balancer.selector.items()
-    return (one for one in services if wanted and wanted <= one.task.labels.items())
+def _selected_services(
+    balancer: LoadBalancerSpec, services: Collection[ServiceSpec]
+) -> Iterator[ServiceSpec]:
+    selector = balancer.selector.items()
+    return (entry for entry in services if selector and selector <= entry.task.labels.items())
 
 
-def _targets(balancer: LoadBalancerSpec) -> list[tuple[Protocol.ValueType, int]]:
+def _target_ports(balancer: LoadBalancerSpec) -> list[tuple[Protocol.ValueType, int]]:
     """Return the distinct (protocol, port) pairs of the numeric target ports."""
     numbered = (port for port in balancer.ports if not port.target_name)
     return list(dict.fromkeys((port.protocol, port.target or port.port) for port in numbered))
 
 
-KEY = "auth"
+AUTH_KEY = "auth"
 
 
 @dataclass(frozen=True, slots=True)
-class Lock:
+class BasicAuthRoutes:
     """Routes that require basic auth, with credentials from a Secret in the same manifests."""
 
     routes: frozenset[str]
     secret: str
     realm: str
-    place: Place
+    place: SourcePosition
 
 
-def hand_out_passwords(stacks: Collection[StackSpec], locks: Iterable[Lock]) -> None:
+def add_basic_auth(
+    stacks: Collection[StackSpec], protected_routes: Iterable[BasicAuthRoutes]
+) -> None:
     """Add a basic auth filter, with the users from its Secret, to each route that needs one.
 
     Raises:
         InvalidManifest: the Secret is not in the manifests or has no `auth` key.
     """
-    secrets = {one.name: one for stack in stacks for one in stack.secrets}
+    secrets = {entry.name: entry for stack in stacks for entry in stack.secrets}
     routes = {route.name: route for stack in stacks for route in stack.routes}
-    for lock in locks:
-        secret = secrets.get(lock.secret)
-        users = secret.entries.get(KEY, b"").decode(errors="replace").split() if secret else []
+    for protected in protected_routes:
+        secret = secrets.get(protected.secret)
+        users = secret.entries.get(AUTH_KEY, b"").decode(errors="replace").split() if secret else []
         if not users:
-            name = lock.secret.partition("_")[2]
-            what = f"{lock.place} metadata.annotations: no Secret {name!r} with the key {KEY!r}"
-            raise InvalidManifest(what, remedy="include the Secret in the same manifests")
-        auth = BasicAuth(users=users, realm=lock.realm, keep_header=True)
-        for route in (routes[name] for name in lock.routes):
-            others = [one for one in route.filters if not one.HasField("basic_auth")]
+            name = protected.secret.partition("_")[2]
+            message = f"{protected.place} metadata.annotations: no Secret {name!r} with the key {AUTH_KEY!r}"
+            raise InvalidManifest(message, remedy="include the Secret in the same manifests")
+        auth = BasicAuth(users=users, realm=protected.realm, keep_header=True)
+        for route in (routes[name] for name in protected.routes):
+            others = [entry for entry in route.filters if not entry.HasField("basic_auth")]
             del route.filters[:]
             route.filters.extend([HttpFilter(basic_auth=auth), *others])
 
 
-RESOURCES = {"cpu": (nano_cpus, "nano_cpus"), "memory": (whole, "memory_bytes")}
+RESOURCES = {"cpu": (nano_cpus, "nano_cpus"), "memory": (integer_quantity, "memory_bytes")}
 """Resource name -> its quantity parser and its field in the pod's reservations."""
-KINDS = {"Resource": "resource", "ContainerResource": "containerResource"}
-OF_CONTAINER = {"container": "all containers of a pod are counted together"}
-OTHERS = ("Pods", "Object", "External")
+METRIC_SOURCES = {"Resource": "resource", "ContainerResource": "containerResource"}
+IGNORED_CONTAINER_FIELDS = {"container": "all containers of a pod are counted together"}
+CUSTOM_METRIC_TYPES = ("Pods", "Object", "External")
 """Metric types that need a custom or external metrics provider."""
 
 
 @dataclass(frozen=True, slots=True)
-class Average:
+class AverageValueTarget:
     """An averageValue target, which becomes a ratio once the pods' requests are known."""
 
     resource: str
     amount: int
-    place: Place
+    place: SourcePosition
     path: str
 
 
-def read_metrics(section: Reader, config: AutoscaleConfig, context: Context) -> list[Average]:
+def read_metrics(
+    section: Reader, config: AutoscaleConfig, context: DecodeContext
+) -> list[AverageValueTarget]:
     """Set the utilization targets in `config` and return the average-value targets.
 
     Unsupported metrics are ignored with a warning if there is also a supported one.
     """
     metrics = [Reader(value, path, section.problems) for path, value in section.items("metrics")]
-    is_other = [metric.text("type") in OTHERS for metric in metrics]
-    averages: list[Average] = []
-    for metric, other in zip(metrics, is_other, strict=True):
-        if other and not all(is_other):
+    is_custom = [metric.text("type") in CUSTOM_METRIC_TYPES for metric in metrics]
+    averages: list[AverageValueTarget] = []
+    for metric, custom in zip(metrics, is_custom, strict=True):
+        if custom and not all(is_custom):
             context.ignore(metric, {"type": "only cpu and memory are measured"})
             continue
         kind = metric.text("type", "Resource")
-        source = metric.section(KINDS[kind]) if kind in KINDS else None
+        source = metric.section(METRIC_SOURCES[kind]) if kind in METRIC_SOURCES else None
         if source is None:
             expected = "Resource (only cpu and memory are measured)"
-            metric.fault("type", f"is {kind}", expected)
+            metric.error("type", f"is {kind}", expected)
             continue
-        context.ignore(source, OF_CONTAINER)
-        averages.extend(_read_aim(source, config))
+        context.ignore(source, IGNORED_CONTAINER_FIELDS)
+        averages.extend(_read_target(source, config))
         source.done()
         metric.done()
     return averages
 
 
-def _read_aim(source: Reader, config: AutoscaleConfig) -> Iterable[Average]:
+def _read_target(source: Reader, config: AutoscaleConfig) -> Iterable[AverageValueTarget]:
     """Read either form: {target: {averageUtilization}}, or {targetAverageUtilization}."""
     name, target = source.text("name"), source.section("target")
     if name not in RESOURCES:
-        source.fault("name", f"found {name!r}", "cpu or memory")
+        source.error("name", f"found {name!r}", "cpu or memory")
         return
     holder = target or source
-    share, value = (
+    utilization_key, value = (
         ("averageUtilization", "averageValue")
         if target
         else ("targetAverageUtilization", "targetAverageValue")
     )
     if target is not None:
         target.text("type")
-    percent = holder.integer(share)
-    amount = holder.scalar(value, AMOUNT, RESOURCES[name][0], 0)
+    percent = holder.integer(utilization_key)
+    amount = holder.scalar(value, QUANTITY_HINT, RESOURCES[name][0], 0)
     if target is not None:
         target.done()
     if percent:
         setattr(config, f"{name}_ratio", percent / 100)
     elif amount:
-        yield Average(name, amount, holder.place_of(value), holder.path_of(value))
+        yield AverageValueTarget(name, amount, holder.position_of(value), holder.path_of(value))
     else:
-        what = "a percentage of the pods' requests, such as 70"
-        source.fault("target", "has no averageUtilization", what)
+        message = "a percentage of the pods' requests, such as 70"
+        source.error("target", "has no averageUtilization", message)
 
 
-def aim_at_averages(
-    stacks: Iterable[StackSpec], averages: Sequence[tuple[ServiceCare, Average]], problems: Problems
+def resolve_average_targets(
+    stacks: Iterable[StackSpec],
+    averages: Sequence[tuple[ServiceCare, AverageValueTarget]],
+    problems: Problems,
 ) -> None:
     """Convert average-value targets into ratios of the scaled pods' requests."""
-    services = {one.name: one for stack in stacks for one in stack.services}
-    for care, average in averages:
-        service = services.get(care.service)
+    services = {entry.name: entry for stack in stacks for entry in stack.services}
+    for policy, average in averages:
+        service = services.get(policy.service)
         requested = reservations_of(service.task) if service else None
         request = getattr(requested, RESOURCES[average.resource][1], 0)
         if request:
             ratio = average.amount / request
-            setattr(care.autoscale, f"{average.resource}_ratio", ratio)
+            setattr(policy.autoscale, f"{average.resource}_ratio", ratio)
         else:
-            what = f"the target's pods request no {average.resource} in these manifests"
+            message = f"the target's pods request no {average.resource} in these manifests"
             remedy = "set resources.requests or use averageUtilization"
-            problems.add(average.place, average.path, what, remedy=remedy)
+            problems.add(average.place, average.path, message, remedy=remedy)
 
 
-PODS = "pods"
+POD_NETWORK = "pods"
 """The network of all pods in all namespaces, as Kubernetes has a single pod network."""
-HOST = "host"
-SHARED = {
-    PODS: NetworkSpec(name=PODS, subnet="10.244.0.0/16"),
-    HOST: NetworkSpec(name=HOST, driver="host"),
+HOST_NETWORK = "host"
+SHARED_NETWORKS = {
+    POD_NETWORK: NetworkSpec(name=POD_NETWORK, subnet="10.244.0.0/16"),
+    HOST_NETWORK: NetworkSpec(name=HOST_NETWORK, driver="host"),
 }
 """Networks outside any stack, created if missing. The pod network has an explicit subnet, because
 the default size is too small.
@@ -200,18 +208,18 @@ the default size is too small.
 
 
 @dataclass(frozen=True, slots=True)
-class AskedObject:
+class ManifestObject:
     """One object of a manifest, and the swarm objects that it becomes."""
 
     kind: str
     """In kubectl's form, such as "deployment.apps"."""
     name: str
-    place: Place
+    place: SourcePosition
     parts: tuple[ObjectName, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Offer:
+class PersistentVolume:
     """A PersistentVolume that a claim in the same manifests can bind to."""
 
     name: str
@@ -221,7 +229,7 @@ class Offer:
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
+class VolumeClaim:
     spec: VolumeSpec
     """Modified in place when the claim is bound."""
     storage_class: str
@@ -230,20 +238,20 @@ class Claim:
 
 
 @dataclass(slots=True)
-class Asked:
-    objects: list[AskedObject] = field(default_factory=list)
+class ApplyRequestBuilder:
+    objects: list[ManifestObject] = field(default_factory=list)
     stacks: dict[str, StackSpec] = field(default_factory=dict)
     declared: list[str] = field(default_factory=list)
     """Namespaces that are defined by a Namespace object."""
     networks: set[str] = field(default_factory=set)
-    care: list[ServiceCare] = field(default_factory=list)
-    averages: list[tuple[ServiceCare, Average]] = field(default_factory=list)
+    service_policies: list[ServiceCare] = field(default_factory=list)
+    averages: list[tuple[ServiceCare, AverageValueTarget]] = field(default_factory=list)
     """Average-value targets, each with the autoscaler that gets the resulting ratio."""
     unsized: list[str] = field(default_factory=list)
     """Services whose manifest omits `replicas`."""
-    claims: list[Claim] = field(default_factory=list)
-    offers: list[Offer] = field(default_factory=list)
-    locks: list[Lock] = field(default_factory=list)
+    claims: list[VolumeClaim] = field(default_factory=list)
+    persistent_volumes: list[PersistentVolume] = field(default_factory=list)
+    basic_auth_routes: list[BasicAuthRoutes] = field(default_factory=list)
     roles: list[RoleSpec] = field(default_factory=list)
     """ClusterRoles. `role_bindings` holds the ClusterRoleBindings."""
     role_bindings: list[RoleBindingSpec] = field(default_factory=list)
@@ -252,9 +260,9 @@ class Asked:
         """Return the mutable spec of the object's stack, adding it if needed."""
         return self.stacks.setdefault(metadata.namespace, StackSpec(name=metadata.namespace))
 
-    def note_networks(self, task: TaskSpec) -> None:
+    def add_networks(self, task: TaskSpec) -> None:
         """Record the shared networks that a task uses, so that they are created."""
-        self.networks.update({one.network for one in task.networks} & set(SHARED))
+        self.networks.update({entry.network for entry in task.networks} & set(SHARED_NETWORKS))
 
     def request(self) -> ApplyObjectsRequest:
         """Return the request that creates or updates all objects.
@@ -262,13 +270,13 @@ class Asked:
         Raises:
             InvalidManifest: a Secret that an Ingress needs for basic auth is missing.
         """
-        hand_out_passwords(self.stacks.values(), self.locks)
-        open_undeclared(self.stacks.values())
+        add_basic_auth(self.stacks.values(), self.basic_auth_routes)
+        add_undeclared_ports(self.stacks.values())
         return ApplyObjectsRequest(
             stacks=self.stacks.values(),
             declared=self.declared,
-            networks=[SHARED[name] for name in sorted(self.networks)],
-            care=self.care,
+            networks=[SHARED_NETWORKS[name] for name in sorted(self.networks)],
+            care=self.service_policies,
             unsized=self.unsized,
             roles=self.roles,
             role_bindings=self.role_bindings,
@@ -276,10 +284,10 @@ class Asked:
 
 
 def read_namespace(
-    item: Reader, metadata: Metadata, _context: Context, asked: Asked
+    item: Reader, metadata: Metadata, _context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     item.value("spec")  # finalizers only
-    stack = asked.stacks.setdefault(metadata.name, StackSpec(name=metadata.name))
+    stack = builder.stacks.setdefault(metadata.name, StackSpec(name=metadata.name))
     stack.labels.update(metadata.labels)
-    asked.declared.append(metadata.name)
+    builder.declared.append(metadata.name)
     return [ObjectName(kind="stack", name=metadata.name)]

@@ -6,11 +6,11 @@ node, so two Services that publish the same port cause a warning.
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_selected_labels
 from swarmpy.kubernetes.decode.pod.container import PROTOCOLS
 from swarmpy.kubernetes.decode.pod.scope import read_port
-from swarmpy.kubernetes.decode.request import PODS, Asked
+from swarmpy.kubernetes.decode.request import POD_NETWORK, ApplyRequestBuilder
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
@@ -24,29 +24,29 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, Protocol
 
 
-def warn_of_shared_ports(asked: Asked, problems: Problems) -> None:
+def warn_about_port_conflicts(builder: ApplyRequestBuilder, problems: Problems) -> None:
     """Warn about each Service that publishes a port that an earlier one already publishes."""
-    objects = {part.name: one for one in asked.objects for part in one.parts}
-    balancers = (one for stack in asked.stacks.values() for one in stack.load_balancers)
-    holders: dict[tuple[Protocol.ValueType, int], str] = {}
+    objects = {part.name: entry for entry in builder.objects for part in entry.parts}
+    balancers = (entry for stack in builder.stacks.values() for entry in stack.load_balancers)
+    owners: dict[tuple[Protocol.ValueType, int], str] = {}
     for balancer in balancers:
         for port in balancer.ports:
             if not port.published:
                 continue
-            holder = holders.setdefault((port.protocol, port.published), balancer.name)
-            if holder != balancer.name:
-                what = f"node port {port.published} is already used by {objects[holder].name}"
-                help_ = "use another port, or route to both with an Ingress"
-                problems.warn(objects[balancer.name].place, "spec.ports", f"{what}: {help_}")
+            owner = owners.setdefault((port.protocol, port.published), balancer.name)
+            if owner != balancer.name:
+                message = f"node port {port.published} is already used by {objects[owner].name}"
+                remedy = "use another port, or route to both with an Ingress"
+                problems.warn(objects[balancer.name].place, "spec.ports", f"{message}: {remedy}")
 
 
 TYPES = {name: name for name in ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")}
-PUBLISHED = ("NodePort", "LoadBalancer")
-ADDRESSES = {"Cluster": CLIENT_ADDRESS_KEPT, "Local": CLIENT_ADDRESS_LOCAL_ONLY}
+PUBLISHED_TYPES = ("NodePort", "LoadBalancer")
+TRAFFIC_POLICIES = {"Cluster": CLIENT_ADDRESS_KEPT, "Local": CLIENT_ADDRESS_LOCAL_ONLY}
 AFFINITIES = {"None": False, "ClientIP": True}
-AFFINITY_S = 10_800
+DEFAULT_AFFINITY_S = 10_800
 HEADLESS = "None"
-ANYBODY = {"0.0.0.0/0", "::/0"}
+ANY_SOURCE = {"0.0.0.0/0", "::/0"}
 IGNORED = {
     "allocateLoadBalancerNodePorts": "a published port is open on every node",
     "clusterIPs": "the swarm assigns the address",
@@ -61,25 +61,25 @@ IGNORED = {
 
 
 def read_service(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     section = item.section("spec")
     spec = LoadBalancerSpec(
-        name=metadata.stored_name, labels=metadata.labels, annotations=metadata.notes
+        name=metadata.stored_name, labels=metadata.labels, annotations=metadata.stored_annotations
     )
     if section is None:
-        item.fault("spec", "is missing", "ports and a selector")
+        item.error("spec", "is missing", "ports and a selector")
         return []
     kind = section.choice("type", TYPES, "ClusterIP")
     selector = section.section("selector")
     if selector is not None:
         spec.selector.update(read_selected_labels(selector))
-    spec.networks.add(network=PODS)
-    asked.networks.add(PODS)
+    spec.networks.add(network=POD_NETWORK)
+    builder.networks.add(POD_NETWORK)
     if kind == "ExternalName":
         spec.external_name = section.text("externalName")
         if not spec.external_name:
-            section.fault("externalName", "is missing", "a DNS name", "add it")
+            section.error("externalName", "is missing", "a DNS name", "add it")
     _read_address(section, spec, context)
     spec.external_addresses.extend(
         dict.fromkeys(filter(None, [*section.texts("externalIPs"), section.text("loadBalancerIP")]))
@@ -88,19 +88,21 @@ def read_service(
         spec.ports.append(_port(port, kind))
         if kind == "LoadBalancer":
             context.ignore(port, {"nodePort": "every node listens on the Service port itself"})
-    spec.client_address = section.choice("externalTrafficPolicy", ADDRESSES, CLIENT_ADDRESS_KEPT)
+    spec.client_address = section.choice(
+        "externalTrafficPolicy", TRAFFIC_POLICIES, CLIENT_ADDRESS_KEPT
+    )
     spec.affinity_s = _affinity_s(section)
     spec.unready = section.boolean("publishNotReadyAddresses")
-    if not set(section.texts("loadBalancerSourceRanges")) <= ANYBODY:
-        what = "restricts access but is not supported"
-        section.fault("loadBalancerSourceRanges", what, remedy="use a NetworkPolicy instead")
+    if not set(section.texts("loadBalancerSourceRanges")) <= ANY_SOURCE:
+        message = "restricts access but is not supported"
+        section.error("loadBalancerSourceRanges", message, remedy="use a NetworkPolicy instead")
     context.ignore(section, IGNORED)
     section.done()
-    asked.stack(metadata).load_balancers.append(spec)
+    builder.stack(metadata).load_balancers.append(spec)
     return [ObjectName(kind="load balancer", name=spec.name)]
 
 
-def _read_address(section: Reader, spec: LoadBalancerSpec, context: Context) -> None:
+def _read_address(section: Reader, spec: LoadBalancerSpec, context: DecodeContext) -> None:
     address = section.text("clusterIP")
     if address == HEADLESS:
         spec.mode = ENDPOINT_MODE_DNS
@@ -110,32 +112,32 @@ def _read_address(section: Reader, spec: LoadBalancerSpec, context: Context) -> 
 
 def _affinity_s(section: Reader) -> float:
     """Return the session affinity timeout, or 0 if there is no session affinity."""
-    wanted = section.choice("sessionAffinity", AFFINITIES, default=False)
+    enabled = section.choice("sessionAffinity", AFFINITIES, default=False)
     config = section.section("sessionAffinityConfig")
     client = None if config is None else config.section("clientIP")
-    seconds = AFFINITY_S
+    seconds = DEFAULT_AFFINITY_S
     if config is not None and client is not None:
-        seconds = client.integer("timeoutSeconds", AFFINITY_S, least=1)
+        seconds = client.integer("timeoutSeconds", DEFAULT_AFFINITY_S, least=1)
         client.done()
     if config is not None:
         config.done()
-    return seconds if wanted else 0
+    return seconds if enabled else 0
 
 
 def _port(port: Reader, kind: str) -> BalancedPort:
     """Read one port. A LoadBalancer publishes it unchanged on every node, because there is no
     external load balancer.
     """
-    found = BalancedPort(
+    result = BalancedPort(
         name=port.text("name"),
         protocol=port.choice("protocol", PROTOCOLS, PROTOCOL_TCP),
         port=port.integer("port", 1, least=1),
     )
-    found.target, found.target_name = read_port(port, "targetPort")
+    result.target, result.target_name = read_port(port, "targetPort")
     port.text("appProtocol")  # informational only
     node_port = port.integer("nodePort", 1, least=1) if port.has("nodePort") else 0
-    found.published = found.port if kind == "LoadBalancer" else node_port
-    found.publish = kind in PUBLISHED
+    result.published = result.port if kind == "LoadBalancer" else node_port
+    result.publish = kind in PUBLISHED_TYPES
     if not port.has("port"):
-        port.fault("port", "is missing", "the port that the Service listens on", "add it")
-    return found
+        port.error("port", "is missing", "the port that the Service listens on", "add it")
+    return result

@@ -20,7 +20,7 @@ import yaml
 
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.problems import Problems
-from swarmpy.manifest.tree import Entry, Fields, Items, Place, Scalar, Value
+from swarmpy.manifest.tree import Entry, MappingNode, Scalar, SequenceNode, SourcePosition, Value
 from swarmpy.manifest.yaml_tree import BYTES_MAX, DEPTH_MAX, read_documents
 
 FREE_TEXT = frozenset(
@@ -58,8 +58,8 @@ def read_tolerantly(text: str, file: str, problems: Problems) -> list[Value]:
     """Return the documents of a file. Raises InvalidManifest as `read_documents`."""
     if "//" not in text or len(text) > BYTES_MAX:
         return read_documents(text, file)
-    removed: list[Place] = []
-    kept: list[Place] = []
+    removed: list[SourcePosition] = []
+    kept: list[SourcePosition] = []
     try:
         documents = read_documents(text, file)
     except InvalidManifest as invalid:
@@ -69,12 +69,12 @@ def read_tolerantly(text: str, file: str, problems: Problems) -> list[Value]:
             documents = read_documents(_with_hashes(lines, comments), file)
         except (InvalidManifest, yaml.YAMLError):
             raise invalid from None
-        removed += [Place(file, line + 1, column + 1) for line, column in comments]
-    documents = [_without_comments(one, _ANY_COMMENT, removed, kept) for one in documents]
+        removed += [SourcePosition(file, line + 1, column + 1) for line, column in comments]
+    documents = [_without_comments(item, _ANY_COMMENT, removed, kept) for item in documents]
     for places, message in ((removed, REMOVED), (kept, KEPT)):
         if places:
-            more = f" (also in {len(places) - 1} other places)" if len(places) > 1 else ""
-            problems.warn(min(places), "comments", message + more)
+            suffix = f" (also in {len(places) - 1} other places)" if len(places) > 1 else ""
+            problems.warn(min(places), "comments", message + suffix)
     return documents
 
 
@@ -180,7 +180,10 @@ def _with_hashes(lines: Sequence[str], positions: Iterable[Position]) -> str:
 
 
 def _without_comments(
-    value: Value, comment: re.Pattern[str] | None, removed: list[Place], kept: list[Place]
+    value: Value,
+    comment: re.Pattern[str] | None,
+    removed: list[SourcePosition],
+    kept: list[SourcePosition],
 ) -> Value:
     """Remove matches of `comment` from plain scalars, and record where `//` was found."""
     match value:
@@ -188,16 +191,16 @@ def _without_comments(
             stripped = comment.sub("", text) if comment else text
             (kept if stripped == text else removed).append(place)
             return Scalar(place, stripped, plain=True)
-        case Items(place, items):
-            return Items(
-                place, tuple(_without_comments(one, comment, removed, kept) for one in items)
+        case SequenceNode(place, items):
+            return SequenceNode(
+                place, tuple(_without_comments(item, comment, removed, kept) for item in items)
             )
-        case Fields(place, entries):
+        case MappingNode(place, entries):
             found = {}
             for key, entry in entries.items():
                 inner = _without_comments(entry.value, _comment_in(key, comment), removed, kept)
-                found[key] = Entry(entry.key_place, inner, entry.mark)
-            return Fields(place, found)
+                found[key] = Entry(entry.key_position, inner, entry.merge_tag)
+            return MappingNode(place, found)
         case _:
             return value
 

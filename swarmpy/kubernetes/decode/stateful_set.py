@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata
-from swarmpy.kubernetes.decode.request import Asked
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
 from swarmpy.kubernetes.decode.volume_claims import read_claim_spec
 from swarmpy.kubernetes.decode.workloads import (
     add_service,
@@ -23,23 +23,25 @@ from swarmpy.pb.specs_pb2 import (
     VolumeSpec,
 )
 
-ORDERS = {"OrderedReady": False, "Parallel": True}
+POD_MANAGEMENT_POLICIES = {"OrderedReady": False, "Parallel": True}
 RETENTIONS = {"Retain": VOLUME_RETENTION_RETAIN, "Delete": VOLUME_RETENTION_DELETE}
 
 
 def read_stateful_set(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "a pod template")
+        item.error("spec", "is missing", "a pod template")
         return []
     spec = new_service(metadata)
     spec.stateful.replicas = section.integer("replicas", 1)
     if not section.has("replicas"):
-        asked.unsized.append(spec.name)
+        builder.unsized.append(spec.name)
     spec.stateful.hostname = metadata.name
-    spec.stateful.parallel = section.choice("podManagementPolicy", ORDERS, default=False)
+    spec.stateful.parallel = section.choice(
+        "podManagementPolicy", POD_MANAGEMENT_POLICIES, default=False
+    )
     ordinals = section.section("ordinals")
     if ordinals is not None:
         spec.stateful.first_ordinal = ordinals.integer("start")
@@ -52,11 +54,13 @@ def read_stateful_set(
     scope = read_template(section, spec, metadata, context, names)
     check_selector(section, scope.labels)
     section.done()
-    asked.stack(metadata).volumes.extend(claims.values())
-    return add_service(asked, metadata, spec, scope)
+    builder.stack(metadata).volumes.extend(claims.values())
+    return add_service(builder, metadata, spec, scope)
 
 
-def _read_claims(section: Reader, spec: ServiceSpec, context: Context) -> dict[str, VolumeSpec]:
+def _read_claims(
+    section: Reader, spec: ServiceSpec, context: DecodeContext
+) -> dict[str, VolumeSpec]:
     """Return claim name -> the spec of the volume that each pod gets."""
     retention = section.section("persistentVolumeClaimRetentionPolicy")
     deleted = scaled = VOLUME_RETENTION_RETAIN
@@ -64,12 +68,12 @@ def _read_claims(section: Reader, spec: ServiceSpec, context: Context) -> dict[s
         deleted = retention.choice("whenDeleted", RETENTIONS, deleted)
         scaled = retention.choice("whenScaled", RETENTIONS, scaled)
         retention.done()
-    found = {}
+    volumes = {}
     for template in section.readers("volumeClaimTemplates"):
         template.text("apiVersion")
         template.text("kind")
         template.value("status")
-        claim = read_metadata(template, context, is_whole=False)
+        claim = read_metadata(template, context, require_name=False)
         volume = VolumeSpec(
             name=f"{spec.name}-{claim.name}",
             labels=claim.labels,
@@ -78,5 +82,5 @@ def _read_claims(section: Reader, spec: ServiceSpec, context: Context) -> dict[s
             when_scaled=scaled,
         )
         read_claim_spec(template, context)
-        found[claim.name] = volume
-    return found
+        volumes[claim.name] = volume
+    return volumes

@@ -7,10 +7,14 @@ directory.
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata
-from swarmpy.kubernetes.decode.pod.volumes import OF_OTHERS, REFUSED, nfs_options
-from swarmpy.kubernetes.decode.request import Asked, Claim, Offer
+from swarmpy.kubernetes.decode.pod.volumes import (
+    EXTERNAL_DISK_TYPES,
+    UNSUPPORTED_SOURCES,
+    nfs_options,
+)
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder, PersistentVolume, VolumeClaim
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED, VolumeSpec
@@ -21,7 +25,7 @@ IGNORED = {
     "selector": "volumes are created on demand",
     "volumeAttributesClassName": "volumes are created by each node's container engine",
 }
-OF_OFFERS = {
+IGNORED_VOLUME_FIELDS = {
     "claimRef": "the claim selects its volume",
     "mountOptions": "the container engine mounts the volume",
     "nodeAffinity": "pods follow the first pod that used the volume",
@@ -32,16 +36,16 @@ OF_OFFERS = {
 
 
 def read_claim(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     spec = VolumeSpec(name=metadata.stored_name, labels=metadata.labels, scope=VOLUME_SCOPE_PINNED)
     storage_class, volume = read_claim_spec(item, context)
-    asked.stack(metadata).volumes.append(spec)
-    asked.claims.append(Claim(asked.stack(metadata).volumes[-1], storage_class, volume))
+    builder.stack(metadata).volumes.append(spec)
+    builder.claims.append(VolumeClaim(builder.stack(metadata).volumes[-1], storage_class, volume))
     return [ObjectName(kind="volume", name=spec.name)]
 
 
-def read_claim_spec(item: Reader, context: Context) -> tuple[str, str]:
+def read_claim_spec(item: Reader, context: DecodeContext) -> tuple[str, str]:
     """Return the storage class and the PersistentVolume name that a claim requests."""
     section = item.section("spec")
     if section is None:
@@ -51,19 +55,19 @@ def read_claim_spec(item: Reader, context: Context) -> tuple[str, str]:
     if any(mode.endswith("Many") for mode in section.texts("accessModes")):
         context.ignore(section, {"accessModes": "all pods that use the volume run on one node"})
     if section.choice("volumeMode", {"Filesystem": False, "Block": True}, default=False):
-        section.fault("volumeMode", "is Block", "Filesystem")
-    found = section.text("storageClassName"), section.text("volumeName")
+        section.error("volumeMode", "is Block", "Filesystem")
+    result = section.text("storageClassName"), section.text("volumeName")
     section.done()
-    return found
+    return result
 
 
 def read_volume(
-    item: Reader, metadata: Metadata, context: Context, asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     """Read a PersistentVolume. It only takes effect when a claim binds to it."""
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "a volume source")
+        item.error("spec", "is missing", "a volume source")
         return []
     options, scope = {}, VOLUME_SCOPE_PINNED
     if (share := section.section("nfs")) is not None:
@@ -81,24 +85,29 @@ def read_volume(
         section.value(required)  # Not enforced: a volume can use its whole disk.
     context.ignore(
         section,
-        {**OF_OFFERS, **dict.fromkeys(OF_OTHERS, "nodes cannot attach this type of volume")},
+        {
+            **IGNORED_VOLUME_FIELDS,
+            **dict.fromkeys(EXTERNAL_DISK_TYPES, "nodes cannot attach this type of volume"),
+        },
     )
-    section.done(REFUSED)
-    asked.offers.append(Offer(metadata.name, storage_class, options, scope))
+    section.done(UNSUPPORTED_SOURCES)
+    builder.persistent_volumes.append(
+        PersistentVolume(metadata.name, storage_class, options, scope)
+    )
     return []
 
 
-def bind(asked: Asked) -> None:
+def bind_claims(builder: ApplyRequestBuilder) -> None:
     """Bind each claim to the PersistentVolume that it names, or to one of its storage class."""
-    offers = list(asked.offers)
-    for claim in sorted(asked.claims, key=lambda claim: not claim.volume):
-        suited = [
-            offer
-            for offer in offers
-            if (offer.name == claim.volume)
-            or (not claim.volume and offer.storage_class == claim.storage_class)
+    available = list(builder.persistent_volumes)
+    for claim in sorted(builder.claims, key=lambda claim: not claim.volume):
+        candidates = [
+            volume
+            for volume in available
+            if (volume.name == claim.volume)
+            or (not claim.volume and volume.storage_class == claim.storage_class)
         ]
-        if suited:
-            offers.remove(suited[0])
-            claim.spec.options.update(suited[0].options)
-            claim.spec.scope = suited[0].scope
+        if candidates:
+            available.remove(candidates[0])
+            claim.spec.options.update(candidates[0].options)
+            claim.spec.scope = candidates[0].scope

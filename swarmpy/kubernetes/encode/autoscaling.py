@@ -4,40 +4,40 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.service import API_VERSION, kind_of, size_of
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.columns import AGE, NAME, spec, status, text
+from swarmpy.core.model.service import API_VERSION, desired_replicas, kind_of
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.columns import AGE, NAME, field_text, spec_column, status_column
 from swarmpy.kubernetes.encode.kind import Column
-from swarmpy.kubernetes.encode.metadata import given, metadata
-from swarmpy.kubernetes.encode.workload import Count, budget
+from swarmpy.kubernetes.encode.metadata import metadata, omit_empty
+from swarmpy.kubernetes.encode.workload import ReplicaCounts, budget
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import AutoscaleConfig
 
 
-def _about(swarm: Swarm, row: Service, stored_name: str) -> Object:
+def _metadata(swarm: ClusterView, service: Service, stored_name: str) -> Object:
     """Return the metadata, using the service's name if `stored_name` is empty."""
-    name = swarm.name(stored_name or row.spec.name, row.stack_id)
-    return metadata(row, name, namespace=swarm.namespace(row.stack_id))
+    name = swarm.name(stored_name or service.spec.name, service.stack_id)
+    return metadata(service, name, namespace=swarm.namespace(service.stack_id))
 
 
-def autoscalers(swarm: Swarm) -> Iterator[Object]:
-    for row in swarm.rows("services"):
-        if row.spec.HasField("autoscale"):
-            yield _autoscaler(swarm, row, row.spec.autoscale)
+def autoscalers(swarm: ClusterView) -> Iterator[Object]:
+    for service in swarm.rows("services"):
+        if service.spec.HasField("autoscale"):
+            yield _autoscaler(swarm, service, service.spec.autoscale)
 
 
-def _autoscaler(swarm: Swarm, row: Service, config: AutoscaleConfig) -> Object:
-    aims = (("cpu", config.cpu_ratio), ("memory", config.memory_ratio))
-    kind = kind_of(row)
+def _autoscaler(swarm: ClusterView, service: Service, config: AutoscaleConfig) -> Object:
+    targets = (("cpu", config.cpu_ratio), ("memory", config.memory_ratio))
+    kind = kind_of(service)
     return {
         "apiVersion": "autoscaling/v2",
         "kind": "HorizontalPodAutoscaler",
-        "metadata": _about(swarm, row, config.name),
+        "metadata": _metadata(swarm, service, config.name),
         "spec": {
             "scaleTargetRef": {
                 "apiVersion": API_VERSION[kind],
                 "kind": kind,
-                "name": swarm.name(row.spec.name, row.stack_id),
+                "name": swarm.name(service.spec.name, service.stack_id),
             },
             "minReplicas": config.min_replicas,
             "maxReplicas": config.max_replicas,
@@ -46,62 +46,67 @@ def _autoscaler(swarm: Swarm, row: Service, config: AutoscaleConfig) -> Object:
                     "type": "Resource",
                     "resource": {
                         "name": name,
-                        "target": {"type": "Utilization", "averageUtilization": round(aim * 100)},
+                        "target": {"type": "Utilization", "averageUtilization": round(ratio * 100)},
                     },
                 }
-                for name, aim in aims
-                if aim
+                for name, ratio in targets
+                if ratio
             ],
         },
-        "status": {"currentReplicas": size_of(row), "desiredReplicas": size_of(row)},
+        "status": {
+            "currentReplicas": desired_replicas(service),
+            "desiredReplicas": desired_replicas(service),
+        },
     }
 
 
-def disruption_budgets(swarm: Swarm) -> Iterator[Object]:
-    for row in swarm.rows("services"):
-        if row.spec.HasField("disruption"):
-            yield _disruption_budget(swarm, row)
+def disruption_budgets(swarm: ClusterView) -> Iterator[Object]:
+    for service in swarm.rows("services"):
+        if service.spec.HasField("disruption"):
+            yield _disruption_budget(swarm, service)
 
 
-def _disruption_budget(swarm: Swarm, row: Service) -> Object:
-    said = row.spec.disruption
-    count = Count.of(swarm, row)
+def _disruption_budget(swarm: ClusterView, service: Service) -> Object:
+    disruption = service.spec.disruption
+    count = ReplicaCounts.of(swarm, service)
     return {
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
-        "metadata": _about(swarm, row, said.name),
-        "spec": given(
-            minAvailable=budget(said.min_available),
-            maxUnavailable=budget(said.max_unavailable),
-            selector={"matchLabels": swarm.template(row).labels},
+        "metadata": _metadata(swarm, service, disruption.name),
+        "spec": omit_empty(
+            minAvailable=budget(disruption.min_available),
+            maxUnavailable=budget(disruption.max_unavailable),
+            selector={"matchLabels": swarm.template(service).labels},
         ),
-        "status": {"currentHealthy": count.ready, "expectedPods": count.there},
+        "status": {"currentHealthy": count.ready, "expectedPods": count.total},
     }
 
 
-def _reference(one: Object, _now_s: float) -> str:
-    target = one["spec"]["scaleTargetRef"]
+def _reference(obj: Object, _now_s: float) -> str:
+    target = obj["spec"]["scaleTargetRef"]
     return f"{target['kind']}/{target['name']}"
 
 
-def _targets(one: Object, _now_s: float) -> str:
-    resources = [metric["resource"] for metric in one["spec"]["metrics"]]
-    return ", ".join(f"{one['name']}: {one['target']['averageUtilization']}%" for one in resources)
+def _targets(obj: Object, _now_s: float) -> str:
+    resources = [metric["resource"] for metric in obj["spec"]["metrics"]]
+    return ", ".join(f"{obj['name']}: {obj['target']['averageUtilization']}%" for obj in resources)
 
 
 AUTOSCALER_COLUMNS = (
     NAME,
     Column("REFERENCE", _reference),
     Column("TARGETS", _targets),
-    spec("MINPODS", "minReplicas"),
-    spec("MAXPODS", "maxReplicas"),
-    status("REPLICAS", "currentReplicas"),
+    spec_column("MINPODS", "minReplicas"),
+    spec_column("MAXPODS", "maxReplicas"),
+    status_column("REPLICAS", "currentReplicas"),
     AGE,
 )
 DISRUPTION_BUDGET_COLUMNS = (
     NAME,
-    Column("MIN AVAILABLE", lambda one, _: text(one, "spec", "minAvailable", default="N/A")),
-    Column("MAX UNAVAILABLE", lambda one, _: text(one, "spec", "maxUnavailable", default="N/A")),
-    status("HEALTHY", "currentHealthy"),
+    Column("MIN AVAILABLE", lambda obj, _: field_text(obj, "spec", "minAvailable", default="N/A")),
+    Column(
+        "MAX UNAVAILABLE", lambda obj, _: field_text(obj, "spec", "maxUnavailable", default="N/A")
+    ),
+    status_column("HEALTHY", "currentHealthy"),
     AGE,
 )

@@ -11,7 +11,7 @@ from swarmpy.client.picture import Picture
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import API_VERSION, DEPLOYMENT, is_job, kind_of
 from swarmpy.kubernetes.encode.metadata import owner_reference
-from swarmpy.kubernetes.encode.pod_spec import Template, template
+from swarmpy.kubernetes.encode.pod_spec import PodTemplate, template
 from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_READY, TASK_STATE_REMOVE, PortConfig
@@ -23,12 +23,12 @@ DEFAULT_NAMESPACE = "default"
 """The namespace of objects outside any stack, and of the stack with this name."""
 
 
-class Swarm:
+class ClusterView:
     """A view of one snapshot of the swarm. Create a new one when the snapshot changes."""
 
     def __init__(self, picture: Picture) -> None:
         self._picture = picture
-        self._templates: dict[tuple[str, int], Template] = {}
+        self._templates: dict[tuple[str, int], PodTemplate] = {}
 
     def rows(self, table: str) -> Collection[Any]:
         return self._picture.tables[table].values()
@@ -57,20 +57,22 @@ class Swarm:
     def node_addresses(self) -> list[str]:
         """Return the addresses of the ready nodes, each of which serves all published ports."""
         nodes: Collection[Node] = self.rows("nodes")
-        return sorted(row.status.address for row in nodes if row.status.state == NODE_STATE_READY)
+        return sorted(
+            node.status.address for node in nodes if node.status.state == NODE_STATE_READY
+        )
 
     def tasks_of(self, service_id: str) -> list[Task]:
         return self._tasks_by_service[service_id]
 
-    def template(self, of: Service | Task) -> Template:
+    def template(self, source: Service | Task) -> PodTemplate:
         """Return the pod template of a service's current version, or of a task's version."""
-        service_id = of.id if isinstance(of, Service) else of.service_id
-        found = self._templates.get((service_id, of.spec_version))
-        if found is None:
-            spec = of.spec.task if isinstance(of, Service) else self._original_spec(of)
-            found = self.made_like(self.service(service_id), spec, of.ports)
-            self._templates[service_id, of.spec_version] = found
-        return found
+        service_id = source.id if isinstance(source, Service) else source.service_id
+        cached = self._templates.get((service_id, source.spec_version))
+        if cached is None:
+            spec = source.spec.task if isinstance(source, Service) else self._original_spec(source)
+            cached = self.build_template(self.service(service_id), spec, source.ports)
+            self._templates[service_id, source.spec_version] = cached
+        return cached
 
     def _original_spec(self, task: Task) -> TaskSpec:
         """Return the spec of a task's version. A deletion may override the task's grace period,
@@ -86,30 +88,37 @@ class Swarm:
                 return other.spec
         return task.spec
 
-    def made_like(
+    def build_template(
         self, service: Service | None, spec: TaskSpec, ports: Iterable[PortConfig] = ()
-    ) -> Template:
+    ) -> PodTemplate:
         """Return the pod template for a current or earlier task spec of a service."""
         stack_id = service.stack_id if service is not None else ""
-        ends = service is not None and is_job(service)
-        return template(spec, ports, lambda stored: self.name(stored, stack_id), ends=ends)
+        runs_to_completion = service is not None and is_job(service)
+        return template(
+            spec,
+            ports,
+            lambda stored: self.name(stored, stack_id),
+            runs_to_completion=runs_to_completion,
+        )
 
     @cached_property
     def _tasks_by_service(self) -> defaultdict[str, list[Task]]:
-        found: defaultdict[str, list[Task]] = defaultdict(list)
+        by_service: defaultdict[str, list[Task]] = defaultdict(list)
         for task in self._picture.tasks.values():
-            found[task.service_id].append(task)
-        return found
+            by_service[task.service_id].append(task)
+        return by_service
 
 
-def owner_of_pod(swarm: Swarm, service: Service, made_like: Template) -> dict[str, Any] | None:
+def owner_of_pod(
+    swarm: ClusterView, service: Service, pod_template: PodTemplate
+) -> dict[str, Any] | None:
     """Return the owner reference of a service's pods. For a Deployment, this is a ReplicaSet."""
     kind, name = kind_of(service), swarm.name(service.spec.name, service.stack_id)
     if kind == "Pod":
         return None
     if kind == DEPLOYMENT:
-        uid = replica_set_id(service, made_like.hash)
-        return owner_reference("apps/v1", "ReplicaSet", f"{name}-{made_like.hash}", uid)
+        uid = replica_set_id(service, pod_template.hash)
+        return owner_reference("apps/v1", "ReplicaSet", f"{name}-{pod_template.hash}", uid)
     return owner_reference(API_VERSION[kind], kind, name, service.id)
 
 

@@ -11,110 +11,114 @@ from typing import Any
 
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import Column
-from swarmpy.kubernetes.encode.metadata import seconds, since, span
+from swarmpy.kubernetes.encode.metadata import format_age, human_duration, parse_timestamp
 
-NOTHING = "<none>"
+NO_VALUE = "<none>"
 
 
-def text(one: Object, *path: str, default: str = "") -> str:
+def field_text(obj: Object, *path: str, default: str = "") -> str:
     """Return the value at a field path as text, or `default` if it is absent."""
-    found: Any = one
+    value: Any = obj
     for field in path:
-        found = found.get(field) if isinstance(found, Mapping) else None
-    return default if found is None else str(found)
+        value = value.get(field) if isinstance(value, Mapping) else None
+    return default if value is None else str(value)
 
 
-def selector(labels: Mapping[str, str]) -> str:
+def format_selector(labels: Mapping[str, str]) -> str:
     """Format labels as a selector for -l."""
-    return ",".join(f"{key}={labels[key]}" for key in sorted(labels)) or NOTHING
+    return ",".join(f"{key}={labels[key]}" for key in sorted(labels)) or NO_VALUE
 
 
-def _containers(one: Object) -> list[Object]:
+def _containers(obj: Object) -> list[Object]:
     """Return the containers of a pod or of a workload's pod template."""
-    spec = one["spec"].get("jobTemplate", one)["spec"]
+    spec = obj["spec"].get("jobTemplate", obj)["spec"]
     found: list[Object] = spec.get("template", {"spec": spec})["spec"]["containers"]
     return found
 
 
-def _selector(one: Object) -> str:
-    return selector(one["spec"].get("selector", {}).get("matchLabels", {}))
+def _selector(obj: Object) -> str:
+    return format_selector(obj["spec"].get("selector", {}).get("matchLabels", {}))
 
 
-NAME = Column("NAME", lambda one, _: one["metadata"]["name"])
-AGE = Column("AGE", lambda one, now_s: since(one["metadata"]["creationTimestamp"], now_s))
+NAME = Column("NAME", lambda obj, _: obj["metadata"]["name"])
+AGE = Column("AGE", lambda obj, now_s: format_age(obj["metadata"]["creationTimestamp"], now_s))
 CONTAINERS = (
-    Column("CONTAINERS", lambda one, _: ",".join(c["name"] for c in _containers(one)), wide=True),
-    Column("IMAGES", lambda one, _: ",".join(c["image"] for c in _containers(one)), wide=True),
+    Column("CONTAINERS", lambda obj, _: ",".join(c["name"] for c in _containers(obj)), wide=True),
+    Column("IMAGES", lambda obj, _: ",".join(c["image"] for c in _containers(obj)), wide=True),
 )
-SELECTOR = Column("SELECTOR", lambda one, _: _selector(one), wide=True)
+SELECTOR = Column("SELECTOR", lambda obj, _: _selector(obj), wide=True)
 
 
-def status(header: str, field: str, *, wide: bool = False) -> Column:
+def status_column(header: str, field: str, *, wide: bool = False) -> Column:
     """Return a column for a numeric status field, which defaults to 0."""
-    return Column(header, lambda one, _: text(one, "status", field, default="0"), wide)
+    return Column(header, lambda obj, _: field_text(obj, "status", field, default="0"), wide)
 
 
-def spec(header: str, field: str, *, default: str = "", wide: bool = False) -> Column:
+def spec_column(header: str, field: str, *, default: str = "", wide: bool = False) -> Column:
     """Return a column for a spec field."""
-    return Column(header, lambda one, _: text(one, "spec", field, default=default), wide)
+    return Column(header, lambda obj, _: field_text(obj, "spec", field, default=default), wide)
 
 
 def _pod_ready(pod: Object, _now_s: float) -> str:
     statuses = pod["status"].get("containerStatuses", ())
-    ready = sum(1 for one in statuses if one["ready"])
+    ready = sum(1 for container in statuses if container["ready"])
     return f"{ready}/{len(pod['spec']['containers'])}"
 
 
 def _restarts(pod: Object, _now_s: float) -> str:
-    return str(sum(one["restartCount"] for one in pod["status"].get("containerStatuses", ())))
+    return str(
+        sum(container["restartCount"] for container in pod["status"].get("containerStatuses", ()))
+    )
 
 
-def status_word(pod: Object) -> str:
+def pod_status_text(pod: Object) -> str:
     """Return the value of a pod's STATUS column."""
     if "deletionTimestamp" in pod["metadata"]:
         return "Terminating"
     status = pod["status"]
     inits = status.get("initContainerStatuses", ())
-    done = sum(1 for one in inits if one["ready"])
+    done = sum(1 for container in inits if container["ready"])
     if done < len(inits):
-        return _init_word(inits[done]["state"], done, len(inits))
-    words = [_word(one["state"]) for one in status.get("containerStatuses", ())]
-    troubles = [word for word in words if word not in {"", "Completed"}]
-    if troubles:
-        return troubles[0]
-    if "Completed" in words:
-        return "Running" if "" in words else "Completed"
+        return _init_status(inits[done]["state"], done, len(inits))
+    reasons = [
+        _state_reason(container["state"]) for container in status.get("containerStatuses", ())
+    ]
+    problems = [reason for reason in reasons if reason not in {"", "Completed"}]
+    if problems:
+        return problems[0]
+    if "Completed" in reasons:
+        return "Running" if "" in reasons else "Completed"
     found: str = status["phase"]
     return found
 
 
-def _word(state: Object) -> str:
+def _state_reason(state: Object) -> str:
     """Return the reason why a container is not running, or "" if it is."""
     if "running" in state:
         return ""
-    kind, why = next(iter(state.items()))
-    return str(why.get("reason", kind))
+    kind, details = next(iter(state.items()))
+    return str(details.get("reason", kind))
 
 
-def _init_word(state: Object, done: int, total: int) -> str:
-    word = _word(state)
-    is_on_its_way = word in {"", "PodInitializing", "ContainerCreating"}
-    return f"Init:{done}/{total}" if is_on_its_way else f"Init:{word}"
+def _init_status(state: Object, done: int, total: int) -> str:
+    reason = _state_reason(state)
+    is_in_progress = reason in {"", "PodInitializing", "ContainerCreating"}
+    return f"Init:{done}/{total}" if is_in_progress else f"Init:{reason}"
 
 
 POD_COLUMNS = (
     NAME,
     Column("READY", _pod_ready),
-    Column("STATUS", lambda pod, _: status_word(pod)),
+    Column("STATUS", lambda pod, _: pod_status_text(pod)),
     Column("RESTARTS", _restarts),
     AGE,
-    Column("IP", lambda pod, _: text(pod, "status", "podIP", default=NOTHING), wide=True),
-    Column("NODE", lambda pod, _: text(pod, "spec", "nodeName", default=NOTHING), wide=True),
+    Column("IP", lambda pod, _: field_text(pod, "status", "podIP", default=NO_VALUE), wide=True),
+    Column("NODE", lambda pod, _: field_text(pod, "spec", "nodeName", default=NO_VALUE), wide=True),
 )
 
 
-def _ready(one: Object, _now_s: float) -> str:
-    return f"{one['status'].get('readyReplicas', 0)}/{one['spec']['replicas']}"
+def _ready(obj: Object, _now_s: float) -> str:
+    return f"{obj['status'].get('readyReplicas', 0)}/{obj['spec']['replicas']}"
 
 
 def _completions(job: Object, _now_s: float) -> str:
@@ -123,15 +127,15 @@ def _completions(job: Object, _now_s: float) -> str:
 
 
 def _duration(job: Object, now_s: float) -> str:
-    began, status_ = job["status"].get("startTime"), job["status"]
-    if began is None:
+    started, status_ = job["status"].get("startTime"), job["status"]
+    if started is None:
         return ""
     ended = status_.get("completionTime")
-    return span((seconds(ended) if ended else now_s) - seconds(began))
+    return human_duration((parse_timestamp(ended) if ended else now_s) - parse_timestamp(started))
 
 
 def _job_status(job: Object, _now_s: float) -> str:
-    conditions = [one["type"] for one in job["status"].get("conditions", ())]
+    conditions = [condition["type"] for condition in job["status"].get("conditions", ())]
     if "deletionTimestamp" in job["metadata"]:
         return "Terminating"
     return conditions[0] if conditions else "Running"
@@ -139,37 +143,37 @@ def _job_status(job: Object, _now_s: float) -> str:
 
 def _last_schedule(cron_job: Object, now_s: float) -> str:
     last = cron_job["status"].get("lastScheduleTime")
-    return since(last, now_s) if last else NOTHING
+    return format_age(last, now_s) if last else NO_VALUE
 
 
 DEPLOYMENT_COLUMNS = (
     NAME,
     Column("READY", _ready),
-    status("UP-TO-DATE", "updatedReplicas"),
-    status("AVAILABLE", "availableReplicas"),
+    status_column("UP-TO-DATE", "updatedReplicas"),
+    status_column("AVAILABLE", "availableReplicas"),
     AGE,
     *CONTAINERS,
     SELECTOR,
 )
 REPLICA_SET_COLUMNS = (
     NAME,
-    spec("DESIRED", "replicas"),
-    status("CURRENT", "replicas"),
-    status("READY", "readyReplicas"),
+    spec_column("DESIRED", "replicas"),
+    status_column("CURRENT", "replicas"),
+    status_column("READY", "readyReplicas"),
     AGE,
     *CONTAINERS,
     SELECTOR,
 )
 DAEMON_SET_COLUMNS = (
     NAME,
-    status("DESIRED", "desiredNumberScheduled"),
-    status("CURRENT", "currentNumberScheduled"),
-    status("READY", "numberReady"),
-    status("UP-TO-DATE", "updatedNumberScheduled"),
-    status("AVAILABLE", "numberAvailable"),
+    status_column("DESIRED", "desiredNumberScheduled"),
+    status_column("CURRENT", "currentNumberScheduled"),
+    status_column("READY", "numberReady"),
+    status_column("UP-TO-DATE", "updatedNumberScheduled"),
+    status_column("AVAILABLE", "numberAvailable"),
     Column(
         "NODE SELECTOR",
-        lambda one, _: selector(one["spec"]["template"]["spec"].get("nodeSelector", {})),
+        lambda obj, _: format_selector(obj["spec"]["template"]["spec"].get("nodeSelector", {})),
     ),
     AGE,
     *CONTAINERS,
@@ -187,10 +191,10 @@ JOB_COLUMNS = (
 )
 CRON_JOB_COLUMNS = (
     NAME,
-    spec("SCHEDULE", "schedule"),
-    spec("TIMEZONE", "timeZone", default=NOTHING),
-    spec("SUSPEND", "suspend"),
-    Column("ACTIVE", lambda one, _: str(len(one["status"].get("active", ())))),
+    spec_column("SCHEDULE", "schedule"),
+    spec_column("TIMEZONE", "timeZone", default=NO_VALUE),
+    spec_column("SUSPEND", "suspend"),
+    Column("ACTIVE", lambda obj, _: str(len(obj["status"].get("active", ())))),
     Column("LAST SCHEDULE", _last_schedule),
     AGE,
     *CONTAINERS,

@@ -12,33 +12,33 @@ from collections.abc import Iterable, Iterator
 from typing import Any, TypeVar
 
 from swarmpy.core.model.file_versions import contents, family_of, newest_of
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.metadata import given, metadata
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.metadata import metadata, omit_empty
 from swarmpy.pb.objects_pb2 import Config, Secret
 
 R = TypeVar("R", Config, Secret)
 
-ONLY_KEY = "data"
+DEFAULT_KEY = "data"
 """The key used for the content of a config or secret that has no keys."""
 
 
-def config_maps(swarm: Swarm) -> Iterator[Object]:
+def config_maps(swarm: ClusterView) -> Iterator[Object]:
     rows: Iterable[Config] = swarm.rows("configs")
     for row in _newest(rows):
         text, binary = {}, {}
         for key, data in contents(row.spec).items():
             try:
-                text[key or ONLY_KEY] = data.decode()
+                text[key or DEFAULT_KEY] = data.decode()
             except UnicodeDecodeError:
-                binary[key or ONLY_KEY] = base64.b64encode(data).decode()
-        kept = given(data=text, binaryData=binary)
-        yield {"apiVersion": "v1", "kind": "ConfigMap", "metadata": _metadata(swarm, row), **kept}
+                binary[key or DEFAULT_KEY] = base64.b64encode(data).decode()
+        fields = omit_empty(data=text, binaryData=binary)
+        yield {"apiVersion": "v1", "kind": "ConfigMap", "metadata": _metadata(swarm, row), **fields}
 
 
-def secrets(swarm: Swarm) -> Iterator[Object]:
+def secrets(swarm: ClusterView) -> Iterator[Object]:
     rows: Iterable[Secret] = swarm.rows("secrets")
     for row in _newest(rows):
-        sizes = {key or ONLY_KEY: length for key, length in sorted(row.sizes.items())}
+        sizes = {key or DEFAULT_KEY: length for key, length in sorted(row.sizes.items())}
         yield {
             "apiVersion": "v1",
             "kind": "Secret",
@@ -59,6 +59,6 @@ def _newest(rows: Iterable[R]) -> Iterator[R]:
             yield newest
 
 
-def _metadata(swarm: Swarm, row: Config | Secret) -> dict[str, Any]:
+def _metadata(swarm: ClusterView, row: Config | Secret) -> dict[str, Any]:
     name, namespace = swarm.name(family_of(row), row.stack_id), swarm.namespace(row.stack_id)
     return metadata(row, name, namespace=namespace, labels=row.spec.labels)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.core.model.service import kind_of
-from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object, Swarm
+from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, ClusterView, Object
 from swarmpy.kubernetes.encode.metadata import metadata, timestamp
 from swarmpy.kubernetes.encode.pod import pod_name
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event
@@ -13,12 +13,12 @@ from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event
 _KINDS = {"node": "Node", "cron job": "CronJob", "volume": "PersistentVolume"}
 
 
-def events(swarm: Swarm) -> Iterator[Object]:
+def events(swarm: ClusterView) -> Iterator[Object]:
     tasks = {task.id: task for task in swarm.rows("tasks")}
-    for row in sorted(swarm.rows("events"), key=lambda row: row.created_at_ms):
-        namespace, involved = DEFAULT_NAMESPACE, _plainly(row)
-        task = tasks.get(row.object_id)
-        service = swarm.service(task.service_id if task is not None else row.object_id)
+    for event in sorted(swarm.rows("events"), key=lambda event: event.created_at_ms):
+        namespace, involved = DEFAULT_NAMESPACE, _recorded_object(event)
+        task = tasks.get(event.object_id)
+        service = swarm.service(task.service_id if task is not None else event.object_id)
         if service is not None:
             namespace = swarm.namespace(service.stack_id)
             is_pod = task is not None
@@ -28,27 +28,27 @@ def events(swarm: Swarm) -> Iterator[Object]:
                 if task is not None
                 else swarm.name(service.spec.name, service.stack_id),
             }
-        yield _event(row, namespace, involved)
+        yield _event(event, namespace, involved)
 
 
-def _plainly(row: Event) -> Object:
+def _recorded_object(event: Event) -> Object:
     """Return the involved object as the event recorded it, for a deleted or cluster-
     scoped object.
     """
-    kind = _KINDS.get(row.kind) or ("Pod" if row.kind == "task" else row.kind.capitalize())
-    return {"kind": kind, "name": row.object_name or row.object_id}
+    kind = _KINDS.get(event.kind) or ("Pod" if event.kind == "task" else event.kind.capitalize())
+    return {"kind": kind, "name": event.object_name or event.object_id}
 
 
-def _event(row: Event, namespace: str, involved: Object) -> Object:
-    when = timestamp(row.created_at_ms)
+def _event(event: Event, namespace: str, involved: Object) -> Object:
+    when = timestamp(event.created_at_ms)
     return {
         "apiVersion": "v1",
         "kind": "Event",
-        "metadata": metadata(row, f"{involved['name']}.{row.id}", namespace=namespace),
-        "involvedObject": {**involved, "namespace": namespace, "uid": row.object_id},
-        "type": "Warning" if row.level == EVENT_LEVEL_WARNING else "Normal",
-        "reason": row.reason,
-        "message": row.message,
+        "metadata": metadata(event, f"{involved['name']}.{event.id}", namespace=namespace),
+        "involvedObject": {**involved, "namespace": namespace, "uid": event.object_id},
+        "type": "Warning" if event.level == EVENT_LEVEL_WARNING else "Normal",
+        "reason": event.reason,
+        "message": event.message,
         "source": {"component": "swarmpy"},
         "firstTimestamp": when,
         "lastTimestamp": when,

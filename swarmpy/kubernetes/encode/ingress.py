@@ -9,19 +9,19 @@ from collections.abc import Iterator, Sequence
 
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.kubernetes.decode.ingress_annotations import (
-    ALL,
-    ANY_CASE,
+    ANY_SUFFIX,
+    ANY_URL,
     BALANCING,
-    FRONT_PAGE,
+    IGNORE_CASE,
     ISSUERS,
     NGINX,
-    REST,
-    UNSAID,
+    ROOT_URL,
+    UNSUPPORTED_FEATURES,
 )
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME
 from swarmpy.kubernetes.encode.kind import Column
-from swarmpy.kubernetes.encode.metadata import given, metadata, size, whole
+from swarmpy.kubernetes.encode.metadata import byte_quantity, int_if_whole, metadata, omit_empty
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
     HTTP_VERSION_2,
@@ -36,7 +36,7 @@ from swarmpy.pb.http_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Route
 
-BALANCED = {number: word for word, number in BALANCING.items() if number}
+BALANCING_NAMES = {number: name for name, number in BALANCING.items() if number}
 
 
 def annotations_of(routes: Sequence[RouteSpec]) -> dict[str, str]:
@@ -45,73 +45,80 @@ def annotations_of(routes: Sequence[RouteSpec]) -> dict[str, str]:
     One annotation lists the features that the others cannot express, so that applying the Ingress
     again does not drop them silently.
     """
-    found: dict[str, str] = {}
-    unsaid: set[str] = set()
+    annotations: dict[str, str] = {}
+    unsupported: set[str] = set()
     for route in routes:
         if route.HasField("tls"):
-            found[f"{NGINX}ssl-redirect"] = str(route.tls.redirect).lower()
+            annotations[f"{NGINX}ssl-redirect"] = str(route.tls.redirect).lower()
             if route.tls.acme:
-                found[ISSUERS[0]] = "acme"
+                annotations[ISSUERS[0]] = "acme"
             if route.tls.hsts_s:
-                unsaid.add("hsts")
+                unsupported.add("hsts")
         if len(route.backends) > 1:
-            unsaid.add("weights")
-        for said in (*_of_policy(route.policy), *_of_filters(route.filters), *_of_matches(route)):
-            if isinstance(said, str):
-                unsaid.add(said)
+            unsupported.add("weights")
+        for entry in (
+            *_policy_annotations(route.policy),
+            *_filter_annotations(route.filters),
+            *_match_annotations(route),
+        ):
+            if isinstance(entry, str):
+                unsupported.add(entry)
             else:
-                found[f"{NGINX}{said[0]}"] = said[1]
-    if unsaid:
-        found[UNSAID] = ", ".join(sorted(unsaid))
-    return found
+                annotations[f"{NGINX}{entry[0]}"] = entry[1]
+    if unsupported:
+        annotations[UNSUPPORTED_FEATURES] = ", ".join(sorted(unsupported))
+    return annotations
 
 
 def pattern_of(match: HttpMatch) -> str:
     """Return the regex path as the Ingress wrote it, or "" if the match is not such a pattern."""
-    is_one = match.path_match == PATH_MATCH_REGEX and match.path.startswith(ANY_CASE)
-    return match.path.removeprefix(ANY_CASE).removesuffix(REST) if is_one else ""
+    is_pattern = match.path_match == PATH_MATCH_REGEX and match.path.startswith(IGNORE_CASE)
+    return match.path.removeprefix(IGNORE_CASE).removesuffix(ANY_SUFFIX) if is_pattern else ""
 
 
-def _of_policy(policy: BackendPolicy) -> Iterator[tuple[str, str] | str]:
+def _policy_annotations(policy: BackendPolicy) -> Iterator[tuple[str, str] | str]:
     for field, value in policy.ListFields():
         if field.name == "sticky_cookie":
             yield "affinity", "cookie"
             yield "session-cookie-name", value
         elif field.name == "max_body_bytes":
-            yield "proxy-body-size", size(value).removesuffix("i").lower()
+            yield "proxy-body-size", byte_quantity(value).removesuffix("i").lower()
         elif field.name == "timeout_s":
-            yield "proxy-read-timeout", f"{whole(value)}s"
+            yield "proxy-read-timeout", f"{int_if_whole(value)}s"
         elif field.name == "version" and value == HTTP_VERSION_2:
             yield "backend-protocol", "GRPC"
         elif field.name == "balancing" and value == BALANCING_CLIENT_HASH:
             yield "upstream-hash-by", "$remote_addr"
-        elif field.name == "balancing" and value in BALANCED:
-            yield "load-balance", BALANCED[value]
+        elif field.name == "balancing" and value in BALANCING_NAMES:
+            yield "load-balance", BALANCING_NAMES[value]
         else:
             yield field.name
 
 
-def _of_filters(filters: Sequence[HttpFilter]) -> Iterator[tuple[str, str] | str]:
-    for one in filters:
-        kind = one.WhichOneof("filter") or ""
-        limit, redirect = one.rate_limit, one.redirect
+def _filter_annotations(filters: Sequence[HttpFilter]) -> Iterator[tuple[str, str] | str]:
+    for http_filter in filters:
+        kind = http_filter.WhichOneof("filter") or ""
+        limit, redirect = http_filter.rate_limit, http_filter.redirect
         if kind == "replace_prefix":
-            yield "rewrite-target", one.replace_prefix
+            yield "rewrite-target", http_filter.replace_prefix
         elif kind == "ip_allow_list":
-            yield "whitelist-source-range", ",".join(one.ip_allow_list.ranges)
+            yield "whitelist-source-range", ",".join(http_filter.ip_allow_list.ranges)
         elif kind == "rate_limit" and limit.period_s in {1, 60} and limit.average:
-            yield "limit-rps" if limit.period_s == 1 else "limit-rpm", str(whole(limit.average))
-            yield "limit-burst-multiplier", str(whole(limit.burst / limit.average))
-        elif kind == "redirect" and redirect.regex == FRONT_PAGE:
+            yield (
+                "limit-rps" if limit.period_s == 1 else "limit-rpm",
+                str(int_if_whole(limit.average)),
+            )
+            yield "limit-burst-multiplier", str(int_if_whole(limit.burst / limit.average))
+        elif kind == "redirect" and redirect.regex == ROOT_URL:
             yield "app-root", redirect.replacement.removeprefix("${1}")
-        elif kind == "redirect" and redirect.regex == ALL:
-            word = "permanent" if redirect.permanent else "temporal"
-            yield f"{word}-redirect", redirect.replacement
+        elif kind == "redirect" and redirect.regex == ANY_URL:
+            name = "permanent" if redirect.permanent else "temporal"
+            yield f"{name}-redirect", redirect.replacement
         else:
             yield kind
 
 
-def _of_matches(route: RouteSpec) -> Iterator[tuple[str, str] | str]:
+def _match_annotations(route: RouteSpec) -> Iterator[tuple[str, str] | str]:
     for match in route.matches:
         for header in match.headers:
             yield "canary-by-header", header.name
@@ -129,17 +136,17 @@ def _of_matches(route: RouteSpec) -> Iterator[tuple[str, str] | str]:
 PATH_TYPES = {PATH_MATCH_PREFIX: "Prefix", PATH_MATCH_EXACT: "Exact"}
 
 
-def ingresses(swarm: Swarm) -> Iterator[Object]:
-    rows = sorted(swarm.rows("routes"), key=lambda row: (len(row.spec.name), row.spec.name))
+def ingresses(swarm: ClusterView) -> Iterator[Object]:
+    rows = sorted(swarm.rows("routes"), key=lambda route: (len(route.spec.name), route.spec.name))
     parts: dict[str, list[Route]] = {}
-    for row in rows:
-        name = row.spec.name
+    for route in rows:
+        name = route.spec.name
         owner = name.rpartition("_")[0] if is_further_part(name, parts) else name
-        parts.setdefault(owner, []).append(row)
+        parts.setdefault(owner, []).append(route)
     return (_ingress(swarm, name, routes) for name, routes in parts.items())
 
 
-def _ingress(swarm: Swarm, name: str, routes: list[Route]) -> Object:
+def _ingress(swarm: ClusterView, name: str, routes: list[Route]) -> Object:
     first = routes[0]
     rules: dict[str, list[Object]] = {}
     certificates = []
@@ -148,11 +155,13 @@ def _ingress(swarm: Swarm, name: str, routes: list[Route]) -> Object:
         for match in route.spec.matches:
             for host in match.hosts or [""]:
                 paths = rules.setdefault(host, [])
-                answering = [one for one in route.spec.backends if not one.mirror_percent]
-                paths.extend(_path(swarm, route, match, one) for one in answering)
+                backends = [
+                    backend for backend in route.spec.backends if not backend.mirror_percent
+                ]
+                paths.extend(_path(swarm, route, match, backend) for backend in backends)
         if route.spec.HasField("tls"):
             secret = swarm.name(route.spec.tls.secret, route.stack_id)
-            certificates.append(given(hosts=list(hosts), secretName=secret))
+            certificates.append(omit_empty(hosts=list(hosts), secretName=secret))
     addresses = [{"ip": address} for address in swarm.node_addresses()]
     return {
         "apiVersion": "networking.k8s.io/v1",
@@ -165,15 +174,15 @@ def _ingress(swarm: Swarm, name: str, routes: list[Route]) -> Object:
             annotations=annotations_of([route.spec for route in routes]),
         ),
         "spec": {
-            **given(tls=certificates),
-            "rules": [{**given(host=host), "http": {"paths": rules[host]}} for host in rules],
+            **omit_empty(tls=certificates),
+            "rules": [{**omit_empty(host=host), "http": {"paths": rules[host]}} for host in rules],
         },
-        "status": {"loadBalancer": given(ingress=addresses)},
+        "status": {"loadBalancer": omit_empty(ingress=addresses)},
     }
 
 
-def _path(swarm: Swarm, route: Route, match: HttpMatch, backend: RouteBackend) -> Object:
-    port = given(number=backend.port, name=backend.port_name)
+def _path(swarm: ClusterView, route: Route, match: HttpMatch, backend: RouteBackend) -> Object:
+    port = omit_empty(number=backend.port, name=backend.port_name)
     return {
         "path": pattern_of(match) or match.path or "/",
         "pathType": PATH_TYPES.get(match.path_match, "ImplementationSpecific"),
@@ -181,12 +190,12 @@ def _path(swarm: Swarm, route: Route, match: HttpMatch, backend: RouteBackend) -
     }
 
 
-def _addresses(one: Object, _now_s: float) -> str:
-    return ",".join(address["ip"] for address in one["status"]["loadBalancer"].get("ingress", ()))
+def _addresses(obj: Object, _now_s: float) -> str:
+    return ",".join(address["ip"] for address in obj["status"]["loadBalancer"].get("ingress", ()))
 
 
-def _hosts(one: Object, _now_s: float) -> str:
-    return ",".join(rule.get("host", "*") for rule in one["spec"]["rules"]) or "*"
+def _hosts(obj: Object, _now_s: float) -> str:
+    return ",".join(rule.get("host", "*") for rule in obj["spec"]["rules"]) or "*"
 
 
 INGRESS_COLUMNS = (
@@ -194,6 +203,6 @@ INGRESS_COLUMNS = (
     Column("CLASS", lambda _one, _: "swarmpy"),
     Column("HOSTS", _hosts),
     Column("ADDRESS", _addresses),
-    Column("PORTS", lambda one, _: "80, 443" if "tls" in one["spec"] else "80"),
+    Column("PORTS", lambda obj, _: "80, 443" if "tls" in obj["spec"] else "80"),
     AGE,
 )

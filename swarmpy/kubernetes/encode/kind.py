@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from swarmpy.core.auth.resources import RESOURCES
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 
 Cell = Callable[[Object, float], str]
 """(object, current time in seconds since the Unix epoch) -> cell text."""
@@ -21,14 +21,14 @@ class Column:
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
+class ResourceType:
     name: str
     """The `kind` of a manifest, such as "Deployment"."""
     plural: str
     api_version: str
-    objects: Callable[[Swarm], Iterable[Object]]
+    objects: Callable[[ClusterView], Iterable[Object]]
     columns: tuple[Column, ...]
-    short: tuple[str, ...] = ()
+    short_names: tuple[str, ...] = ()
     has_namespace: bool = True
     in_all: bool = False
     """Whether `get all` shows it."""
@@ -48,8 +48,8 @@ class Kind:
         """Return kubectl's prefix for an object's name, such as "deployment.apps" or "pod"."""
         return f"{self.name.lower()}.{self.group}".rstrip(".")
 
-    def is_called(self, word: str) -> bool:
+    def matches_name(self, text: str) -> bool:
         """Return whether `text` is one of this type's names, with or without its API group."""
-        name, dot, group = word.lower().partition(".")
-        fits = name in {self.plural, self.name.lower(), *self.short}
-        return fits and (not dot or group in {self.group, self.group.partition(".")[0]})
+        name, dot, group = text.lower().partition(".")
+        is_name = name in {self.plural, self.name.lower(), *self.short_names}
+        return is_name and (not dot or group in {self.group, self.group.partition(".")[0]})

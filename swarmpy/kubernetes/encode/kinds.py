@@ -11,13 +11,20 @@ from swarmpy.kubernetes.encode.autoscaling import (
     disruption_budgets,
 )
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.columns import AGE, NAME, NOTHING, POD_COLUMNS, selector, text
+from swarmpy.kubernetes.encode.columns import (
+    AGE,
+    NAME,
+    NO_VALUE,
+    POD_COLUMNS,
+    field_text,
+    format_selector,
+)
 from swarmpy.kubernetes.encode.config import config_maps, secrets
 from swarmpy.kubernetes.encode.event import events
 from swarmpy.kubernetes.encode.ingress import INGRESS_COLUMNS, ingresses
 from swarmpy.kubernetes.encode.job import cron_jobs, jobs
-from swarmpy.kubernetes.encode.kind import Column, Kind
-from swarmpy.kubernetes.encode.metadata import since
+from swarmpy.kubernetes.encode.kind import Column, ResourceType
+from swarmpy.kubernetes.encode.metadata import format_age
 from swarmpy.kubernetes.encode.network_policy import NETWORK_POLICY_COLUMNS, network_policies
 from swarmpy.kubernetes.encode.node import ROLE_LABEL, namespaces, nodes
 from swarmpy.kubernetes.encode.pod import pods
@@ -33,19 +40,23 @@ from swarmpy.kubernetes.encode.workload import (
 
 
 def _node_status(node: Object, _now_s: float) -> str:
-    [ready] = (one["status"] for one in node["status"]["conditions"] if one["type"] == "Ready")
-    word = "Ready" if ready == "True" else "NotReady"
-    return f"{word},SchedulingDisabled" if node["spec"].get("unschedulable") else word
+    [ready] = (
+        condition["status"]
+        for condition in node["status"]["conditions"]
+        if condition["type"] == "Ready"
+    )
+    status = "Ready" if ready == "True" else "NotReady"
+    return f"{status},SchedulingDisabled" if node["spec"].get("unschedulable") else status
 
 
 def _roles(node: Object, _now_s: float) -> str:
     labels = node["metadata"]["labels"]
     roles = sorted(key.removeprefix(ROLE_LABEL) for key in labels if key.startswith(ROLE_LABEL))
-    return ",".join(roles) or NOTHING
+    return ",".join(roles) or NO_VALUE
 
 
-def _info(header: str, field: str, *, wide: bool = False) -> Column:
-    return Column(header, lambda node, _: text(node, "status", "nodeInfo", field), wide)
+def _node_info_column(header: str, field: str, *, wide: bool = False) -> Column:
+    return Column(header, lambda node, _: field_text(node, "status", "nodeInfo", field), wide)
 
 
 NODE_COLUMNS = (
@@ -53,52 +64,52 @@ NODE_COLUMNS = (
     Column("STATUS", _node_status),
     Column("ROLES", _roles),
     AGE,
-    _info("VERSION", "kubeletVersion"),
+    _node_info_column("VERSION", "kubeletVersion"),
     Column("INTERNAL-IP", lambda node, _: node["status"]["addresses"][0]["address"], wide=True),
-    _info("OS", "operatingSystem", wide=True),
-    _info("ARCHITECTURE", "architecture", wide=True),
-    _info("CONTAINER-RUNTIME", "containerRuntimeVersion", wide=True),
+    _node_info_column("OS", "operatingSystem", wide=True),
+    _node_info_column("ARCHITECTURE", "architecture", wide=True),
+    _node_info_column("CONTAINER-RUNTIME", "containerRuntimeVersion", wide=True),
 )
 
 
-def _external(service: Object, _now_s: float) -> str:
+def _external_ips(service: Object, _now_s: float) -> str:
     spec = service["spec"]
     if spec["type"] == "ExternalName":
         return str(spec["externalName"])
     ingress = service["status"]["loadBalancer"].get("ingress", ())
-    addresses = [*spec.get("externalIPs", ()), *(one["ip"] for one in ingress)]
-    waits = "<pending>" if spec["type"] == "LoadBalancer" else NOTHING
-    return ",".join(addresses) or waits
+    addresses = [*spec.get("externalIPs", ()), *(address["ip"] for address in ingress)]
+    placeholder = "<pending>" if spec["type"] == "LoadBalancer" else NO_VALUE
+    return ",".join(addresses) or placeholder
 
 
 def _ports(service: Object, _now_s: float) -> str:
-    found = [
+    ports = [
         f"{port['port']}:{port['nodePort']}/{port['protocol']}"
         if port.get("nodePort", port["port"]) != port["port"]
         else f"{port['port']}/{port['protocol']}"
         for port in service["spec"].get("ports", ())
     ]
-    return ",".join(found) or NOTHING
+    return ",".join(ports) or NO_VALUE
 
 
 SERVICE_COLUMNS = (
     NAME,
-    Column("TYPE", lambda one, _: one["spec"]["type"]),
-    Column("CLUSTER-IP", lambda one, _: one["spec"].get("clusterIP") or NOTHING),
-    Column("EXTERNAL-IP", _external),
+    Column("TYPE", lambda obj, _: obj["spec"]["type"]),
+    Column("CLUSTER-IP", lambda obj, _: obj["spec"].get("clusterIP") or NO_VALUE),
+    Column("EXTERNAL-IP", _external_ips),
     Column("PORT(S)", _ports),
     AGE,
-    Column("SELECTOR", lambda one, _: selector(one["spec"].get("selector", {})), wide=True),
+    Column("SELECTOR", lambda obj, _: format_selector(obj["spec"].get("selector", {})), wide=True),
 )
 
 
-def _keys(one: Object, _now_s: float) -> str:
-    return str(len(one.get("data", ())) + len(one.get("binaryData", ())))
+def _key_count(obj: Object, _now_s: float) -> str:
+    return str(len(obj.get("data", ())) + len(obj.get("binaryData", ())))
 
 
-CONFIG_MAP_COLUMNS = (NAME, Column("DATA", _keys), AGE)
-SECRET_COLUMNS = (NAME, Column("TYPE", lambda one, _: one["type"]), Column("DATA", _keys), AGE)
-NAMESPACE_COLUMNS = (NAME, Column("STATUS", lambda one, _: one["status"]["phase"]), AGE)
+CONFIG_MAP_COLUMNS = (NAME, Column("DATA", _key_count), AGE)
+SECRET_COLUMNS = (NAME, Column("TYPE", lambda obj, _: obj["type"]), Column("DATA", _key_count), AGE)
+NAMESPACE_COLUMNS = (NAME, Column("STATUS", lambda obj, _: obj["status"]["phase"]), AGE)
 
 
 def _involved(event: Object, _now_s: float) -> str:
@@ -106,7 +117,7 @@ def _involved(event: Object, _now_s: float) -> str:
 
 
 EVENT_COLUMNS = (
-    Column("LAST SEEN", lambda event, now_s: since(event["lastTimestamp"], now_s)),
+    Column("LAST SEEN", lambda event, now_s: format_age(event["lastTimestamp"], now_s)),
     Column("TYPE", lambda event, _: event["type"]),
     Column("REASON", lambda event, _: event["reason"]),
     Column("OBJECT", _involved),
@@ -115,8 +126,8 @@ EVENT_COLUMNS = (
 
 
 KINDS = (
-    Kind("Pod", "pods", "v1", pods, POD_COLUMNS, ("po",), in_all=True),
-    Kind(
+    ResourceType("Pod", "pods", "v1", pods, POD_COLUMNS, ("po",), in_all=True),
+    ResourceType(
         "ReplicationController",
         "replicationcontrollers",
         "v1",
@@ -125,7 +136,7 @@ KINDS = (
         ("rc",),
         in_all=True,
     ),
-    Kind(
+    ResourceType(
         "Service",
         "services",
         "v1",
@@ -134,7 +145,7 @@ KINDS = (
         ("svc",),
         in_all=True,
     ),
-    Kind(
+    ResourceType(
         "DaemonSet",
         "daemonsets",
         "apps/v1",
@@ -143,7 +154,7 @@ KINDS = (
         ("ds",),
         in_all=True,
     ),
-    Kind(
+    ResourceType(
         "Deployment",
         "deployments",
         "apps/v1",
@@ -152,7 +163,7 @@ KINDS = (
         ("deploy",),
         in_all=True,
     ),
-    Kind(
+    ResourceType(
         "ReplicaSet",
         "replicasets",
         "apps/v1",
@@ -161,7 +172,7 @@ KINDS = (
         ("rs",),
         in_all=True,
     ),
-    Kind(
+    ResourceType(
         "StatefulSet",
         "statefulsets",
         "apps/v1",
@@ -170,7 +181,7 @@ KINDS = (
         ("sts",),
         in_all=True,
     ),
-    Kind(
+    ResourceType(
         "CronJob",
         "cronjobs",
         "batch/v1",
@@ -179,7 +190,7 @@ KINDS = (
         ("cj",),
         in_all=True,
     ),
-    Kind(
+    ResourceType(
         "Job",
         "jobs",
         "batch/v1",
@@ -187,7 +198,7 @@ KINDS = (
         columns.JOB_COLUMNS,
         in_all=True,
     ),
-    Kind(
+    ResourceType(
         "HorizontalPodAutoscaler",
         "horizontalpodautoscalers",
         "autoscaling/v2",
@@ -196,7 +207,7 @@ KINDS = (
         ("hpa",),
         in_all=True,
     ),
-    Kind(
+    ResourceType(
         "Ingress",
         "ingresses",
         "networking.k8s.io/v1",
@@ -204,7 +215,7 @@ KINDS = (
         INGRESS_COLUMNS,
         ("ing",),
     ),
-    Kind(
+    ResourceType(
         "NetworkPolicy",
         "networkpolicies",
         "networking.k8s.io/v1",
@@ -212,7 +223,7 @@ KINDS = (
         NETWORK_POLICY_COLUMNS,
         ("netpol",),
     ),
-    Kind(
+    ResourceType(
         "PodDisruptionBudget",
         "poddisruptionbudgets",
         "policy/v1",
@@ -220,7 +231,7 @@ KINDS = (
         DISRUPTION_BUDGET_COLUMNS,
         ("pdb",),
     ),
-    Kind(
+    ResourceType(
         "PersistentVolumeClaim",
         "persistentvolumeclaims",
         "v1",
@@ -228,7 +239,7 @@ KINDS = (
         CLAIM_COLUMNS,
         ("pvc",),
     ),
-    Kind(
+    ResourceType(
         "PersistentVolume",
         "persistentvolumes",
         "v1",
@@ -237,7 +248,7 @@ KINDS = (
         ("pv",),
         has_namespace=False,
     ),
-    Kind(
+    ResourceType(
         "ConfigMap",
         "configmaps",
         "v1",
@@ -245,8 +256,8 @@ KINDS = (
         CONFIG_MAP_COLUMNS,
         ("cm",),
     ),
-    Kind("Secret", "secrets", "v1", secrets, SECRET_COLUMNS),
-    Kind(
+    ResourceType("Secret", "secrets", "v1", secrets, SECRET_COLUMNS),
+    ResourceType(
         "ServiceAccount",
         "serviceaccounts",
         "v1",
@@ -254,15 +265,15 @@ KINDS = (
         rbac.SERVICE_ACCOUNT_COLUMNS,
         ("sa",),
     ),
-    Kind("Role", "roles", rbac.API_VERSION, rbac.roles, rbac.ROLE_COLUMNS),
-    Kind(
+    ResourceType("Role", "roles", rbac.API_VERSION, rbac.roles, rbac.ROLE_COLUMNS),
+    ResourceType(
         "RoleBinding",
         "rolebindings",
         rbac.API_VERSION,
         rbac.role_bindings,
         rbac.ROLE_BINDING_COLUMNS,
     ),
-    Kind(
+    ResourceType(
         "ClusterRole",
         "clusterroles",
         rbac.API_VERSION,
@@ -270,7 +281,7 @@ KINDS = (
         rbac.ROLE_COLUMNS,
         has_namespace=False,
     ),
-    Kind(
+    ResourceType(
         "ClusterRoleBinding",
         "clusterrolebindings",
         rbac.API_VERSION,
@@ -278,7 +289,7 @@ KINDS = (
         rbac.ROLE_BINDING_COLUMNS,
         has_namespace=False,
     ),
-    Kind(
+    ResourceType(
         "Node",
         "nodes",
         "v1",
@@ -287,7 +298,7 @@ KINDS = (
         ("no",),
         has_namespace=False,
     ),
-    Kind(
+    ResourceType(
         "Namespace",
         "namespaces",
         "v1",
@@ -296,7 +307,7 @@ KINDS = (
         ("ns",),
         has_namespace=False,
     ),
-    Kind(
+    ResourceType(
         "Event",
         "events",
         "v1",
@@ -307,15 +318,15 @@ KINDS = (
 )
 
 
-def find_kind(word: str) -> Kind:
+def find_kind(name: str) -> ResourceType:
     """Return the resource type for a name such as "pods", "pod", "po" or "deployments.apps".
 
     Raises:
         InvalidInput: no type has this name.
     """
     for kind in KINDS:
-        if kind.is_called(word):
+        if kind.matches_name(name):
             return kind
     raise InvalidInput(
-        f"the server doesn't have a resource type {word!r}", remedy="kubectl api-resources"
+        f"the server doesn't have a resource type {name!r}", remedy="kubectl api-resources"
     )

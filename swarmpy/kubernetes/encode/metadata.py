@@ -10,17 +10,17 @@ from typing import Any
 _BINARY = (("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10))
 
 
-def given(**fields: Any) -> dict[str, Any]:
+def omit_empty(**fields: Any) -> dict[str, Any]:
     """Return the fields whose value is not zero, False or empty."""
     return {name: value for name, value in fields.items() if value}
 
 
-def in_order(entries: Mapping[str, str]) -> dict[str, str]:
+def sorted_by_key(entries: Mapping[str, str]) -> dict[str, str]:
     """Return a mapping sorted by key, because protobuf maps have no stable order."""
     return {key: entries[key] for key in sorted(entries)}
 
 
-def cpus(nano_cpus: int) -> str:
+def cpu_quantity(nano_cpus: int) -> str:
     """Format a CPU quantity, such as "2" or "500m". Return "" for zero."""
     if not nano_cpus:
         return ""
@@ -28,7 +28,7 @@ def cpus(nano_cpus: int) -> str:
     return f"{max(1, round(nano_cpus / 1_000_000))}m" if rest else str(whole)
 
 
-def size(length_bytes: int) -> str:
+def byte_quantity(length_bytes: int) -> str:
     """Format a byte quantity, such as "128Mi". Return "" for zero."""
     for unit, factor in _BINARY:
         if length_bytes and not length_bytes % factor:
@@ -36,7 +36,7 @@ def size(length_bytes: int) -> str:
     return str(length_bytes) if length_bytes else ""
 
 
-def whole(number: float) -> float | int:
+def int_if_whole(number: float) -> float | int:
     """Return 3 for 3.0, so that it prints without a fraction."""
     return int(number) if number == int(number) else number
 
@@ -51,19 +51,19 @@ def metadata(
     owner: Mapping[str, Any] | None = None,
 ) -> dict[str, Any]:
     """Return the Kubernetes metadata for a stored object. `owner` is its controller."""
-    found: dict[str, Any] = {"name": name}
+    fields: dict[str, Any] = {"name": name}
     if namespace:
-        found["namespace"] = namespace
-    found["uid"] = row.id
-    found["resourceVersion"] = str(row.version)
-    found["creationTimestamp"] = timestamp(row.created_at_ms)
+        fields["namespace"] = namespace
+    fields["uid"] = row.id
+    fields["resourceVersion"] = str(row.version)
+    fields["creationTimestamp"] = timestamp(row.created_at_ms)
     if labels:
-        found["labels"] = in_order(labels)
+        fields["labels"] = sorted_by_key(labels)
     if annotations:
-        found["annotations"] = in_order(annotations)
+        fields["annotations"] = sorted_by_key(annotations)
     if owner:
-        found["ownerReferences"] = [{**owner, "controller": True}]
-    return found
+        fields["ownerReferences"] = [{**owner, "controller": True}]
+    return fields
 
 
 def owner_reference(api_version: str, kind: str, name: str, uid: str) -> dict[str, Any]:
@@ -73,18 +73,18 @@ def owner_reference(api_version: str, kind: str, name: str, uid: str) -> dict[st
 
 def timestamp(at_ms: int) -> str | None:
     """Format a time as RFC 3339 with second precision. Return None for 0."""
-    return _moment(at_ms // 1000) if at_ms else None
+    return _format_time(at_ms // 1000) if at_ms else None
 
 
 @lru_cache(maxsize=4096)
-def _moment(at_s: int) -> str:
+def _format_time(at_s: int) -> str:
     return f"{datetime.fromtimestamp(at_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 @lru_cache(maxsize=4096)
-def seconds(moment: str) -> float:
+def parse_timestamp(text: str) -> float:
     """Parse the output of `timestamp` into seconds since the Unix epoch."""
-    return datetime.fromisoformat(moment).timestamp()
+    return datetime.fromisoformat(text).timestamp()
 
 
 _M, _H, _D, _Y = 60, 3600, 86_400, 365 * 86_400
@@ -105,19 +105,19 @@ Source: Kubernetes, apimachinery, duration.HumanDuration.
 """
 
 
-def span(length_s: float) -> str:
+def human_duration(duration_s: float) -> str:
     """Format a duration as kubectl does: 90s, 5m10s, 3h, 4d2h. Negative values (clock
     skew) are 0s.
     """
-    whole = max(0, int(length_s))
-    for limit_s, (unit_s, name), lesser in _STEPS:
-        if whole < limit_s:
-            text = f"{whole // unit_s}{name}"
-            rest = whole % unit_s // lesser[0] if lesser else 0
-            return f"{text}{rest}{lesser[1]}" if lesser and rest else text
-    raise AssertionError(length_s)
+    total_s = max(0, int(duration_s))
+    for limit_s, (unit_s, name), minor_unit in _STEPS:
+        if total_s < limit_s:
+            text = f"{total_s // unit_s}{name}"
+            rest = total_s % unit_s // minor_unit[0] if minor_unit else 0
+            return f"{text}{rest}{minor_unit[1]}" if minor_unit and rest else text
+    raise AssertionError(duration_s)
 
 
-def since(moment: str | None, now_s: float) -> str:
+def format_age(text: str | None, now_s: float) -> str:
     """Format the time elapsed since a timestamp."""
-    return span(now_s - seconds(moment)) if moment else "<unknown>"
+    return human_duration(now_s - parse_timestamp(text)) if text else "<unknown>"

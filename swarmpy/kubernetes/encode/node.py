@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object, Swarm
-from swarmpy.kubernetes.encode.metadata import given, metadata, timestamp
+from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, ClusterView, Object
+from swarmpy.kubernetes.encode.metadata import metadata, omit_empty, timestamp
 from swarmpy.kubernetes.encode.pod_spec import TAINT_EFFECTS, quantities
 from swarmpy.pb.objects_pb2 import Node, Stack
 from swarmpy.pb.types_pb2 import (
@@ -19,36 +19,43 @@ from swarmpy.pb.types_pb2 import (
 )
 
 
-def namespaces(swarm: Swarm) -> Iterator[Object]:
-    rows = sorted(swarm.rows("stacks"), key=lambda row: row.name)
-    if all(row.name != DEFAULT_NAMESPACE for row in rows):
-        rows.insert(0, Stack(id=DEFAULT_NAMESPACE, name=DEFAULT_NAMESPACE))
-    for row in rows:
+def namespaces(swarm: ClusterView) -> Iterator[Object]:
+    stacks = sorted(swarm.rows("stacks"), key=lambda stack: stack.name)
+    if all(stack.name != DEFAULT_NAMESPACE for stack in stacks):
+        stacks.insert(0, Stack(id=DEFAULT_NAMESPACE, name=DEFAULT_NAMESPACE))
+    for stack in stacks:
         yield {
             "apiVersion": "v1",
             "kind": "Namespace",
-            "metadata": metadata(row, row.name, labels=row.labels),
-            "status": {"phase": "Terminating" if row.removing else "Active"},
+            "metadata": metadata(stack, stack.name, labels=stack.labels),
+            "status": {"phase": "Terminating" if stack.removing else "Active"},
         }
 
 
 ROLE_LABEL = "node-role.kubernetes.io/"
 HOSTNAME_LABEL = "kubernetes.io/hostname"
-NOT_TOLD = ("bootID", "kernelVersion", "kubeProxyVersion", "machineID", "osImage", "systemUUID")
+UNREPORTED_FIELDS = (
+    "bootID",
+    "kernelVersion",
+    "kubeProxyVersion",
+    "machineID",
+    "osImage",
+    "systemUUID",
+)
 """nodeInfo fields that clients require but nodes do not report."""
 
 
-def nodes(swarm: Swarm) -> Iterator[Object]:
-    return (_node(swarm, row) for row in swarm.rows("nodes"))
+def nodes(swarm: ClusterView) -> Iterator[Object]:
+    return (_node(swarm, node) for node in swarm.rows("nodes"))
 
 
-def _node(swarm: Swarm, row: Node) -> Object:
-    description, name = row.description, swarm.node_name(row.id)
-    is_manager = row.role == NODE_ROLE_MANAGER
+def _node(swarm: ClusterView, node: Node) -> Object:
+    description, name = node.description, swarm.node_name(node.id)
+    is_manager = node.role == NODE_ROLE_MANAGER
     labels = {
-        **row.spec.labels,
+        **node.spec.labels,
         HOSTNAME_LABEL: name,
-        **given(
+        **omit_empty(
             **{
                 "kubernetes.io/os": description.platform.os,
                 "kubernetes.io/arch": description.platform.architecture,
@@ -60,24 +67,24 @@ def _node(swarm: Swarm, row: Node) -> Object:
     return {
         "apiVersion": "v1",
         "kind": "Node",
-        "metadata": metadata(row, name, labels=labels),
-        "spec": given(
-            unschedulable=row.in_maintenance or row.spec.availability != AVAILABILITY_ACTIVE,
+        "metadata": metadata(node, name, labels=labels),
+        "spec": omit_empty(
+            unschedulable=node.in_maintenance or node.spec.availability != AVAILABILITY_ACTIVE,
             taints=[
-                given(key=one.key, value=one.value, effect=TAINT_EFFECTS.get(one.effect))
-                for one in row.spec.taints
+                omit_empty(key=taint.key, value=taint.value, effect=TAINT_EFFECTS.get(taint.effect))
+                for taint in node.spec.taints
             ],
         ),
         "status": {
             "addresses": [
-                {"type": "InternalIP", "address": row.status.address},
+                {"type": "InternalIP", "address": node.status.address},
                 {"type": "Hostname", "address": name},
             ],
             "capacity": amounts,
             "allocatable": amounts,
-            "conditions": _conditions(row),
+            "conditions": _conditions(node),
             "nodeInfo": {
-                **dict.fromkeys(NOT_TOLD, ""),
+                **dict.fromkeys(UNREPORTED_FIELDS, ""),
                 "architecture": description.platform.architecture,
                 "operatingSystem": description.platform.os,
                 "containerRuntimeVersion": "://".join(description.engine.split(" ", 1)),
@@ -87,15 +94,17 @@ def _node(swarm: Swarm, row: Node) -> Object:
     }
 
 
-def _conditions(row: Node) -> list[Object]:
-    pressed = row.status.disk_pressure
-    state = row.status.state
+def _conditions(node: Node) -> list[Object]:
+    pressure = node.status.disk_pressure
+    state = node.status.state
     ready = {NODE_STATE_READY: "True", NODE_STATE_UNKNOWN: "Unknown"}.get(state, "False")
     return [
-        {"type": "DiskPressure", "status": str(bool(pressed)), **given(message=pressed)},
+        {"type": "DiskPressure", "status": str(bool(pressure)), **omit_empty(message=pressure)},
         {
             "type": "Ready",
             "status": ready,
-            **given(message=row.status.message, lastTransitionTime=timestamp(row.status.since_ms)),
+            **omit_empty(
+                message=node.status.message, lastTransitionTime=timestamp(node.status.since_ms)
+            ),
         },
     ]

@@ -14,10 +14,16 @@ from typing import Any
 
 from swarmpy.core.container.devices import GPU
 from swarmpy.core.model.pod import all_containers
-from swarmpy.core.model.protocol import protocol_word
+from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.scheduler.constraint import NODE_LABEL, OR
-from swarmpy.kubernetes.decode.pod.downward_api import from_literal
-from swarmpy.kubernetes.encode.metadata import cpus, given, in_order, size, whole
+from swarmpy.kubernetes.decode.pod.downward_api import unescape_template
+from swarmpy.kubernetes.encode.metadata import (
+    byte_quantity,
+    cpu_quantity,
+    int_if_whole,
+    omit_empty,
+    sorted_by_key,
+)
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,
@@ -51,66 +57,78 @@ from swarmpy.pb.types_pb2 import (
     Toleration,
 )
 
-Local = Callable[[str], str]
+NameMapper = Callable[[str], str]
 """Stored name -> the name within its namespace."""
 
 
-def volumes(spec: TaskSpec, local: Local) -> list[dict[str, Any]]:
+def volumes(spec: TaskSpec, local_name: NameMapper) -> list[dict[str, Any]]:
     """Return each volume once, however many containers mount it."""
-    found: dict[str, dict[str, Any]] = {}
+    result: dict[str, dict[str, Any]] = {}
     for container in all_containers(spec):
-        found.update((volume["name"], volume) for volume, _ in _mounted(container, local))
-    return list(found.values())
+        result.update(
+            (volume["name"], volume) for volume, _ in _volumes_and_mounts(container, local_name)
+        )
+    return list(result.values())
 
 
-def volume_mounts(container: ContainerSpec, local: Local) -> list[dict[str, Any]]:
+def volume_mounts(container: ContainerSpec, local_name: NameMapper) -> list[dict[str, Any]]:
     """Return the `volumeMounts` of a container."""
-    return [{"name": volume["name"], **mount} for volume, mount in _mounted(container, local)]
+    return [
+        {"name": volume["name"], **mount}
+        for volume, mount in _volumes_and_mounts(container, local_name)
+    ]
 
 
-def _mounted(
-    container: ContainerSpec, local: Local
+def _volumes_and_mounts(
+    container: ContainerSpec, local_name: NameMapper
 ) -> Iterator[tuple[dict[str, Any], dict[str, Any]]]:
     """Yield a (volume, volume mount) pair for each mount, config and secret."""
     for mount in container.mounts:
-        yield _volume(mount, local), given(mountPath=mount.target, readOnly=mount.read_only)
+        yield (
+            _volume(mount, local_name),
+            omit_empty(mountPath=mount.target, readOnly=mount.read_only),
+        )
     for reference in container.configs:
-        yield _files("configMap", "name", reference, local), _file_mount(reference)
+        yield _files("configMap", "name", reference, local_name), _file_mount(reference)
     for reference in container.secrets:
-        yield _files("secret", "secretName", reference, local), _file_mount(reference)
+        yield _files("secret", "secretName", reference, local_name), _file_mount(reference)
 
 
-def _volume(mount: Mount, local: Local) -> dict[str, Any]:
+def _volume(mount: Mount, local_name: NameMapper) -> dict[str, Any]:
     match mount.type:
         case kind if kind == MOUNT_TYPE_VOLUME:
-            claim = local(mount.source)
-            return {"name": _label(claim), "persistentVolumeClaim": {"claimName": claim}}
+            claim = local_name(mount.source)
+            return {"name": _dns_label(claim), "persistentVolumeClaim": {"claimName": claim}}
         case kind if kind == MOUNT_TYPE_BIND:
-            return {"name": _label("host" + mount.source), "hostPath": {"path": mount.source}}
+            return {"name": _dns_label("host" + mount.source), "hostPath": {"path": mount.source}}
         case _:
             in_memory = mount.in_memory or mount.type == MOUNT_TYPE_TMPFS
-            name = _label(local(mount.source) or "memory" + mount.target)
-            limits = given(medium=in_memory and "Memory", sizeLimit=size(mount.tmpfs_bytes))
+            name = _dns_label(local_name(mount.source) or "memory" + mount.target)
+            limits = omit_empty(
+                medium=in_memory and "Memory", sizeLimit=byte_quantity(mount.tmpfs_bytes)
+            )
             return {"name": name, "emptyDir": limits}
 
 
-def _files(kind: str, field: str, reference: FileReference, local: Local) -> dict[str, Any]:
-    name = local(reference.name)
-    return {"name": _label(name), kind: {field: name}}
+def _files(
+    kind: str, field: str, reference: FileReference, local_name: NameMapper
+) -> dict[str, Any]:
+    name = local_name(reference.name)
+    return {"name": _dns_label(name), kind: {field: name}}
 
 
 def _file_mount(reference: FileReference) -> dict[str, Any]:
-    return given(mountPath=reference.target, subPath=reference.key, readOnly=True)
+    return omit_empty(mountPath=reference.target, subPath=reference.key, readOnly=True)
 
 
-def _label(text: str) -> str:
+def _dns_label(text: str) -> str:
     """Convert text into a valid DNS label."""
     return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-") or "volume"
 
 
 def probes(container: ContainerSpec) -> dict[str, Any]:
     """Return the probe fields of a container."""
-    found = {
+    result = {
         field: probe(getattr(container, name))
         for field, name in (
             ("startupProbe", "startup_probe"),
@@ -119,49 +137,49 @@ def probes(container: ContainerSpec) -> dict[str, Any]:
         )
         if container.HasField(name)  # type: ignore[arg-type]  # all are field names
     }
-    if container.HasField("health_check") and "livenessProbe" not in found:
-        found.update(given(livenessProbe=_of_health_check(container.health_check)))
-    return found
+    if container.HasField("health_check") and "livenessProbe" not in result:
+        result.update(omit_empty(livenessProbe=_health_check_probe(container.health_check)))
+    return result
 
 
-def probe(one: Probe) -> dict[str, Any]:
+def probe(spec: Probe) -> dict[str, Any]:
     return {
-        **_action(one),
-        **given(
-            initialDelaySeconds=whole(one.initial_delay_s),
-            periodSeconds=whole(one.period_s),
-            timeoutSeconds=whole(one.timeout_s),
-            successThreshold=one.success_threshold,
-            failureThreshold=one.failure_threshold,
-            terminationGracePeriodSeconds=whole(one.grace_s),
+        **_action(spec),
+        **omit_empty(
+            initialDelaySeconds=int_if_whole(spec.initial_delay_s),
+            periodSeconds=int_if_whole(spec.period_s),
+            timeoutSeconds=int_if_whole(spec.timeout_s),
+            successThreshold=spec.success_threshold,
+            failureThreshold=spec.failure_threshold,
+            terminationGracePeriodSeconds=int_if_whole(spec.grace_s),
         ),
     }
 
 
 def lifecycle(container: ContainerSpec) -> dict[str, Any]:
     """Return the postStart and preStop hooks."""
-    return given(
+    return omit_empty(
         postStart=_action(container.post_start) if container.HasField("post_start") else None,
         preStop=_action(container.pre_stop) if container.HasField("pre_stop") else None,
     )
 
 
-def _action(one: Probe | Hook) -> dict[str, Any]:
-    match one.WhichOneof("action"):
+def _action(spec: Probe | Hook) -> dict[str, Any]:
+    match spec.WhichOneof("action"):
         case "exec":
-            return {"exec": {"command": list(one.exec.command)}}
+            return {"exec": {"command": list(spec.exec.command)}}
         case "http_get":
-            return {"httpGet": _http(one.http_get)}
-        case "tcp_socket" if isinstance(one, Probe):
-            return {"tcpSocket": {"port": one.tcp_socket.port}}
-        case "grpc" if isinstance(one, Probe):
-            return {"grpc": given(port=one.grpc.port, service=one.grpc.service)}
+            return {"httpGet": _http(spec.http_get)}
+        case "tcp_socket" if isinstance(spec, Probe):
+            return {"tcpSocket": {"port": spec.tcp_socket.port}}
+        case "grpc" if isinstance(spec, Probe):
+            return {"grpc": omit_empty(port=spec.grpc.port, service=spec.grpc.service)}
         case _:
             return {}
 
 
 def _http(action: HttpAction) -> dict[str, Any]:
-    return given(
+    return omit_empty(
         path=action.path or "/",
         port=action.port,
         host=action.host,
@@ -170,17 +188,17 @@ def _http(action: HttpAction) -> dict[str, Any]:
     )
 
 
-def _of_health_check(check: HealthCheck) -> dict[str, Any]:
+def _health_check_probe(check: HealthCheck) -> dict[str, Any]:
     """Encode an engine health check as a liveness probe, because failing it replaces the task."""
     kind, command = (check.test[0], list(check.test[1:])) if check.test else ("NONE", [])
     if kind == "NONE":
         return {}
     return {
         "exec": {"command": ["/bin/sh", "-c", *command] if kind == "CMD-SHELL" else command},
-        **given(
-            initialDelaySeconds=whole(check.start_period_s),
-            periodSeconds=whole(check.interval_s),
-            timeoutSeconds=whole(check.timeout_s),
+        **omit_empty(
+            initialDelaySeconds=int_if_whole(check.start_period_s),
+            periodSeconds=int_if_whole(check.interval_s),
+            timeoutSeconds=int_if_whole(check.timeout_s),
             failureThreshold=check.retries,
         ),
     }
@@ -209,44 +227,46 @@ TAINT_EFFECTS = {
 
 
 def pod_spec(
-    spec: TaskSpec, ports: Iterable[PortConfig], local: Local, *, ends: bool
+    spec: TaskSpec, ports: Iterable[PortConfig], local_name: NameMapper, *, runs_to_completion: bool
 ) -> dict[str, Any]:
     """Return the PodSpec. The service's `ports` are listed on the first container.
 
     `runs_to_completion` is true for the pods of a job.
     """
-    containers = [_container(one, local) for one in spec.containers]
+    containers = [_container(item, local_name) for item in spec.containers]
     if container_ports := [_port(port) for port in ports]:
         containers[0]["ports"] = container_ports
     first = spec.containers[0]
     if not first.HasField("limits") and not first.HasField("reservations"):
         resources = _resources(spec.limits, spec.reservations, first)
-        containers[0].update(given(resources=resources))
+        containers[0].update(omit_empty(resources=resources))
     restart = RESTART_IN_PLACE.get(spec.container_restart) or REPLACEMENT[spec.restart.condition]
-    return given(
-        initContainers=[_container(one, local) for one in spec.init_containers],
+    return omit_empty(
+        initContainers=[_container(item, local_name) for item in spec.init_containers],
         containers=containers,
-        volumes=volumes(spec, local),
-        restartPolicy="OnFailure" if ends and restart == "Always" else restart,
-        terminationGracePeriodSeconds=whole(max(one.stop_grace_s for one in spec.containers)),
+        volumes=volumes(spec, local_name),
+        restartPolicy="OnFailure" if runs_to_completion and restart == "Always" else restart,
+        terminationGracePeriodSeconds=int_if_whole(
+            max(item.stop_grace_s for item in spec.containers)
+        ),
         nodeSelector=_node_selector(spec.placement),
-        tolerations=[_toleration(one) for one in spec.placement.tolerations],
+        tolerations=[_toleration(item) for item in spec.placement.tolerations],
         priority=spec.priority,
     )
 
 
-def _container(spec: ContainerSpec, local: Local) -> dict[str, Any]:
-    return given(
+def _container(spec: ContainerSpec, local_name: NameMapper) -> dict[str, Any]:
+    return omit_empty(
         name=spec.name,
         image=spec.image,
         imagePullPolicy=PULL_POLICIES[spec.pull_policy],
         command=list(spec.command),
         args=list(spec.args),
         workingDir=spec.working_dir,
-        env=list(_environment(spec, local)),
-        envFrom=list(_environment_from(spec, local)),
+        env=list(_environment(spec, local_name)),
+        envFrom=list(_environment_from(spec, local_name)),
         resources=_resources(spec.limits, spec.reservations, spec),
-        volumeMounts=volume_mounts(spec, local),
+        volumeMounts=volume_mounts(spec, local_name),
         lifecycle=lifecycle(spec),
         securityContext=_security(spec),
         tty=spec.tty,
@@ -254,75 +274,84 @@ def _container(spec: ContainerSpec, local: Local) -> dict[str, Any]:
     )
 
 
-def _environment(spec: ContainerSpec, local: Local) -> Iterator[dict[str, Any]]:
+def _environment(spec: ContainerSpec, local_name: NameMapper) -> Iterator[dict[str, Any]]:
     for name in sorted(spec.environment):
-        yield {"name": name, "value": from_literal(spec.environment[name])}
-    for one in spec.environment_from:
-        if one.variable:
-            kind = "configMapKeyRef" if one.HasField("config") else "secretKeyRef"
-            reference = one.config if one.HasField("config") else one.secret
-            source = given(name=local(reference.name), key=reference.key, optional=one.optional)
-            yield {"name": one.variable, "valueFrom": {kind: source}}
+        yield {"name": name, "value": unescape_template(spec.environment[name])}
+    for entry in spec.environment_from:
+        if entry.variable:
+            kind = "configMapKeyRef" if entry.HasField("config") else "secretKeyRef"
+            reference = entry.config if entry.HasField("config") else entry.secret
+            source = omit_empty(
+                name=local_name(reference.name), key=reference.key, optional=entry.optional
+            )
+            yield {"name": entry.variable, "valueFrom": {kind: source}}
 
 
-def _environment_from(spec: ContainerSpec, local: Local) -> Iterator[dict[str, Any]]:
-    for one in spec.environment_from:
-        if not one.variable:
-            kind = "configMapRef" if one.HasField("config") else "secretRef"
-            reference = one.config if one.HasField("config") else one.secret
-            source = given(name=local(reference.name), optional=one.optional)
-            yield {**given(prefix=one.prefix), kind: source}
+def _environment_from(spec: ContainerSpec, local_name: NameMapper) -> Iterator[dict[str, Any]]:
+    for entry in spec.environment_from:
+        if not entry.variable:
+            kind = "configMapRef" if entry.HasField("config") else "secretRef"
+            reference = entry.config if entry.HasField("config") else entry.secret
+            source = omit_empty(name=local_name(reference.name), optional=entry.optional)
+            yield {**omit_empty(prefix=entry.prefix), kind: source}
 
 
 def _port(port: PortConfig) -> dict[str, Any]:
-    protocol = protocol_word(port.protocol).upper()
-    return given(name=port.name, containerPort=port.target, protocol=protocol)
+    protocol = format_protocol(port.protocol).upper()
+    return omit_empty(name=port.name, containerPort=port.target, protocol=protocol)
 
 
-def _resources(limits: Resources, requests: Resources, of: ContainerSpec) -> dict[str, Any]:
+def _resources(limits: Resources, requests: Resources, container: ContainerSpec) -> dict[str, Any]:
     gpus = {
-        f"{one.driver or 'nvidia'}.com/{GPU}": str(one.count)
-        for one in of.device_requests
-        if GPU in one.capabilities and one.count > 0
+        f"{request.driver or 'nvidia'}.com/{GPU}": str(request.count)
+        for request in container.device_requests
+        if GPU in request.capabilities and request.count > 0
     }
-    return given(limits={**quantities(limits), **gpus}, requests=quantities(requests))
+    return omit_empty(limits={**quantities(limits), **gpus}, requests=quantities(requests))
 
 
 def quantities(resources: Resources) -> dict[str, str]:
     """Return resources as Kubernetes quantities, keyed by resource name."""
     counted = {kind: str(number) for kind, number in sorted(resources.generic.items())}
-    return {**given(cpu=cpus(resources.nano_cpus), memory=size(resources.memory_bytes)), **counted}
+    return {
+        **omit_empty(
+            cpu=cpu_quantity(resources.nano_cpus), memory=byte_quantity(resources.memory_bytes)
+        ),
+        **counted,
+    }
 
 
 def _security(spec: ContainerSpec) -> dict[str, Any]:
     user, _, group = spec.user.partition(":")
-    confined = "no-new-privileges" in spec.host.security_options
-    return ({"allowPrivilegeEscalation": False} if confined else {}) | given(
+    no_new_privileges = "no-new-privileges" in spec.host.security_options
+    return ({"allowPrivilegeEscalation": False} if no_new_privileges else {}) | omit_empty(
         runAsNonRoot=spec.run_as_non_root,
         runAsUser=int(user) if user.isdecimal() and not spec.run_as_non_root else None,
         runAsGroup=int(group) if group.isdecimal() else None,
         readOnlyRootFilesystem=spec.read_only,
-        capabilities=given(add=list(spec.cap_add), drop=list(spec.cap_drop)),
+        capabilities=omit_empty(add=list(spec.cap_add), drop=list(spec.cap_drop)),
     )
 
 
 def _node_selector(placement: Placement) -> dict[str, str]:
     """Return the node label equality constraints. A nodeSelector cannot express the others."""
-    found = {}
+    result = {}
     for constraint in placement.constraints:
         key, is_equal, value = (part.strip() for part in constraint.partition("=="))
         if is_equal and key.startswith(NODE_LABEL) and OR not in value:
-            found[key.removeprefix(NODE_LABEL)] = value
-    return found
+            result[key.removeprefix(NODE_LABEL)] = value
+    return result
 
 
-def _toleration(one: Toleration) -> dict[str, Any]:
-    return given(
-        key=one.key,
-        operator="Exists" if one.operator == TOLERATION_OPERATOR_EXISTS else "Equal",
-        value=one.value,
-        effect=TAINT_EFFECTS.get(one.effect),
-        tolerationSeconds=whole(one.stay_s) if one.HasField("stay_s") else None,
+def _toleration(toleration: Toleration) -> dict[str, Any]:
+    return omit_empty(
+        key=toleration.key,
+        operator="Exists" if toleration.operator == TOLERATION_OPERATOR_EXISTS else "Equal",
+        value=toleration.value,
+        effect=TAINT_EFFECTS.get(toleration.effect),
+        tolerationSeconds=int_if_whole(toleration.stay_s)
+        if toleration.HasField("stay_s")
+        else None,
     )
 
 
@@ -332,22 +361,24 @@ HASH_LENGTH = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Template:
+class PodTemplate:
     hash: str
     """Identifies the template, and is the suffix of its ReplicaSet's name."""
     labels: dict[str, str]
     spec: dict[str, Any]
     """Shared by all pods of this template. Do not modify it."""
 
-    def plainly(self) -> dict[str, Any]:
+    def to_object(self) -> dict[str, Any]:
         """Return the `template` field of a workload."""
         return {"metadata": {"labels": self.labels}, "spec": self.spec}
 
 
-def template(spec: TaskSpec, ports: Iterable[PortConfig], local: Local, *, ends: bool) -> Template:
+def template(
+    spec: TaskSpec, ports: Iterable[PortConfig], local_name: NameMapper, *, runs_to_completion: bool
+) -> PodTemplate:
     """Return the pod template for a task spec. See `pod_spec` for the arguments."""
-    pod = pod_spec(spec, ports, local, ends=ends)
-    return Template(template_hash(spec), in_order(spec.labels), pod)
+    pod = pod_spec(spec, ports, local_name, runs_to_completion=runs_to_completion)
+    return PodTemplate(template_hash(spec), sorted_by_key(spec.labels), pod)
 
 
 def template_hash(spec: TaskSpec) -> str:
@@ -355,9 +386,9 @@ def template_hash(spec: TaskSpec) -> str:
     return "".join(HASH_LETTERS[byte % len(HASH_LETTERS)] for byte in digest[:HASH_LENGTH])
 
 
-LENGTH = 5
+NAME_SUFFIX_LENGTH = 5
 
 
-def new_ending() -> str:
+def random_name_suffix() -> str:
     """Return a random suffix for `generateName`: run- becomes run-x7kq2."""
-    return "".join(secrets.choice(HASH_LETTERS) for _ in range(LENGTH))
+    return "".join(secrets.choice(HASH_LETTERS) for _ in range(NAME_SUFFIX_LENGTH))

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from swarmpy.errors import Ambiguous, InvalidInput, NotFound
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.columns import text
-from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.columns import field_text
+from swarmpy.kubernetes.encode.kind import ResourceType
 
 BOOLEAN_FIELDS = frozenset({"spec.hostNetwork", "spec.unschedulable"})
 STANDARD_FIELDS = BOOLEAN_FIELDS | {
@@ -38,27 +38,31 @@ class Requirement:
 
     key: str
     values: frozenset[str | None]
-    is_refusal: bool = False
+    negated: bool = False
     """If true, the label must have none of the values."""
 
-    def holds(self, value: str | None) -> bool:
-        return (value in self.values) is not self.is_refusal
+    def matches(self, value: str | None) -> bool:
+        return (value in self.values) is not self.negated
 
 
-def label_selector(typed: str) -> Callable[[Mapping[str, str]], bool]:
+def label_selector(expression: str) -> Callable[[Mapping[str, str]], bool]:
     """Parse a label selector into a predicate on labels. Raises InvalidInput."""
-    asked = [_requirement(part.strip()) for part in _COMMA.split(typed) if part.strip()]
-    return lambda labels: all(one.holds(labels.get(one.key)) for one in asked)
+    requirements = [_requirement(part.strip()) for part in _COMMA.split(expression) if part.strip()]
+    return lambda labels: all(
+        requirement.matches(labels.get(requirement.key)) for requirement in requirements
+    )
 
 
-def field_selector(typed: str) -> Callable[[Object], bool]:
+def field_selector(expression: str) -> Callable[[Object], bool]:
     """Parse a field selector into a predicate on objects. An absent field counts as "".
 
     Raises:
         InvalidInput
     """
-    terms = list(_field_terms(typed))
-    return lambda one: all(_has(one, path, value) is not no for path, no, value in terms)
+    terms = list(_field_terms(expression))
+    return lambda obj: all(
+        _field_equals(obj, path, value) is not negated for path, negated, value in terms
+    )
 
 
 def check_selectors(labels: str, fields: str, objects: Collection[Object]) -> None:
@@ -66,20 +70,22 @@ def check_selectors(labels: str, fields: str, objects: Collection[Object]) -> No
 
     `objects` are all objects of the kind. Raises InvalidInput.
     """
-    for typed in (labels, fields):
-        if typed.strip() and not typed.replace(",", "").strip():
-            raise InvalidInput(f"invalid selector {typed!r}: it has no requirement")
+    for expression in (labels, fields):
+        if expression.strip() and not expression.replace(",", "").strip():
+            raise InvalidInput(f"invalid selector {expression!r}: it has no requirement")
     for path, _, _ in _field_terms(fields):
-        is_known = path in STANDARD_FIELDS or any(text(one, *path.split(".")) for one in objects)
+        is_known = path in STANDARD_FIELDS or any(
+            field_text(obj, *path.split(".")) for obj in objects
+        )
         if objects and not is_known:
             raise InvalidInput(
                 f"field label not supported: {path}", remedy="use a field such as metadata.name"
             )
 
 
-def _field_terms(typed: str) -> Iterator[tuple[str, bool, str]]:
+def _field_terms(expression: str) -> Iterator[tuple[str, bool, str]]:
     """Yield the path of each term, whether it is negated, and its value."""
-    for part in filter(None, typed.split(",")):
+    for part in filter(None, expression.split(",")):
         path, equals, value = part.partition("=")
         if not equals or not path.strip("! "):
             raise InvalidInput(
@@ -88,35 +94,35 @@ def _field_terms(typed: str) -> Iterator[tuple[str, bool, str]]:
         yield path.rstrip("!"), path.endswith("!"), value.removeprefix("=")
 
 
-def _has(one: Object, path: str, value: str) -> bool:
-    found = text(one, *path.split("."))
+def _field_equals(obj: Object, path: str, value: str) -> bool:
+    found = field_text(obj, *path.split("."))
     if path in BOOLEAN_FIELDS:
         return (found or "false").lower() == (value or "false").lower()
     return found == value
 
 
-def has_labels(one: Object, wanted: Mapping[str, str]) -> bool:
+def has_labels(obj: Object, required: Mapping[str, str]) -> bool:
     """Return whether an object has all of these labels."""
-    labels: Mapping[str, str] = one["metadata"].get("labels", {})
-    return wanted.items() <= labels.items()
+    labels: Mapping[str, str] = obj["metadata"].get("labels", {})
+    return required.items() <= labels.items()
 
 
-def _requirement(typed: str) -> Requirement:
-    if found := _SET.fullmatch(typed):
-        values = frozenset(value.strip() for value in found[3].split(","))
-        return Requirement(found[1], values, is_refusal=found[2] == "notin")
-    if found := _EQUALITY.fullmatch(typed):
-        return Requirement(found[1], frozenset([found[3]]), is_refusal=found[2] == "!=")
-    if found := _EXISTENCE.fullmatch(typed):
-        return Requirement(found[2], frozenset([None]), is_refusal=not found[1])
+def _requirement(expression: str) -> Requirement:
+    if match := _SET.fullmatch(expression):
+        values = frozenset(value.strip() for value in match[3].split(","))
+        return Requirement(match[1], values, negated=match[2] == "notin")
+    if match := _EQUALITY.fullmatch(expression):
+        return Requirement(match[1], frozenset([match[3]]), negated=match[2] == "!=")
+    if match := _EXISTENCE.fullmatch(expression):
+        return Requirement(match[2], frozenset([None]), negated=not match[1])
     raise InvalidInput(
-        f"invalid label selector {typed!r}",
+        f"invalid label selector {expression!r}",
         remedy="write app=web, tier!=db, env in (a,b), gpu or !gpu",
     )
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class Selection:
     """The namespace, label selector and field selector that choose objects of a kind."""
 
     namespace: str | None
@@ -124,42 +130,44 @@ class Wanted:
     labels: str = ""
     fields: str = ""
 
-    def filter(self, kind: Kind, objects: Iterable[Object]) -> list[Object]:
+    def filter(self, kind: ResourceType, objects: Iterable[Object]) -> list[Object]:
         """Return the matching objects, sorted by name (except events). Raises InvalidInput."""
         checks: list[Callable[[Object], bool]] = []
         if kind.has_namespace and self.namespace is not None:
-            checks.append(lambda one: one["metadata"]["namespace"] == self.namespace)
+            checks.append(lambda obj: obj["metadata"]["namespace"] == self.namespace)
         if self.labels:
-            fits = label_selector(self.labels)
-            checks.append(lambda one: fits(one["metadata"].get("labels", {})))
+            matches_labels = label_selector(self.labels)
+            checks.append(lambda obj: matches_labels(obj["metadata"].get("labels", {})))
         if self.fields:
             checks.append(field_selector(self.fields))
-        found = [one for one in objects if all(check(one) for check in checks)]
+        found = [obj for obj in objects if all(check(obj) for check in checks)]
         if kind.name == "Event":
             return found
-        return sorted(found, key=lambda one: (one["metadata"].get("namespace", ""), _name(one)))
+        return sorted(found, key=lambda obj: (obj["metadata"].get("namespace", ""), _name(obj)))
 
 
-def pick(kind: Kind, objects: Sequence[Object], names: Sequence[str]) -> list[Object]:
+def find_by_name(
+    kind: ResourceType, objects: Sequence[Object], names: Sequence[str]
+) -> list[Object]:
     """Return the objects with these names or UIDs.
 
     Raises:
         NotFound: lists every name that does not exist.
         Ambiguous: several objects have the same name, one of them outside any stack.
     """
-    called = {_name(one): one for one in objects}
-    called.update((one["metadata"]["uid"], one) for one in objects)
-    missing = [name for name in names if name not in called]
+    by_name = {_name(obj): obj for obj in objects}
+    by_name.update((obj["metadata"]["uid"], obj) for obj in objects)
+    missing = [name for name in names if name not in by_name]
     if missing:
         resource = f"{kind.plural}.{kind.group}".rstrip(".")
         raise NotFound("\n".join(f'{resource} "{name}" not found' for name in missing))
     for name in names:
-        uids = [one["metadata"]["uid"] for one in objects if _name(one) == name]
+        uids = [obj["metadata"]["uid"] for obj in objects if _name(obj) == name]
         if len(uids) > 1:
             raise Ambiguous(f"{len(uids)} {kind.plural} are named {name}", remedy=" or ".join(uids))
-    return [called[name] for name in names]
+    return [by_name[name] for name in names]
 
 
-def _name(one: Object) -> str:
-    name: str = one["metadata"]["name"]
+def _name(obj: Object) -> str:
+    name: str = obj["metadata"]["name"]
     return name

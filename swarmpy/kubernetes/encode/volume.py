@@ -4,94 +4,97 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.columns import AGE, NAME, text
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.columns import AGE, NAME, field_text
 from swarmpy.kubernetes.encode.kind import Column
-from swarmpy.kubernetes.encode.metadata import given, metadata, timestamp
+from swarmpy.kubernetes.encode.metadata import metadata, omit_empty, timestamp
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_NODE, VOLUME_SCOPE_SLOT
 
 
-def _is_template(row: Volume) -> bool:
+def _is_template(volume: Volume) -> bool:
     """Return whether the volume is only the template for per-slot volumes."""
-    return row.spec.scope == VOLUME_SCOPE_SLOT and not row.service_id
+    return volume.spec.scope == VOLUME_SCOPE_SLOT and not volume.service_id
 
 
-def claims(swarm: Swarm) -> Iterator[Object]:
-    for row in swarm.rows("volumes"):
-        if not _is_template(row):
-            yield _claim(swarm, row)
+def claims(swarm: ClusterView) -> Iterator[Object]:
+    for volume in swarm.rows("volumes"):
+        if not _is_template(volume):
+            yield _claim(swarm, volume)
 
 
-def _claim(swarm: Swarm, row: Volume) -> Object:
-    about = metadata(
-        row,
-        swarm.name(row.spec.name, row.stack_id),
-        namespace=swarm.namespace(row.stack_id),
-        labels=row.spec.labels,
+def _claim(swarm: ClusterView, volume: Volume) -> Object:
+    meta = metadata(
+        volume,
+        swarm.name(volume.spec.name, volume.stack_id),
+        namespace=swarm.namespace(volume.stack_id),
+        labels=volume.spec.labels,
     )
-    if row.removing:
-        about["deletionTimestamp"] = timestamp(row.updated_at_ms)
+    if volume.removing:
+        meta["deletionTimestamp"] = timestamp(volume.updated_at_ms)
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": about,
+        "metadata": meta,
         "spec": {
-            "accessModes": [_access(row)],
-            "storageClassName": row.spec.driver or "local",
-            **given(volumeName=row.id if row.node_ids else ""),
+            "accessModes": [_access_mode(volume)],
+            "storageClassName": volume.spec.driver or "local",
+            **omit_empty(volumeName=volume.id if volume.node_ids else ""),
         },
-        "status": {"phase": "Bound" if row.node_ids else "Pending"},
+        "status": {"phase": "Bound" if volume.node_ids else "Pending"},
     }
 
 
-def volumes(swarm: Swarm) -> Iterator[Object]:
-    for row in swarm.rows("volumes"):
-        if row.node_ids and not _is_template(row):
-            yield _volume(swarm, row)
+def volumes(swarm: ClusterView) -> Iterator[Object]:
+    for volume in swarm.rows("volumes"):
+        if volume.node_ids and not _is_template(volume):
+            yield _volume(swarm, volume)
 
 
-def _volume(swarm: Swarm, row: Volume) -> Object:
-    namespace, name = swarm.namespace(row.stack_id), swarm.name(row.spec.name, row.stack_id)
-    keeps = row.spec.when_deleted != VOLUME_RETENTION_DELETE
+def _volume(swarm: ClusterView, volume: Volume) -> Object:
+    namespace, name = (
+        swarm.namespace(volume.stack_id),
+        swarm.name(volume.spec.name, volume.stack_id),
+    )
+    keeps = volume.spec.when_deleted != VOLUME_RETENTION_DELETE
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
-        "metadata": metadata(row, row.id),
+        "metadata": metadata(volume, volume.id),
         "spec": {
-            "accessModes": [_access(row)],
+            "accessModes": [_access_mode(volume)],
             "persistentVolumeReclaimPolicy": "Retain" if keeps else "Delete",
-            "storageClassName": row.spec.driver or "local",
+            "storageClassName": volume.spec.driver or "local",
             "claimRef": {"namespace": namespace, "name": name},
-            "nodeNames": [swarm.node_name(node_id) for node_id in row.node_ids],
+            "nodeNames": [swarm.node_name(node_id) for node_id in volume.node_ids],
         },
-        "status": {"phase": "Released" if row.removing else "Bound"},
+        "status": {"phase": "Released" if volume.removing else "Bound"},
     }
 
 
-def _access(row: Volume) -> str:
-    return "ReadWriteMany" if row.spec.scope == VOLUME_SCOPE_NODE else "ReadWriteOnce"
+def _access_mode(volume: Volume) -> str:
+    return "ReadWriteMany" if volume.spec.scope == VOLUME_SCOPE_NODE else "ReadWriteOnce"
 
 
-def _modes(one: Object, _now_s: float) -> str:
+def _modes(obj: Object, _now_s: float) -> str:
     short = {"ReadWriteMany": "RWX", "ReadWriteOnce": "RWO"}
-    return ",".join(short[mode] for mode in one["spec"]["accessModes"])
+    return ",".join(short[mode] for mode in obj["spec"]["accessModes"])
 
 
-def _phase(one: Object, _now_s: float) -> str:
-    return "Terminating" if "deletionTimestamp" in one["metadata"] else one["status"]["phase"]
+def _phase(obj: Object, _now_s: float) -> str:
+    return "Terminating" if "deletionTimestamp" in obj["metadata"] else obj["status"]["phase"]
 
 
-def _claimed_by(one: Object, _now_s: float) -> str:
-    claim = one["spec"]["claimRef"]
+def _claimed_by(obj: Object, _now_s: float) -> str:
+    claim = obj["spec"]["claimRef"]
     return f"{claim['namespace']}/{claim['name']}"
 
 
-_CLASS = Column("STORAGECLASS", lambda one, _: one["spec"]["storageClassName"])
+_CLASS = Column("STORAGECLASS", lambda obj, _: obj["spec"]["storageClassName"])
 CLAIM_COLUMNS = (
     NAME,
     Column("STATUS", _phase),
-    Column("VOLUME", lambda one, _: text(one, "spec", "volumeName")),
+    Column("VOLUME", lambda obj, _: field_text(obj, "spec", "volumeName")),
     Column("ACCESS MODES", _modes),
     _CLASS,
     AGE,
@@ -99,10 +102,10 @@ CLAIM_COLUMNS = (
 VOLUME_COLUMNS = (
     NAME,
     Column("ACCESS MODES", _modes),
-    Column("RECLAIM POLICY", lambda one, _: one["spec"]["persistentVolumeReclaimPolicy"]),
+    Column("RECLAIM POLICY", lambda obj, _: obj["spec"]["persistentVolumeReclaimPolicy"]),
     Column("STATUS", _phase),
     Column("CLAIM", _claimed_by),
     _CLASS,
     AGE,
-    Column("NODES", lambda one, _: ",".join(one["spec"]["nodeNames"]), wide=True),
+    Column("NODES", lambda obj, _: ",".join(obj["spec"]["nodeNames"]), wide=True),
 )

@@ -24,11 +24,11 @@ HEADERS = {
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
 }
-FIRST = ("pods", "deployments", "services", "jobs", "cronjobs", "nodes", "events")
+LISTED_FIRST = ("pods", "deployments", "services", "jobs", "cronjobs", "nodes", "events")
 """The most used resources, listed first. The rest follow in kubectl's order."""
 
 
-def file_of(path: str) -> Response:
+def serve_file(path: str) -> Response:
     """Return the response for a path that starts with `ROOT`. Raises NotFound."""
     name = path.removeprefix(ROOT)
     if name == "kinds":
@@ -46,19 +46,19 @@ def _read(name: str) -> bytes:
 
 def _kinds() -> list[dict[str, object]]:
     """Return the resource types and their API paths."""
-    first = [find_kind(name) for name in FIRST]
+    first = [find_kind(name) for name in LISTED_FIRST]
     return [
         {
             "plural": kind.plural,
-            "title": _several(kind.name),
+            "title": _plural(kind.name),
             "root": f"{'apis' if kind.group else 'api'}/{kind.api_version}",
             "namespaced": kind.has_namespace,
         }
-        for kind in (*first, *(one for one in KINDS if one not in first))
+        for kind in (*first, *(other for other in KINDS if other not in first))
     ]
 
 
-def _several(name: str) -> str:
+def _plural(name: str) -> str:
     """Return "NetworkPolicies" for NetworkPolicy."""
     if name.endswith("y"):
         return f"{name[:-1]}ies"

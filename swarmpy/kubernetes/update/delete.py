@@ -7,29 +7,29 @@ from contextlib import suppress
 
 from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
-from swarmpy.core.container.step import wanted_stopped
+from swarmpy.core.container.step import should_stop
 from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.service import is_bare
-from swarmpy.core.model.slots import held_slots
-from swarmpy.core.orchestrator.disruption import allowance
+from swarmpy.core.model.slots import occupied_slots
+from swarmpy.core.orchestrator.disruption import disruptions_allowed
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.errors import InUse, InvalidInput, NotFound, WrongState
-from swarmpy.kubernetes.encode.cluster import Object, Swarm, replica_set_id
-from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object, replica_set_id
+from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.objects_pb2 import Node, Stack, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_DOWN, TASK_STATE_RUNNING
 
-Row = tuple[str, str]
+RowRef = tuple[str, str]
 """The table and ID of a stored object that disappears when the deletion completes."""
 
 TABLES = ("stacks", "services", "tasks", "cron_jobs")
 """The store tables that a deletion needs to read."""
 GRACE_MIN_S = 1
 """A grace period of 0 becomes this: the stop signal is always sent first."""
-_OF_ROWS: dict[str, tuple[str, Callable[[Client, str], Awaitable[object]]]] = {
+_BY_ID: dict[str, tuple[str, Callable[[Client, str], Awaitable[object]]]] = {
     "ReplicationController": ("services", Client.remove_service),
     "DaemonSet": ("services", Client.remove_service),
     "Deployment": ("services", Client.remove_service),
@@ -53,19 +53,22 @@ _BY_NAME = {
     "ClusterRoleBinding": ("role_bindings", "role binding"),
 }
 """Kind -> its table and its `ObjectName.kind` in a DeleteObjects request."""
-_SAID = {"HorizontalPodAutoscaler": "autoscaler", "PodDisruptionBudget": "disruption budget"}
+_SERVICE_SETTINGS = {
+    "HorizontalPodAutoscaler": "autoscaler",
+    "PodDisruptionBudget": "disruption budget",
+}
 """Kind -> its `ObjectName.kind`. These are settings of a service, which is not deleted."""
 
 
 async def remove(
     client: Client,
     picture: Picture,
-    kind: Kind,
-    one: Object,
+    kind: ResourceType,
+    obj: Object,
     *,
     grace_s: int | None = None,
     warn: Callable[[str], object] = lambda _message: None,
-) -> list[Row]:
+) -> list[RowRef]:
     """Start deleting an object. Return the stored objects that will disappear.
 
     `grace_s` overrides the grace period of a Pod. As in Kubernetes, other kinds have none.
@@ -73,51 +76,53 @@ async def remove(
     Raises:
         InvalidInput: the object cannot be deleted directly.
     """
-    uid = one["metadata"]["uid"]
+    uid = obj["metadata"]["uid"]
     match kind.name:
         case "Pod":
             if grace_s is None or picture.tasks[uid].status.state > TASK_STATE_RUNNING:
-                row = await _pod(client, picture, uid)
+                row = await _remove_pod(client, picture, uid)
             else:
-                row = await _pod_with_grace(client, picture, one, max(grace_s, GRACE_MIN_S), warn)
+                row = await _remove_pod_with_grace(
+                    client, picture, obj, max(grace_s, GRACE_MIN_S), warn
+                )
             return [row]
         case "ReplicaSet":
-            return await _replica_set(client, picture, uid)
+            return await _remove_replica_set(client, picture, uid)
         case "Service" if uid in picture.services:
             await _unpublish(client, uid)
             return []
         case name if name in _BY_NAME:
             await client.delete_objects(_stored_names(picture, kind, uid))
             table, _ = _BY_NAME[name]
-            return [(table, row_id) for row_id in _parts(picture, table, uid)]
-        case name if name in _SAID:
+            return [(table, row_id) for row_id in _stored_parts(picture, table, uid)]
+        case name if name in _SERVICE_SETTINGS:
             await client.delete_objects(_stored_names(picture, kind, uid))
             return []
-        case name if name in _OF_ROWS:
-            table, call = _OF_ROWS[name]
+        case name if name in _BY_ID:
+            table, call = _BY_ID[name]
             await call(client, uid)
             return [(table, uid)]
         case _:
             raise _not_deletable(kind)
 
 
-async def check_removal(client: Client, picture: Picture, kind: Kind, one: Object) -> None:
+async def check_removal(client: Client, picture: Picture, kind: ResourceType, obj: Object) -> None:
     """Raise what `remove` would raise, without changing anything."""
-    uid = one["metadata"]["uid"]
+    uid = obj["metadata"]["uid"]
     match kind.name:
-        case name if name in _BY_NAME or name in _SAID:
+        case name if name in _BY_NAME or name in _SERVICE_SETTINGS:
             await client.delete_objects(_stored_names(picture, kind, uid), dry_run=True)
         case "ConfigMap":
             _check_unused(picture, "config", uid)
         case "Secret":
             _check_unused(picture, "secret", uid)
         case "Node":
-            _check_node(picture.tables["nodes"][uid], one["metadata"]["name"])
-        case name if name not in {"Pod", "ReplicaSet", *_OF_ROWS}:
+            _check_node(picture.tables["nodes"][uid], obj["metadata"]["name"])
+        case name if name not in {"Pod", "ReplicaSet", *_BY_ID}:
             raise _not_deletable(kind)
 
 
-def _not_deletable(kind: Kind) -> InvalidInput:
+def _not_deletable(kind: ResourceType) -> InvalidInput:
     return InvalidInput(f"{kind.plural} are managed by the swarm and cannot be deleted")
 
 
@@ -128,7 +133,11 @@ def _check_unused(picture: Picture, noun: str, uid: str) -> None:
     users = sorted(
         user.spec.name
         for user in (*picture.services.values(), *picture.tables["cron_jobs"].values())
-        if any(refers_to(one, row) for one in REFERENCES[noun](task_spec(user)) for row in versions)
+        if any(
+            refers_to(reference, row)
+            for reference in REFERENCES[noun](task_spec(user))
+            for row in versions
+        )
     )
     if users:
         raise InUse(
@@ -148,17 +157,19 @@ def _check_node(node: Node, name: str) -> None:
         )
 
 
-def _stored_names(picture: Picture, kind: Kind, uid: str) -> list[ObjectName]:
+def _stored_names(picture: Picture, kind: ResourceType, uid: str) -> list[ObjectName]:
     """Return the names that identify an object in a DeleteObjects request. Raises InvalidInput."""
-    if kind.name in _SAID:
-        return [ObjectName(kind=_SAID[kind.name], name=picture.services[uid].spec.name)]
+    if kind.name in _SERVICE_SETTINGS:
+        return [ObjectName(kind=_SERVICE_SETTINGS[kind.name], name=picture.services[uid].spec.name)]
     table, noun = _BY_NAME[kind.name]
     if uid not in picture.tables[table]:
         raise InvalidInput(f"{uid} is built in and cannot be deleted")
-    return [ObjectName(kind=noun, name=name) for name in _parts(picture, table, uid).values()]
+    return [
+        ObjectName(kind=noun, name=name) for name in _stored_parts(picture, table, uid).values()
+    ]
 
 
-def _parts(picture: Picture, table: str, uid: str) -> dict[str, str]:
+def _stored_parts(picture: Picture, table: str, uid: str) -> dict[str, str]:
     """Return ID -> name of the stored objects behind an object. An Ingress has several routes."""
     names = {
         row_id: str(row.name if isinstance(row, Stack) else row.spec.name)
@@ -173,10 +184,10 @@ def may_be_evicted(picture: Picture, pod: Object) -> bool:
     service = picture.services[picture.tasks[pod["metadata"]["uid"]].service_id]
     if not service.spec.HasField("disruption"):
         return True
-    return allowance(service, held_slots(picture.tasks_of(service.id)).values()) > 0
+    return disruptions_allowed(service, occupied_slots(picture.tasks_of(service.id)).values()) > 0
 
 
-async def _pod(client: Client, picture: Picture, task_id: str) -> Row:
+async def _remove_pod(client: Client, picture: Picture, task_id: str) -> RowRef:
     """Stop a task. A standalone pod is removed together with its service."""
     service = picture.services[picture.tasks[task_id].service_id]
     if is_bare(service):
@@ -186,28 +197,28 @@ async def _pod(client: Client, picture: Picture, task_id: str) -> Row:
     return "tasks", task_id
 
 
-async def _pod_with_grace(
+async def _remove_pod_with_grace(
     client: Client, picture: Picture, pod: Object, grace_s: int, warn: Callable[[str], object]
-) -> Row:
+) -> RowRef:
     """Stop a task with another grace period, and warn where that cannot take effect."""
     task: Task = picture.tasks[pod["metadata"]["uid"]]
     if task.node_id:
         await client.remove_task(task.id, stop_grace_s=grace_s)
         with suppress(NotFound):  # it has already ended
             if (await client.task(task.id)).spec.containers[0].stop_grace_s != grace_s:
-                why = "it is already stopping" if wanted_stopped(task) else "the leader is too old"
-                warn(f"pod {pod['metadata']['name']} keeps its own grace period: {why}")
+                reason = "it is already stopping" if should_stop(task) else "the leader is too old"
+                warn(f"pod {pod['metadata']['name']} keeps its own grace period: {reason}")
         if not is_bare(picture.services[task.service_id]):
             return "tasks", task.id
-    return await _pod(client, picture, task.id)
+    return await _remove_pod(client, picture, task.id)
 
 
-async def _replica_set(client: Client, picture: Picture, uid: str) -> list[Row]:
+async def _remove_replica_set(client: Client, picture: Picture, uid: str) -> list[RowRef]:
     """Delete a standalone ReplicaSet. For a Deployment's, delete its pods, which are replaced."""
     if uid in picture.services:
         await client.remove_service(uid)
         return [("services", uid)]
-    swarm = Swarm(picture)
+    swarm = ClusterView(picture)
     tasks = [
         task.id
         for service in picture.services.values()

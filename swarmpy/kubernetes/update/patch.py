@@ -12,7 +12,7 @@ import jsonpatch
 
 from swarmpy.errors import InvalidInput
 
-KEYS: Mapping[str, Sequence[str]] = {
+MERGE_KEYS: Mapping[str, Sequence[str]] = {
     "conditions": ("type",),
     "containers": ("name",),
     "env": ("name",),
@@ -31,7 +31,7 @@ KEYS: Mapping[str, Sequence[str]] = {
 """List field -> its candidate merge keys. The first key that the patch uses applies. All other
 lists are replaced.
 """
-ORDER, REMOVED, KEPT, DIRECTIVE = (
+SET_ORDER, DELETE_FROM_LIST, RETAIN_KEYS, DIRECTIVE = (
     "$setElementOrder/",
     "$deleteFromPrimitiveList/",
     "$retainKeys",
@@ -39,76 +39,82 @@ ORDER, REMOVED, KEPT, DIRECTIVE = (
 )
 
 
-def merged(value: Any, part: Any) -> Any:
+def merge_patch(value: Any, patch: Any) -> Any:
     """Apply a JSON merge patch: null removes a field, and a list replaces a list."""
-    if not isinstance(part, dict):
-        return part
-    found = dict(value) if isinstance(value, dict) else {}
-    for name, wanted in part.items():
-        if wanted is None:
-            found.pop(name, None)
+    if not isinstance(patch, dict):
+        return patch
+    result = dict(value) if isinstance(value, dict) else {}
+    for name, patch_value in patch.items():
+        if patch_value is None:
+            result.pop(name, None)
         else:
-            found[name] = merged(found.get(name), wanted)
-    return found
+            result[name] = merge_patch(result.get(name), patch_value)
+    return result
 
 
-def strategically_merged(value: Any, part: Any) -> Any:
+def strategic_merge_patch(value: Any, patch: Any) -> Any:
     """Apply a strategic merge patch: like `merge_patch`, but lists with a merge key are merged.
 
     Raises:
         InvalidInput: a list directive is not a list, or a merge key is not a scalar.
     """
     try:
-        return _fields(value, part)
+        return _merge_fields(value, patch)
     except TypeError as error:
         raise InvalidInput(f"the patch cannot be applied: {error}") from error
 
 
-def _fields(value: Any, part: Any) -> Any:
-    if not isinstance(part, dict):
-        return part
-    is_kept = isinstance(value, dict) and part.get(DIRECTIVE, "merge") == "merge"
-    found = dict(value) if is_kept else {}
-    if part.get(DIRECTIVE) == "delete":
-        return found
-    if KEPT in part:
-        found = {name: found[name] for name in part[KEPT] if name in found}
-    for name, wanted in part.items():
-        if name.startswith(REMOVED):
-            listed = name.removeprefix(REMOVED)
-            found[listed] = [one for one in found.get(listed, ()) if one not in wanted]
+def _merge_fields(value: Any, patch: Any) -> Any:
+    if not isinstance(patch, dict):
+        return patch
+    is_kept = isinstance(value, dict) and patch.get(DIRECTIVE, "merge") == "merge"
+    result = dict(value) if is_kept else {}
+    if patch.get(DIRECTIVE) == "delete":
+        return result
+    if RETAIN_KEYS in patch:
+        result = {name: result[name] for name in patch[RETAIN_KEYS] if name in result}
+    for name, patch_value in patch.items():
+        if name.startswith(DELETE_FROM_LIST):
+            list_name = name.removeprefix(DELETE_FROM_LIST)
+            result[list_name] = [
+                item for item in result.get(list_name, ()) if item not in patch_value
+            ]
         elif name.startswith("$"):
             continue
-        elif wanted is None:
-            found.pop(name, None)
-        elif isinstance(wanted, list) and name in KEYS:
-            order = part.get(ORDER + name, ())
-            found[name] = _items(found.get(name) or (), wanted, KEYS[name], order)
+        elif patch_value is None:
+            result.pop(name, None)
+        elif isinstance(patch_value, list) and name in MERGE_KEYS:
+            order = patch.get(SET_ORDER + name, ())
+            result[name] = _merge_items(
+                result.get(name) or (), patch_value, MERGE_KEYS[name], order
+            )
         else:
-            found[name] = _fields(found.get(name), wanted)
-    return found
+            result[name] = _merge_fields(result.get(name), patch_value)
+    return result
 
 
-def _items(
-    present: Sequence[Any], wanted: Sequence[Any], keys: Sequence[str], order: Sequence[Any]
+def _merge_items(
+    current: Sequence[Any], patch_items: Sequence[Any], keys: Sequence[str], order: Sequence[Any]
 ) -> list[Any]:
     """Merge each patch item into the existing item that has the same merge key."""
-    if not all(isinstance(one, dict) for one in (*present, *wanted, *order)):
-        return [*wanted]
-    if any(one.get(DIRECTIVE) == "replace" for one in wanted):
-        return [one for one in wanted if DIRECTIVE not in one]
-    key = next((key for key in keys if any(key in one for one in (*wanted, *order))), keys[0])
-    found = {one.get(key): one for one in present}
-    for one in wanted:
-        if one.get(DIRECTIVE) == "delete":
-            found.pop(one.get(key), None)
+    if not all(isinstance(item, dict) for item in (*current, *patch_items, *order)):
+        return [*patch_items]
+    if any(item.get(DIRECTIVE) == "replace" for item in patch_items):
+        return [item for item in patch_items if DIRECTIVE not in item]
+    key = next(
+        (key for key in keys if any(key in item for item in (*patch_items, *order))), keys[0]
+    )
+    result = {item.get(key): item for item in current}
+    for item in patch_items:
+        if item.get(DIRECTIVE) == "delete":
+            result.pop(item.get(key), None)
         else:
-            found[one.get(key)] = _fields(found.get(one.get(key)), one)
-    places = {one.get(key): place for place, one in enumerate(order)}
-    return sorted(found.values(), key=lambda one: places.get(one.get(key), len(places)))
+            result[item.get(key)] = _merge_fields(result.get(item.get(key)), item)
+    positions = {item.get(key): position for position, item in enumerate(order)}
+    return sorted(result.values(), key=lambda item: positions.get(item.get(key), len(positions)))
 
 
-def changed_by_operations(value: Any, operations: Any) -> Any:
+def json_patch(value: Any, operations: Any) -> Any:
     """Apply a JSON patch: a list of add, remove, replace, move, copy and test operations.
 
     Raises:
@@ -123,8 +129,8 @@ def changed_by_operations(value: Any, operations: Any) -> Any:
 
 
 PATCHES: Mapping[str, Callable[[Any, Any], Any]] = {
-    "strategic": strategically_merged,
-    "merge": merged,
-    "json": changed_by_operations,
+    "strategic": strategic_merge_patch,
+    "merge": merge_patch,
+    "json": json_patch,
 }
 """Patch type, as in `kubectl patch --type` -> the function that applies it."""

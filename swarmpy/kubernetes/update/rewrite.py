@@ -11,12 +11,12 @@ from swarmpy.core.model.file_versions import family_of
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.load import UnknownFields, load_objects
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.update.carry_over import carry_over
+from swarmpy.kubernetes.update.carry_over import merge_changes
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import StackSpec
 
-FIELD_OF = {
+STACK_FIELDS = {
     "services": "services",
     "cron_jobs": "cron_jobs",
     "configs": "configs",
@@ -26,7 +26,7 @@ FIELD_OF = {
 """Store table -> the StackSpec field that holds its specs."""
 
 
-async def rewrite(  # noqa: PLR0913  the last two are the options of a request
+async def write_back(  # noqa: PLR0913  the last two are the options of a request
     client: Client,
     picture: Picture,
     before: Object,
@@ -45,10 +45,12 @@ async def rewrite(  # noqa: PLR0913  the last two are the options of a request
         Conflict: the object was changed concurrently.
     """
     if before["kind"] == "Namespace":
-        await client.apply_objects(load_objects([("Namespace", after)]).asked.request())
+        await client.apply_objects(load_objects([("Namespace", after)]).builder.request())
         return
     uid = before["metadata"]["uid"]
-    table = next((one for one in FIELD_OF if uid in picture.tables[one]), None)
+    table = next(
+        (candidate for candidate in STACK_FIELDS if uid in picture.tables[candidate]), None
+    )
     is_owned = before["kind"] == "Pod" or (before["kind"] == "Service" and table == "services")
     if table is None or is_owned:
         raise InvalidInput(
@@ -58,8 +60,10 @@ async def rewrite(  # noqa: PLR0913  the last two are the options of a request
     spec = type(row.spec)()
     spec.CopyFrom(row.spec)
     name = before["metadata"]["name"]
-    old, new = (_read(name, text, table, unknown_fields) for text in (json.dumps(before), after))
-    carry_over(old, new, spec)
+    old, new = (
+        _decode_spec(name, text, table, unknown_fields) for text in (json.dumps(before), after)
+    )
+    merge_changes(old, new, spec)
     spec.name = family_of(row) if isinstance(row, Config) else row.spec.name
     if table in {"configs", "network_policies"}:
         if not row.stack_id:
@@ -67,7 +71,7 @@ async def rewrite(  # noqa: PLR0913  the last two are the options of a request
                 f"{spec.name} is not in a stack", remedy="change it with its swarmpy command"
             )
         stack = StackSpec(name=picture.tables["stacks"][row.stack_id].name)
-        getattr(stack, FIELD_OF[table]).append(spec)
+        getattr(stack, STACK_FIELDS[table]).append(spec)
         request = ApplyObjectsRequest(stacks=[stack], reason=reason, dry_run=dry_run)
         await client.apply_objects(request)
     elif dry_run:
@@ -80,8 +84,10 @@ async def rewrite(  # noqa: PLR0913  the last two are the options of a request
         await client.update_load_balancer(spec, version=row.version)
 
 
-def _read(name: str, manifest: str, table: str, unknown_fields: UnknownFields) -> Any:
+def _decode_spec(name: str, manifest: str, table: str, unknown_fields: UnknownFields) -> Any:
     """Decode a manifest with one object into its spec. Raises InvalidManifest."""
-    [stack] = load_objects([(name, manifest)], unknown_fields=unknown_fields).asked.stacks.values()
-    [spec] = getattr(stack, FIELD_OF[table])
+    [stack] = load_objects(
+        [(name, manifest)], unknown_fields=unknown_fields
+    ).builder.stacks.values()
+    [spec] = getattr(stack, STACK_FIELDS[table])
     return spec

@@ -8,12 +8,12 @@ from typing import Any, Final
 from swarmpy.core.auth.audit import limit_of, merge
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Transport
-from swarmpy.manager.context import Seat
-from swarmpy.manager.events import name_of
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import node_display_name
 from swarmpy.pb.audit_pb2 import AuditEntries, AuditQuery
 from swarmpy.pb.audit_pb2_grpc import AuditStub
 from swarmpy.pb.objects_pb2 import Node
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.task_group import TaskGroup
 
 READ_TIMEOUT_S: Final = 20.0
@@ -23,8 +23,8 @@ READ_TIMEOUT_S: Final = 20.0
 class LocalAudit:
     """Implements the Audit service, which searches this manager's own log."""
 
-    def __init__(self, seat: Seat) -> None:
-        self._log = seat.audit
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._log = ctx.audit
 
     async def read_audit_log(self, request: AuditQuery) -> AuditEntries:
         if self._log is None:
@@ -33,32 +33,34 @@ class LocalAudit:
 
 
 class Audit:
-    def __init__(self, seat: Seat, transport: Transport) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext, transport: Transport) -> None:
+        self._ctx = ctx
         self._transport = transport
 
     async def list_audit_entries(self, request: AuditQuery) -> AuditEntries:
         """Return matching entries. A manager that cannot be read causes a warning."""
         limit = limit_of(request)
         async with TaskGroup() as group:
-            reads = [group.create_task(self._read(node, request)) for node in self._seat.managers()]
+            reads = [group.create_task(self._read(node, request)) for node in self._ctx.managers()]
         return merge((read.result() for read in reads), limit)
 
     async def _read(self, node: Node, query: AuditQuery) -> AuditEntries:
         try:
-            if node.id == self._seat.node_id:
-                result = await LocalAudit(self._seat).read_audit_log(query)
+            if node.id == self._ctx.node_id:
+                result = await LocalAudit(self._ctx).read_audit_log(query)
             else:
                 result = await self._read_remote(node.manager.api_address, query)
         except (SwarmPyError, OSError) as error:
             result = AuditEntries(warnings=[f"its entries are missing: {error}"])
-        result.warnings[:] = [f"manager {name_of(node)}: {text}" for text in result.warnings]
+        result.warnings[:] = [
+            f"manager {node_display_name(node)}: {text}" for text in result.warnings
+        ]
         return result
 
     async def _read_remote(self, address: str, query: AuditQuery) -> AuditEntries:
         channel = self._transport.channel(address)
         try:
-            with errors_from_the_wire():
+            with convert_grpc_errors():
                 read: Any = AuditStub(channel).ReadAuditLog
                 result: AuditEntries = await read(query, timeout=READ_TIMEOUT_S)
                 return result

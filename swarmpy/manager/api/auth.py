@@ -18,13 +18,13 @@ from swarmpy.core.auth.credentials import (
     with_issued,
     with_revoked,
 )
-from swarmpy.core.auth.rbac import SUPERUSERS, Rights, needed_to_impersonate, rule_for
+from swarmpy.core.auth.rbac import SUPERUSERS, Authorizer, needed_to_impersonate, rule_for
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.credential_check import is_trusted
 from swarmpy.manager.auth.rbac import find_account, rights_of_user, user_of
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.version_gate import require_upgraded
 from swarmpy.pb.control_pb2 import (
     AccountCredential,
@@ -52,7 +52,7 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.security.certificates import CLOCK_SKEW_S, Authority, read_certificate, subject_of
 from swarmpy.security.tokens import SECRET_BYTES, hash_secret, mint
 from swarmpy.security.trust import issuer_name
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 TTL_S = 3600.0
@@ -61,16 +61,16 @@ USES_MAX = 10_000
 
 
 class Tokens:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def create_token(self, request: CreateTokenRequest) -> CreateTokenResponse:
         """Create a join token. Its secret appears only in the response."""
-        seat = self._seat
+        ctx = self._ctx
         ttl_s, uses = request.ttl_s or TTL_S, request.uses or 1
         role, node_id = request.role, ""
         if request.node:
-            node = find_node(await seat.read(), request.node)
+            node = find_node(await ctx.read(), request.node)
             role, node_id = node.spec.role, node.id
             if uses != 1:
                 raise InvalidInput(
@@ -82,40 +82,40 @@ class Tokens:
             raise InvalidInput(f"invalid ttl_s {ttl_s:g}: expected more than 0 and at most a year")
         if uses > USES_MAX:
             raise InvalidInput(f"invalid uses {uses}: expected at most {USES_MAX}")
-        secret = seat.rng.randbytes(SECRET_BYTES)
+        secret = ctx.rng.randbytes(SECRET_BYTES)
         token = JoinToken(
-            id=seat.ids.new_id(),
+            id=ctx.ids.new_id(),
             role=role,
             node_id=node_id,
             secret_hash=hash_secret(secret),
-            expires_at_ms=seat.now_ms + int(ttl_s * 1000),
+            expires_at_ms=ctx.now_ms + int(ttl_s * 1000),
             uses_left=uses,
         )
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             tx.join_tokens.create(token)
 
-        await seat.write(decide)
-        here_first = sorted(seat.managers(), key=lambda node: node.id != seat.node_id)
+        await ctx.write(decide)
+        local_first = sorted(ctx.managers(), key=lambda node: node.id != ctx.node_id)
         return CreateTokenResponse(
-            token=_shown(seat.store.view.join_tokens.get(token.id)),
-            secret=mint(role, seat.authority().digest, token.id, secret),
-            join_addresses=[node.manager.raft_address for node in here_first],
+            token=_redacted(ctx.store.view.join_tokens.get(token.id)),
+            secret=mint(role, ctx.authority().digest, token.id, secret),
+            join_addresses=[node.manager.raft_address for node in local_first],
         )
 
     async def list_tokens(self, _request: ListTokensRequest) -> ListTokensResponse:
-        view = await self._seat.read()
-        return ListTokensResponse(tokens=[_shown(token) for token in view.join_tokens])
+        view = await self._ctx.read()
+        return ListTokensResponse(tokens=[_redacted(token) for token in view.join_tokens])
 
     async def revoke_token(self, request: RevokeTokenRequest) -> RevokeTokenResponse:
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             tx.join_tokens.delete(tx.view.join_tokens.resolve(request.id).id)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return RevokeTokenResponse()
 
 
-def _shown(token: JoinToken) -> JoinToken:
+def _redacted(token: JoinToken) -> JoinToken:
     copy = JoinToken()
     copy.CopyFrom(token)
     copy.ClearField("secret_hash")
@@ -127,12 +127,12 @@ NEW_ROOT_WAIT_S = 5.0
 
 
 class Accounts:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def certify_account(self, request: CertifyAccountRequest) -> CertifyAccountResponse:
         """Issue a client certificate for an account, and record it so that it can be revoked."""
-        view = await self._seat.read()
+        view = await self._ctx.read()
         ttl_s = request.ttl_s or TTL_S
         if not 0 < ttl_s <= TTL_MAX_S:
             raise InvalidInput(f"invalid ttl_s {ttl_s:g}: expected more than 0 and at most a year")
@@ -144,15 +144,17 @@ class Accounts:
             role=NODE_ROLE_UNSPECIFIED,
             cluster_id=view.cluster.id,
             ttl_s=ttl_s,
-            now_s=self._seat.clock.now(),
+            now_s=self._ctx.clock.now(),
         )
         record = _record_of(read_certificate(certificate_pem))
 
-        def decide(tx: Editor) -> None:
-            records = _usable(tx.view, tx.view.accounts.get(account_id), self._seat.now_ms)
-            _store(tx, account_id, with_issued(records, record, self._seat.now_ms))
+        def decide(tx: Transaction) -> None:
+            records = _valid_credentials(
+                tx.view, tx.view.accounts.get(account_id), self._ctx.now_ms
+            )
+            _store_credentials(tx, account_id, with_issued(records, record, self._ctx.now_ms))
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return CertifyAccountResponse(certificate_pem=certificate_pem, ca_certificate_pem=roots_pem)
 
     async def _signer(self) -> tuple[Authority, bytes]:
@@ -160,57 +162,61 @@ class Accounts:
 
         During a rotation that is always the new CA, so that the credential outlasts it.
         """
-        seat, view = self._seat, self._seat.store.view
-        give_up_at_s = seat.clock.monotonic() + NEW_ROOT_WAIT_S
+        ctx, view = self._ctx, self._ctx.store.view
+        deadline_s = ctx.clock.monotonic() + NEW_ROOT_WAIT_S
         while (rotation := view.cluster.ca_rotation).phase == CA_ROTATION_PHASE_TRUST:
-            up = [one for one in seat.managers() if one.status.state == NODE_STATE_READY]
-            if not pending_nodes(rotation, up) or seat.clock.monotonic() >= give_up_at_s:
+            ready = [node for node in ctx.managers() if node.status.state == NODE_STATE_READY]
+            if not pending_nodes(rotation, ready) or ctx.clock.monotonic() >= deadline_s:
                 new_pem = rotation.new_certificate_pem
                 return Authority(
                     new_pem, rotation.new_key_pem
                 ), new_pem + rotation.old_certificate_pem
-            await seat.clock.sleep(NEW_ROOT_WAIT_S / 50)
-        return seat.authority(), trusted_roots(view.cluster)
+            await ctx.clock.sleep(NEW_ROOT_WAIT_S / 50)
+        return ctx.authority(), trusted_roots(view.cluster)
 
     async def check_access(self, request: CheckAccessRequest) -> CheckAccessResponse:
         """Return whether the caller, or an account that it may impersonate, may do something."""
-        rights = _rights_in_question(await self._seat.read(), request.account)
+        rights = _rights_to_check(await self._ctx.read(), request.account)
         if request.enforce:
             rights.require([request.question])
-        allowed = rights.allow(request.question)
+        allowed = rights.allows(request.question)
         missing = "" if allowed else rule_for(request.question)
         response = CheckAccessResponse(user=rights.user, allowed=allowed, missing=missing)
         if request.HasField("rules_in"):
-            grants = (one for one in rights.grants if one.namespace in {"", request.rules_in})
+            grants = (held for held in rights.grants if held.namespace in {"", request.rules_in})
             response.rules.SetInParent()
             response.rules.rules.extend(rule for grant in grants for rule in grant.rules)
         return response
 
     async def list_credentials(self, request: ListCredentialsRequest) -> ListCredentialsResponse:
         """List the recorded credentials that have not expired, including revoked ones."""
-        view = await self._seat.read()
+        view = await self._ctx.read()
         accounts = [find_account(view, request.account)] if request.account else view.accounts
         listed = ListCredentialsResponse()
-        for account in sorted(accounts, key=lambda one: one.spec.name):
+        for account in sorted(accounts, key=lambda entry: entry.spec.name):
             listed.credentials.extend(
-                _described(view, account, _usable(view, account, self._seat.now_ms))
+                _describe(view, account, _valid_credentials(view, account, self._ctx.now_ms))
             )
         return listed
 
     async def revoke_credential(self, request: RevokeCredentialRequest) -> AccountCredential:
         """Revoke one credential. Revoking it again changes nothing."""
-        await self._seat.read()
+        await self._ctx.read()
 
-        def decide(tx: Editor) -> AccountCredential:
-            view, now_ms = tx.view, self._seat.now_ms
+        def decide(tx: Transaction) -> AccountCredential:
+            view, now_ms = tx.view, self._ctx.now_ms
             account, found = _find_credential(view, request, now_ms)
             require_upgraded(view.nodes.by("manager", "yes"), "revoke a credential")
             record = Credential(revoked_at_ms=now_ms)
             record.MergeFrom(found)  # keeps an earlier revocation time
-            _store(tx, account.id, with_revoked(_usable(view, account, now_ms), record, now_ms))
-            return _described(view, account, [record])[0]
+            _store_credentials(
+                tx,
+                account.id,
+                with_revoked(_valid_credentials(view, account, now_ms), record, now_ms),
+            )
+            return _describe(view, account, [record])[0]
 
-        return await self._seat.write(decide)
+        return await self._ctx.write(decide)
 
 
 def _find_credential(
@@ -229,15 +235,17 @@ def _find_credential(
                 remedy="a deleted account needs no revocation; for a node: swarmpy node rm",
             )
         record = _record_of(certificate)
-        return account, next((one for one in account.credentials if one.id == record.id), record)
+        return account, next(
+            (credential for credential in account.credentials if credential.id == record.id), record
+        )
     digits = parse_id(request.id)
     serial = digits.zfill(ID_DIGITS)
     accounts = [find_account(view, request.account)] if request.account else list(view.accounts)
     found = [
-        (account, one)
+        (account, credential)
         for account in view.accounts
-        for one in unexpired(account.credentials, now_ms)
-        if one.id == serial or (one.id.startswith(digits) and account in accounts)
+        for credential in unexpired(account.credentials, now_ms)
+        if credential.id == serial or (credential.id.startswith(digits) and account in accounts)
     ]
     if len(found) > 1:
         raise InvalidInput(
@@ -256,9 +264,13 @@ def _find_credential(
     return accounts[0], Credential(id=serial, expires_at_ms=now_ms + int(TTL_MAX_S * 1000))
 
 
-def _usable(view: View, account: Account, now_ms: int) -> list[Credential]:
+def _valid_credentials(view: View, account: Account, now_ms: int) -> list[Credential]:
     """Return the records without those that have expired or whose CA was retired."""
-    return [one for one in unexpired(account.credentials, now_ms) if is_trusted(view, one.issuer)]
+    return [
+        record
+        for record in unexpired(account.credentials, now_ms)
+        if is_trusted(view, record.issuer)
+    ]
 
 
 def _record_of(certificate: x509.Certificate) -> Credential:
@@ -270,18 +282,20 @@ def _record_of(certificate: x509.Certificate) -> Credential:
     )
 
 
-def _store(tx: Editor, account_id: str, records: list[Credential]) -> None:
+def _store_credentials(tx: Transaction, account_id: str, records: list[Credential]) -> None:
     with tx.accounts.edit(account_id) as account:
         del account.credentials[:]
         account.credentials.extend(records)
 
 
-def _described(view: View, account: Account, records: list[Credential]) -> list[AccountCredential]:
+def _describe(view: View, account: Account, records: list[Credential]) -> list[AccountCredential]:
     user = user_of(view, account)
-    return [AccountCredential(account_id=account.id, user=user, credential=one) for one in records]
+    return [
+        AccountCredential(account_id=account.id, user=user, credential=record) for record in records
+    ]
 
 
-def _rights_in_question(view: View, account: str) -> Rights:
+def _rights_to_check(view: View, account: str) -> Authorizer:
     """Return the caller's rights, or those of `account` if one is named.
 
     Raises:

@@ -5,10 +5,10 @@ Cluster objects are returned without their private keys.
 
 from __future__ import annotations
 
-from swarmpy.core.cluster.settings import take_over
+from swarmpy.core.cluster.settings import merge_settings
 from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.errors import WrongState
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import Send
 from swarmpy.manager.version_gate import require_upgraded
 from swarmpy.pb.control_pb2 import (
@@ -26,37 +26,37 @@ from swarmpy.pb.objects_pb2 import CA_ROTATION_PHASE_TRUST, CaRotation, Cluster
 from swarmpy.security.certificates import Authority
 from swarmpy.security.operator_keys import UNLOCK_KEY
 from swarmpy.security.trust import issuer_of
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 
 CHUNK_BYTES = 1 << 20
 """Size of a backup chunk, well below gRPC's message size limit."""
 
 
 class Clusters:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def get_cluster(self, _request: GetClusterRequest) -> Cluster:
-        return _shown((await self._seat.read()).cluster)
+        return _redacted((await self._ctx.read()).cluster)
 
     async def update_cluster(self, request: UpdateClusterRequest) -> Cluster:
         """Apply the fields that the request sets. If autolock is already on, its key is kept."""
         validate_cluster_settings(request.settings)
-        fresh = self._key(request.unlock_key)
+        new_key = self._key(request.unlock_key)
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             with tx.clusters.edit(tx.view.cluster.id) as cluster:
                 if request.HasField("autolock") and request.autolock != cluster.spec.autolock:
                     cluster.spec.autolock = request.autolock
-                    cluster.unlock_key = fresh if request.autolock else b""
-                take_over(cluster.spec, request.settings)
+                    cluster.unlock_key = new_key if request.autolock else b""
+                merge_settings(cluster.spec, request.settings)
 
-        await self._seat.write(decide)
-        return _shown(self._seat.store.view.cluster)
+        await self._ctx.write(decide)
+        return _redacted(self._ctx.store.view.cluster)
 
     async def get_unlock_key(self, _request: GetUnlockKeyRequest) -> UnlockKey:
-        key = (await self._seat.read()).cluster.unlock_key
-        return UnlockKey(key=UNLOCK_KEY.shown(key) if key else "")
+        key = (await self._ctx.read()).cluster.unlock_key
+        return UnlockKey(key=UNLOCK_KEY.format(key) if key else "")
 
     async def rotate_unlock_key(self, request: RotateUnlockKeyRequest) -> UnlockKey:
         """Replace the unlock key. Each manager wraps new data keys with it once it sees the change.
@@ -64,26 +64,26 @@ class Clusters:
         A caller that supplies the key still has it if the response is lost, by which time the
         managers may already be locked with it.
         """
-        fresh = self._key(request.key)
+        new_key = self._key(request.key)
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             with tx.clusters.edit(tx.view.cluster.id) as cluster:
                 if not cluster.spec.autolock:
                     raise WrongState(
                         "autolock is off: there is no unlock key to rotate",
                         remedy="turn it on: swarmpy cluster update --autolock",
                     )
-                cluster.unlock_key = fresh
+                cluster.unlock_key = new_key
 
-        await self._seat.write(decide)
-        return UnlockKey(key=UNLOCK_KEY.shown(fresh))
+        await self._ctx.write(decide)
+        return UnlockKey(key=UNLOCK_KEY.format(new_key))
 
     async def rotate_ca(self, request: RotateCaRequest) -> Cluster:
         """Start a CA rotation. If one is in progress, only pause or resume it."""
-        seat = self._seat
-        await seat.read()
+        ctx = self._ctx
+        await ctx.read()
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             with tx.clusters.edit(tx.view.cluster.id) as cluster:
                 if not cluster.HasField("ca_rotation"):
                     require_upgraded(tx.view.nodes, "rotate the CA")
@@ -95,12 +95,12 @@ class Clusters:
                     )
                 cluster.ca_rotation.paused = request.pause
 
-        await seat.write(decide)
-        return _shown(seat.store.view.cluster)
+        await ctx.write(decide)
+        return _redacted(ctx.store.view.cluster)
 
     def _new_rotation(self, cluster: Cluster) -> CaRotation:
-        name = f"swarmpy-ca-{self._seat.ids.new_id()}"
-        successor = Authority.create(cluster.id, self._seat.clock.now(), name)
+        name = f"swarmpy-ca-{self._ctx.ids.new_id()}"
+        successor = Authority.create(cluster.id, self._ctx.clock.now(), name)
         return CaRotation(
             phase=CA_ROTATION_PHASE_TRUST,
             old_name=issuer_of(cluster.ca_certificate_pem),
@@ -108,27 +108,27 @@ class Clusters:
             old_certificate_pem=cluster.ca_certificate_pem,
             new_certificate_pem=successor.ca_certificate_pem,
             new_key_pem=successor.ca_key_pem,
-            started_at_ms=self._seat.now_ms,
+            started_at_ms=self._ctx.now_ms,
         )
 
     def _key(self, given: str) -> bytes:
         """Parse the given key, or generate one if it is empty. Raises InvalidInput."""
-        return UNLOCK_KEY.parse(given) if given else UNLOCK_KEY.create(self._seat.rng)
+        return UNLOCK_KEY.parse(given) if given else UNLOCK_KEY.create(self._ctx.rng)
 
     async def get_backup(self, _request: GetBackupRequest, send: Send) -> None:
         """Stream a consistent snapshot that includes every write acknowledged before the call."""
-        seat = self._seat
-        await seat.read()
+        ctx = self._ctx
+        await ctx.read()
         content = BackupContent(
-            index=seat.store.index,
-            term=seat.consensus.leadership.term,
-            state=b"".join(seat.store.as_bytes()),
+            index=ctx.store.index,
+            term=ctx.consensus.leadership.term,
+            state=b"".join(ctx.store.as_bytes()),
         ).SerializeToString()
         for start in range(0, len(content), CHUNK_BYTES):
             await send(BackupChunk(data=content[start : start + CHUNK_BYTES]))
 
 
-def _shown(cluster: Cluster) -> Cluster:
+def _redacted(cluster: Cluster) -> Cluster:
     copy = Cluster()
     copy.CopyFrom(cluster)
     copy.ClearField("ca_key_pem")

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from swarmpy.core.orchestrator.cron import active, new_run, next_ms
+from swarmpy.core.orchestrator.cron import active_runs, new_run, next_ms
 from swarmpy.core.stack.services import resolve_cron_job
-from swarmpy.core.stack.volumes import refuse_misused
+from swarmpy.core.stack.volumes import reject_invalid_slot_mounts
 from swarmpy.core.validation.stack import validate_cron_job, validate_cron_job_update
 from swarmpy.errors import AlreadyExists, Conflict, InUse
 from swarmpy.manager.api.services import names_for
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.apply_actions import finder
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.pb.control_pb2 import (
     CreateCronJobRequest,
     CronJobSummary,
@@ -24,27 +24,27 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import CronJob, Service
 from swarmpy.pb.specs_pb2 import CronJobSpec
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
 class CronJobs:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def create_cron_job(self, request: CreateCronJobRequest) -> CronJob:
         validate_cron_job(request.spec)
-        cron_job_id = self._seat.ids.new_id()
+        cron_job_id = self._ctx.ids.new_id()
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             if tx.view.cron_jobs.by("name", request.spec.name):
                 raise AlreadyExists.named("cron job", request.spec.name)
             spec = resolve_cron_job(request.spec, names_for(request.spec.job, tx.view))
-            refuse_misused([(spec.name, spec.job)], finder(tx.view))
-            tx.cron_jobs.create(begin(CronJob(id=cron_job_id, spec=spec), self._seat.now_ms))
+            reject_invalid_slot_mounts([(spec.name, spec.job)], volume_finder(tx.view))
+            tx.cron_jobs.create(init_cron_job(CronJob(id=cron_job_id, spec=spec), self._ctx.now_ms))
 
-        await self._seat.write(decide)
-        return self._seat.store.view.cron_jobs.get(cron_job_id)
+        await self._ctx.write(decide)
+        return self._ctx.store.view.cron_jobs.get(cron_job_id)
 
     async def update_cron_job(self, request: UpdateCronJobRequest) -> CronJob:
         """Replace the spec. Runs that have already started are not affected.
@@ -53,8 +53,8 @@ class CronJobs:
             Conflict: the request has a version, and the cron job has changed since.
         """
 
-        def decide(tx: Editor) -> str:
-            found = _present(tx.view, request.cron_job)
+        def decide(tx: Transaction) -> str:
+            found = _resolve_active(tx.view, request.cron_job)
             if request.version and request.version != found.version:
                 raise Conflict(
                     f"cron job {found.spec.name!r} changed since it was read",
@@ -62,40 +62,40 @@ class CronJobs:
                 )
             validate_cron_job_update(found.spec, request.spec)
             spec = resolve_cron_job(request.spec, names_for(request.spec.job, tx.view))
-            refuse_misused([(spec.name, spec.job)], finder(tx.view))
+            reject_invalid_slot_mounts([(spec.name, spec.job)], volume_finder(tx.view))
             with tx.cron_jobs.edit(found.id) as cron_job:
-                set_spec(cron_job, spec, self._seat.now_ms)
+                set_spec(cron_job, spec, self._ctx.now_ms)
             return found.id
 
-        return self._seat.store.view.cron_jobs.get(await self._seat.write(decide))
+        return self._ctx.store.view.cron_jobs.get(await self._ctx.write(decide))
 
     async def run_cron_job(self, request: RunCronJobRequest) -> Service:
         """Start one run now, regardless of the schedule and the concurrency policy."""
-        run_id = self._seat.ids.new_id()
+        run_id = self._ctx.ids.new_id()
 
-        def decide(tx: Editor) -> None:
-            cron_job = _present(tx.view, request.cron_job)
+        def decide(tx: Transaction) -> None:
+            cron_job = _resolve_active(tx.view, request.cron_job)
             run = new_run(cron_job, name=run_id[:8])
             run.id = run_id
             tx.services.create(run)
             tx.cron_jobs.check(cron_job.id)
 
-        await self._seat.write(decide)
-        return self._seat.store.view.services.get(run_id)
+        await self._ctx.write(decide)
+        return self._ctx.store.view.services.get(run_id)
 
     async def remove_cron_job(self, request: RemoveCronJobRequest) -> RemoveCronJobResponse:
         """Mark a cron job for removal. It is deleted once its runs have stopped. Idempotent."""
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             found = tx.view.cron_jobs.resolve(request.cron_job)
             with tx.cron_jobs.edit(found.id) as cron_job:
                 cron_job.removing = True
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return RemoveCronJobResponse()
 
     async def list_cron_jobs(self, request: ListCronJobsRequest) -> ListCronJobsResponse:
-        view = await self._seat.read()
+        view = await self._ctx.read()
         if request.stack:
             rows = view.cron_jobs.by("stack_id", view.stacks.resolve(request.stack).id)
         else:
@@ -103,7 +103,7 @@ class CronJobs:
         return ListCronJobsResponse(cron_jobs=[self._summary(view, row) for row in rows])
 
     async def get_cron_job(self, request: GetCronJobRequest) -> GetCronJobResponse:
-        view = await self._seat.read()
+        view = await self._ctx.read()
         cron_job = view.cron_jobs.resolve(request.cron_job)
         runs = view.services.by("cron_job_id", cron_job.id)
         return GetCronJobResponse(
@@ -114,12 +114,12 @@ class CronJobs:
     def _summary(self, view: View, cron_job: CronJob) -> CronJobSummary:
         return CronJobSummary(
             cron_job=cron_job,
-            next_ms=next_ms(cron_job, self._seat.now_ms) or 0,
-            active=len(active(view.services.by("cron_job_id", cron_job.id))),
+            next_ms=next_ms(cron_job, self._ctx.now_ms) or 0,
+            active=len(active_runs(view.services.by("cron_job_id", cron_job.id))),
         )
 
 
-def begin(cron_job: CronJob, now_ms: int) -> CronJob:
+def init_cron_job(cron_job: CronJob, now_ms: int) -> CronJob:
     """Prepare a new cron job for storing. Scheduled times before `now_ms` are ignored."""
     cron_job.considered_until_ms = now_ms
     return cron_job
@@ -128,15 +128,15 @@ def begin(cron_job: CronJob, now_ms: int) -> CronJob:
 def set_spec(cron_job: CronJob, spec: CronJobSpec, now_ms: int) -> None:
     """Set a cron job's spec. A changed or resumed schedule starts from `now_ms`."""
 
-    def times(of: CronJobSpec) -> tuple[str, str, bool]:
-        return of.schedule, of.time_zone, of.suspend
+    def schedule(candidate: CronJobSpec) -> tuple[str, str, bool]:
+        return candidate.schedule, candidate.time_zone, candidate.suspend
 
-    if times(spec) != times(cron_job.spec):
+    if schedule(spec) != schedule(cron_job.spec):
         cron_job.considered_until_ms = now_ms
     cron_job.spec.CopyFrom(spec)
 
 
-def _present(view: View, reference: str) -> CronJob:
+def _resolve_active(view: View, reference: str) -> CronJob:
     """Return a cron job that is not being removed. Raises NotFound, Ambiguous or InUse."""
     found = view.cron_jobs.resolve(reference)
     if found.removing:

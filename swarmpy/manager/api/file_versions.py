@@ -7,30 +7,30 @@ from typing import TypeVar
 
 from swarmpy.core.model.file_versions import (
     family_of,
-    followed,
+    follow_newest,
     is_live,
     newest_of,
     next_number,
-    number_of,
     same_content,
+    version_number,
 )
-from swarmpy.core.model.references import Names, file_references, resolve_references
+from swarmpy.core.model.references import NameIndex, file_references, resolve_references
 from swarmpy.core.model.service import is_job
 from swarmpy.errors import AlreadyExists, InUse, NotFound
-from swarmpy.manager.api.lookup import concerned
+from swarmpy.manager.api.lookup import relevant_files
 from swarmpy.manager.api.service_rows import set_spec
-from swarmpy.manager.context import Seat
-from swarmpy.manager.queries.service_revisions import record
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, ServiceSpec
 from swarmpy.store.table import Table
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 R = TypeVar("R", Config, Secret)
 
 
-def versions(table: Table[R], reference: str) -> list[R]:
+def resolve_versions(table: Table[R], reference: str) -> list[R]:
     """Return all versions for a name, or the single version for an id.
 
     Raises:
@@ -43,15 +43,15 @@ def versions(table: Table[R], reference: str) -> list[R]:
 
 def newest(table: Table[R], reference: str) -> R:
     """Return the newest of the versions that `reference` resolves to."""
-    found = newest_of(versions(table, reference))
+    found = newest_of(resolve_versions(table, reference))
     assert found is not None, "resolving returns at least one version"
     return found
 
 
-def refuse_taken_names(table: Table[R], names: Sequence[str]) -> None:
+def reject_taken_names(table: Table[R], names: Sequence[str]) -> None:
     """Raise AlreadyExists if a config or secret, or one of its versions, has one of the names."""
-    of_versions: list[str] = [name for name in names if "." in name and table.by("name", name)]
-    for name in (*table.among("family", names), *of_versions):
+    version_names: list[str] = [name for name in names if "." in name and table.by("name", name)]
+    for name in (*table.among("family", names), *version_names):
         raise AlreadyExists(
             f"a {table.kind} named {name!r} already exists",
             remedy=f"to change its content: swarmpy {table.kind} update {name}",
@@ -80,7 +80,9 @@ def next_version(table: Table[R], spec: ConfigSpec | SecretSpec) -> tuple[R, int
     return found, next_number(spec.name, found, lambda name: bool(table.by("name", name)))
 
 
-def move_followers(seat: Seat, tx: Editor, made: Sequence[Config | Secret]) -> None:
+def update_followers(
+    ctx: ManagerContext, tx: Transaction, created: Sequence[Config | Secret]
+) -> None:
     """Point the workloads that follow these configs or secrets at the new versions.
 
     Services get a rolling update, and cron jobs use the new versions from their next run. A running
@@ -89,53 +91,57 @@ def move_followers(seat: Seat, tx: Editor, made: Sequence[Config | Secret]) -> N
     Raises:
         InvalidInput: a workload references a key that the new version does not have.
     """
-    for row in made:
-        if number_of(row) == 1:  # a first version has no followers yet
+    for row in created:
+        if version_number(row) == 1:  # a first version has no followers yet
             continue
         kind = "config" if isinstance(row, Config) else "secret"
         table: Table[Config] | Table[Secret] = getattr(tx.view, f"{kind}s")
-        before = {one.id for one in table.by("family", family_of(row))}
-        reason = f"{kind} {family_of(row)} is at version {number_of(row)}"
+        before = {version.id for version in table.by("family", family_of(row))}
+        reason = f"{kind} {family_of(row)} is at version {version_number(row)}"
         for stored in tx.view.services:
             service = tx.services.find(stored.id)  # a deployment may have changed it already
             if service is None or service.removing or is_job(service):
                 continue
-            spec = _moved(tx.view, service.spec, kind, before, row)
+            spec = _with_new_version(tx.view, service.spec, kind, before, row)
             if spec is not None:
                 with tx.services.edit(service.id) as edited:
                     set_spec(edited, spec, tx.view.tasks.by("service_id", service.id))
-                    record(tx, edited, reason, seat.ids)
+                    record_revision(tx, edited, reason, ctx.ids)
         for stored_job in tx.view.cron_jobs:
             cron_job = tx.cron_jobs.find(stored_job.id)
             if cron_job is None:
                 continue
-            spec = _moved(tx.view, cron_job.spec.job, kind, before, row)
+            spec = _with_new_version(tx.view, cron_job.spec.job, kind, before, row)
             if spec is not None:
                 with tx.cron_jobs.edit(cron_job.id) as changed:
                     changed.spec.job.CopyFrom(spec)
 
 
-def _moved(
+def _with_new_version(
     view: View, spec: ServiceSpec, kind: str, before: set[str], row: Config | Secret
 ) -> ServiceSpec | None:
     """Return the spec updated to the new version, or None if it does not change."""
     family = family_of(row)
-    if not any(one.name == family for one in file_references(spec.task)):
+    if not any(reference.name == family for reference in file_references(spec.task)):
         return None
     after = ServiceSpec()
     after.CopyFrom(spec)
-    is_moved = followed(after, kind, before, row)
-    live = [one for one in file_references(spec.task) if is_live(one) and one.name == family]
-    if is_moved or live:
+    is_updated = follow_newest(after, kind, before, row)
+    live = [
+        reference
+        for reference in file_references(spec.task)
+        if is_live(reference) and reference.name == family
+    ]
+    if is_updated or live:
         resolve_references(after, _names(view, after, row))
-    return after if is_moved else None
+    return after if is_updated else None
 
 
-def _names(view: View, spec: ServiceSpec, row: Config | Secret) -> Names:
-    configs = concerned(view.configs, (), (spec,))
-    secrets = concerned(view.secrets, (), (spec,))
-    known = Names.of(view.networks, configs, secrets)
-    moved = {family_of(row): row.id}
+def _names(view: View, spec: ServiceSpec, row: Config | Secret) -> NameIndex:
+    configs = relevant_files(view.configs, (), (spec,))
+    secrets = relevant_files(view.secrets, (), (spec,))
+    known = NameIndex.of(view.networks, configs, secrets)
+    new_ids = {family_of(row): row.id}
     if isinstance(row, Config):
-        return known.with_files(moved, {}, (row,))
-    return known.with_files({}, moved, (row,))
+        return known.with_files(new_ids, {}, (row,))
+    return known.with_files({}, new_ids, (row,))

@@ -12,14 +12,14 @@ from typing import Any, Generic, TypeAlias, TypeVar
 from swarmpy.core.model.file_versions import new_version, sizes
 from swarmpy.core.validation.stack import validate_config, validate_configs
 from swarmpy.manager.api.file_versions import (
-    move_followers,
     newest,
     next_version,
-    refuse_taken_names,
-    versions,
+    reject_taken_names,
+    resolve_versions,
+    update_followers,
 )
-from swarmpy.manager.api.lookup import refuse_if_file_used
-from swarmpy.manager.context import Seat
+from swarmpy.manager.api.lookup import reject_if_file_used
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     BatchCreateConfigsRequest,
     BatchCreateResponse,
@@ -42,7 +42,7 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 from swarmpy.store.table import Table
-from swarmpy.store.transaction import Editor, TableEditor
+from swarmpy.store.transaction import TableWriter, Transaction
 from swarmpy.store.view import View
 
 R = TypeVar("R", Config, Secret)
@@ -54,36 +54,36 @@ class VersionedFiles(Generic[R]):
 
     def __init__(
         self,
-        seat: Seat,
+        ctx: ManagerContext,
         row_type: type[R],
         table: Callable[[View], Table[R]],
-        editor: Callable[[Editor], TableEditor[R]],
+        tx: Callable[[Transaction], TableWriter[R]],
     ) -> None:
-        self._seat = seat
+        self._ctx = ctx
         self._row_type: type[R] = row_type
         self._table: Callable[[View], Table[R]] = table
-        self._editor: Callable[[Editor], TableEditor[R]] = editor
+        self._editor: Callable[[Transaction], TableWriter[R]] = tx
 
     async def create(self, spec: Spec) -> R:
         """Store the first version. Raises AlreadyExists."""
         [row_id] = await self.create_all([spec])
-        return self._table(self._seat.store.view).get(row_id)
+        return self._table(self._ctx.store.view).get(row_id)
 
     async def create_all(self, specs: Sequence[Any]) -> list[str]:
         """Atomically store the first version of each spec and return the ids. Raises
         AlreadyExists.
         """
-        ids = [self._seat.ids.new_id() for _ in specs]
+        ids = [self._ctx.ids.new_id() for _ in specs]
 
-        def decide(tx: Editor) -> None:
-            refuse_taken_names(self._table(tx.view), [spec.name for spec in specs])
+        def decide(tx: Transaction) -> None:
+            reject_taken_names(self._table(tx.view), [spec.name for spec in specs])
             editor = self._editor(tx)
             for row_id, spec in zip(ids, specs, strict=True):
                 row = self._row_type(id=row_id)
                 row.spec.CopyFrom(spec)
                 editor.create(row)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return ids
 
     async def update(self, spec: Spec) -> R:
@@ -91,44 +91,44 @@ class VersionedFiles(Generic[R]):
 
         Raises: as `next_version` and `update_followers`.
         """
-        row_id = self._seat.ids.new_id()
+        row_id = self._ctx.ids.new_id()
 
-        def decide(tx: Editor) -> str:
+        def decide(tx: Transaction) -> str:
             before, number = next_version(self._table(tx.view), spec)
             if not number:
                 return before.id
             row = new_version(self._row_type, row_id, spec, number)
-            move_followers(self._seat, tx, [self._editor(tx).create(row)])
+            update_followers(self._ctx, tx, [self._editor(tx).create(row)])
             return row_id
 
-        made_id = await self._seat.write(decide)
-        return self._table(self._seat.store.view).get(made_id)
+        version_id = await self._ctx.write(decide)
+        return self._table(self._ctx.store.view).get(version_id)
 
     async def newest(self, reference: str) -> R:
         """Return the newest version for a name or id. Raises NotFound, Ambiguous."""
-        return newest(self._table(await self._seat.read()), reference)
+        return newest(self._table(await self._ctx.read()), reference)
 
-    async def every(self) -> list[R]:
+    async def list_all(self) -> list[R]:
         """Return every version of every object."""
-        return list(self._table(await self._seat.read()))
+        return list(self._table(await self._ctx.read()))
 
     async def remove(self, reference: str) -> None:
         """Delete all versions of an object. Raises InUse while it is referenced."""
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             table = self._table(tx.view)
-            rows = versions(table, reference)
-            refuse_if_file_used(tx.view, table.kind, rows)
+            rows = resolve_versions(table, reference)
+            reject_if_file_used(tx.view, table.kind, rows)
             for row in rows:
                 self._editor(tx).delete(row.id)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
 
 
 class Configs:
-    def __init__(self, seat: Seat) -> None:
+    def __init__(self, ctx: ManagerContext) -> None:
         self._files: VersionedFiles[Config] = VersionedFiles(
-            seat,
+            ctx,
             Config,
             lambda view: view.configs,
             lambda tx: tx.configs,
@@ -151,7 +151,7 @@ class Configs:
         return await self._files.newest(request.config)
 
     async def list_configs(self, _request: ListConfigsRequest) -> ListConfigsResponse:
-        return ListConfigsResponse(configs=await self._files.every())
+        return ListConfigsResponse(configs=await self._files.list_all())
 
     async def remove_config(self, request: RemoveConfigRequest) -> RemoveConfigResponse:
         await self._files.remove(request.config)
@@ -159,9 +159,9 @@ class Configs:
 
 
 class Secrets:
-    def __init__(self, seat: Seat) -> None:
+    def __init__(self, ctx: ManagerContext) -> None:
         self._files: VersionedFiles[Secret] = VersionedFiles(
-            seat,
+            ctx,
             Secret,
             lambda view: view.secrets,
             lambda tx: tx.secrets,
@@ -184,7 +184,7 @@ class Secrets:
         return without_data(await self._files.newest(request.secret))
 
     async def list_secrets(self, _request: ListSecretsRequest) -> ListSecretsResponse:
-        return ListSecretsResponse(secrets=map(without_data, await self._files.every()))
+        return ListSecretsResponse(secrets=map(without_data, await self._files.list_all()))
 
     async def remove_secret(self, request: RemoveSecretRequest) -> RemoveSecretResponse:
         await self._files.remove(request.secret)
@@ -193,9 +193,9 @@ class Secrets:
 
 def without_data(secret: Secret) -> Secret:
     """Return a copy of a secret with the sizes of its data but not the data itself."""
-    shown = Secret()
-    shown.CopyFrom(secret)
-    shown.sizes.update(sizes(secret.spec))
-    shown.spec.ClearField("data")
-    shown.spec.ClearField("entries")
-    return shown
+    redacted = Secret()
+    redacted.CopyFrom(secret)
+    redacted.sizes.update(sizes(secret.spec))
+    redacted.spec.ClearField("data")
+    redacted.spec.ClearField("entries")
+    return redacted

@@ -6,7 +6,7 @@ import asyncio
 
 from swarmpy.core.container.images import digests_for, is_tagged_name, registry_of
 from swarmpy.errors import EngineUnavailable, InvalidInput, SwarmPyError
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.task_group import TaskGroup
 
@@ -15,8 +15,8 @@ RESOLVE_TIMEOUT_S = 10.0
 
 
 class Images:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def resolve_images(self, request: ResolveImagesRequest) -> ResolveImagesResponse:
         """Look up all images concurrently. A failed lookup is reported for its image alone.
@@ -30,7 +30,7 @@ class Images:
                 raise InvalidInput(
                     f"invalid image name {image!r}", remedy="write [REGISTRY/]REPOSITORY[:TAG]"
                 )
-        view = await self._seat.read()
+        view = await self._ctx.read()
         pinned = {image for service in view.services for image in digests_for(service)}
         response = ResolveImagesResponse()
 
@@ -51,7 +51,7 @@ class Images:
 
     async def _look_up(self, image: str, *, is_pinned: bool) -> str:
         """Return the digest, or "" for an image that does not come from a registry."""
-        resolver, view = self._seat.images, self._seat.store.view
+        resolver, view = self._ctx.images, self._ctx.store.view
         if resolver is None:
             if any(node.description.engine.startswith("docker") for node in view.nodes):
                 raise EngineUnavailable("the leader runs without a container engine")

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from swarmpy.core.network.balancer import is_asked, trouble
+from swarmpy.core.network.balancer import balancer_problem, receives_traffic
 from swarmpy.core.validation.network import validate_balancer
 from swarmpy.errors import AlreadyExists, Conflict, NotFound
-from swarmpy.manager.context import Seat
-from swarmpy.manager.queries.selectors import selected
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.queries.selectors import selected_tasks
 from swarmpy.pb.control_pb2 import (
     CreateLoadBalancerRequest,
     GetLoadBalancerRequest,
@@ -19,26 +19,26 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import LoadBalancer
 from swarmpy.pb.specs_pb2 import LoadBalancerSpec
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
 class LoadBalancers:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def create_load_balancer(self, request: CreateLoadBalancerRequest) -> LoadBalancer:
         validate_balancer(request.spec)
-        row = LoadBalancer(id=self._seat.ids.new_id(), spec=request.spec)
+        balancer = LoadBalancer(id=self._ctx.ids.new_id(), spec=request.spec)
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             if tx.view.load_balancers.by("name", request.spec.name):
                 raise AlreadyExists.named("load balancer", request.spec.name)
-            _refuse_unknown_networks(tx.view, request.spec)
-            tx.load_balancers.create(row)
+            _reject_unknown_networks(tx.view, request.spec)
+            tx.load_balancers.create(balancer)
 
-        await self._seat.write(decide)
-        return self._seat.store.view.load_balancers.get(row.id)
+        await self._ctx.write(decide)
+        return self._ctx.store.view.load_balancers.get(balancer.id)
 
     async def update_load_balancer(self, request: UpdateLoadBalancerRequest) -> LoadBalancer:
         """Replace the spec. New connections use it immediately, and open ones are kept.
@@ -48,53 +48,55 @@ class LoadBalancers:
         """
         validate_balancer(request.spec)
 
-        def decide(tx: Editor) -> str:
-            row = tx.view.load_balancers.resolve(request.spec.name)
-            if request.version and request.version != row.version:
+        def decide(tx: Transaction) -> str:
+            balancer = tx.view.load_balancers.resolve(request.spec.name)
+            if request.version and request.version != balancer.version:
                 raise Conflict(
-                    f"load balancer {row.spec.name!r} has changed since version {request.version}",
-                    remedy=f"inspect it, then try again: swarmpy balancer inspect {row.spec.name}",
+                    f"load balancer {balancer.spec.name!r} has changed since version {request.version}",
+                    remedy=f"inspect it, then try again: swarmpy balancer inspect {balancer.spec.name}",
                 )
-            _refuse_unknown_networks(tx.view, request.spec)
-            with tx.load_balancers.edit(row.id) as edited:
+            _reject_unknown_networks(tx.view, request.spec)
+            with tx.load_balancers.edit(balancer.id) as edited:
                 edited.spec.CopyFrom(request.spec)
-            return row.id
+            return balancer.id
 
-        row_id = await self._seat.write(decide)
-        return self._seat.store.view.load_balancers.get(row_id)
+        balancer_id = await self._ctx.write(decide)
+        return self._ctx.store.view.load_balancers.get(balancer_id)
 
     async def list_load_balancers(
         self, _request: ListLoadBalancersRequest
     ) -> ListLoadBalancersResponse:
-        view = await self._seat.read()
-        rows = [summary(view, row) for row in view.load_balancers]
-        return ListLoadBalancersResponse(load_balancers=rows)
+        view = await self._ctx.read()
+        summaries = [summary(view, balancer) for balancer in view.load_balancers]
+        return ListLoadBalancersResponse(load_balancers=summaries)
 
     async def get_load_balancer(self, request: GetLoadBalancerRequest) -> LoadBalancerSummary:
-        view = await self._seat.read()
+        view = await self._ctx.read()
         return summary(view, view.load_balancers.resolve(request.load_balancer))
 
     async def remove_load_balancer(
         self, request: RemoveLoadBalancerRequest
     ) -> RemoveLoadBalancerResponse:
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             tx.load_balancers.delete(tx.view.load_balancers.resolve(request.load_balancer).id)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return RemoveLoadBalancerResponse()
 
 
-def summary(view: View, row: LoadBalancer) -> LoadBalancerSummary:
+def summary(view: View, balancer: LoadBalancer) -> LoadBalancerSummary:
     """Return a load balancer with the state of its backends."""
-    tasks = selected(view, row)
+    tasks = selected_tasks(view, balancer)
     return LoadBalancerSummary(
-        load_balancer=row,
-        tasks_ready=sum(is_asked(row.spec, task) for task in tasks),
-        trouble=trouble(row, tasks, [one.network_id for one in row.virtual_addresses]),
+        load_balancer=balancer,
+        tasks_ready=sum(receives_traffic(balancer.spec, task) for task in tasks),
+        trouble=balancer_problem(
+            balancer, tasks, [address.network_id for address in balancer.virtual_addresses]
+        ),
     )
 
 
-def _refuse_unknown_networks(view: View, spec: LoadBalancerSpec) -> None:
+def _reject_unknown_networks(view: View, spec: LoadBalancerSpec) -> None:
     for attachment in spec.networks:
         if not view.networks.by("name", attachment.network):
             raise NotFound.named("network", attachment.network)

@@ -8,7 +8,7 @@ from typing import TypeVar
 from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to, revision_of
 from swarmpy.core.model.references import file_references, task_spec
 from swarmpy.core.model.slots import oldest_first
-from swarmpy.core.model.task import keeps_slot
+from swarmpy.core.model.task import occupies_slot
 from swarmpy.errors import Ambiguous, InUse, NotFound
 from swarmpy.pb.objects_pb2 import Config, CronJob, Network, Node, Secret, Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
@@ -17,7 +17,7 @@ from swarmpy.store.table import Table
 from swarmpy.store.view import View
 
 
-def refuse_if_file_used(view: View, kind: str, versions: Iterable[Config | Secret]) -> None:
+def reject_if_file_used(view: View, kind: str, versions: Iterable[Config | Secret]) -> None:
     """Raise InUse if a service or cron job references one of these config or secret versions."""
     for row in versions:
         users = [
@@ -25,20 +25,22 @@ def refuse_if_file_used(view: View, kind: str, versions: Iterable[Config | Secre
             for user in (*view.services, *view.cron_jobs)
             if any(refers_to(file, row) for file in REFERENCES[kind](task_spec(user)))
         ]
-        _refuse(kind, family_of(row), users)
+        _reject_if_used(kind, family_of(row), users)
 
 
-def refuse_if_network_used(view: View, row: Network) -> None:
+def reject_if_network_used(view: View, row: Network) -> None:
     """Raise InUse if a service or cron job is attached to this network."""
     users = [
         user
         for user in (*view.services, *view.cron_jobs)
-        if any(at.network in {row.id, row.spec.name} for at in task_spec(user).networks)
+        if any(
+            attachment.network in {row.id, row.spec.name} for attachment in task_spec(user).networks
+        )
     ]
-    _refuse("network", row.spec.name, users)
+    _reject_if_used("network", row.spec.name, users)
 
 
-def _refuse(kind: str, name: str, users: list[Service | CronJob]) -> None:
+def _reject_if_used(kind: str, name: str, users: list[Service | CronJob]) -> None:
     if users:
         names = ", ".join(sorted(user.spec.name for user in users))
         raise InUse(f"{kind} {name!r} is used by {names}", remedy="update or remove these first")
@@ -47,7 +49,7 @@ def _refuse(kind: str, name: str, users: list[Service | CronJob]) -> None:
 R = TypeVar("R", Config, Secret)
 
 
-def concerned(
+def relevant_files(
     table: Table[R], names: Iterable[str], services: Iterable[ServiceSpec], stack_id: str = ""
 ) -> list[R]:
     """Return the configs or secrets that matter for some specs; a swarm may hold many more.
@@ -104,15 +106,15 @@ def find_task(view: View, reference: str) -> Task:
         tasks = view.tasks.by("service_id", services[0].id)
         in_slot = [task for task in tasks if task.slot == int(slot)]
     else:
-        in_slot = _called(view, reference)
+        in_slot = _tasks_named(view, reference)
         if not in_slot:
             return view.tasks.resolve(reference)
     if not in_slot:
         raise NotFound.named("task", reference)
-    return max(in_slot, key=lambda task: (keeps_slot(task), oldest_first(task)))
+    return max(in_slot, key=lambda task: (occupies_slot(task), oldest_first(task)))
 
 
-def _called(view: View, reference: str) -> list[Task]:
+def _tasks_named(view: View, reference: str) -> list[Task]:
     """Return every task of a stateful service that has or had this name."""
     services = view.services.by("name", reference.rpartition("-")[0])
     tasks = view.tasks.by("service_id", services[0].id) if services else []

@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from swarmpy.core.model.actions import Evict
-from swarmpy.core.model.volumes import what_stays
-from swarmpy.core.network.policy import limited
-from swarmpy.core.network.ports import targets_of
-from swarmpy.core.orchestrator.rebalance import REASON, first, plan
-from swarmpy.core.scheduler.taint import tainted
+from swarmpy.core.model.volumes import local_data_warnings
+from swarmpy.core.network.policy import restricted_services
+from swarmpy.core.network.ports import probe_targets
+from swarmpy.core.orchestrator.rebalance import REBALANCE_REASON, first_moves, plan_rebalance
+from swarmpy.core.scheduler.taint import updated_taints
 from swarmpy.core.validation.stack import validate_node_update
 from swarmpy.errors import WrongState
 from swarmpy.manager.api.lookup import find_node
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.apply_actions import perform
-from swarmpy.manager.controllers.quorum import require_survival
-from swarmpy.manager.events import name_of, tell_of_node
-from swarmpy.manager.leader import Lead
-from swarmpy.manager.queries.selectors import around
-from swarmpy.manager.removal import remember_removed
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.controllers.quorum import require_quorum_without
+from swarmpy.manager.events import node_display_name, record_node_event
+from swarmpy.manager.leader import LeaderState
+from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.removal import record_node_removal
 from swarmpy.pb.control_pb2 import (
     ExplainNetworkRequest,
     ExplainNetworkResponse,
@@ -42,76 +42,79 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,
     MaintenanceWindow,
 )
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
-MOVES = 100
+DEFAULT_MAX_MOVES = 100
 """Default limit on the number of tasks that one request moves."""
 
 
 class Rebalance:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def rebalance(self, request: RebalanceRequest) -> RebalanceResponse:
         """Evict tasks to even out their spread, or on a dry run only list them.
 
         The controllers replace the evicted tasks within their disruption budgets.
         """
-        await self._seat.read()
+        await self._ctx.read()
 
-        def decide(tx: Editor) -> RebalanceResponse:
-            view, now_ms = tx.view, self._seat.now_ms
-            moves = first(plan(view.nodes, view.tasks, around(view), now_ms), request.most or MOVES)
+        def decide(tx: Transaction) -> RebalanceResponse:
+            view, now_ms = tx.view, self._ctx.now_ms
+            moves = first_moves(
+                plan_rebalance(view.nodes, view.tasks, scheduling_context(view), now_ms),
+                request.most or DEFAULT_MAX_MOVES,
+            )
             if not request.dry_run:
-                evictions = [Evict(move.task.id, REASON) for move in moves]
-                perform(tx, evictions, self._seat.ids, now_ms)
+                evictions = [Evict(move.task.id, REBALANCE_REASON) for move in moves]
+                apply_actions(tx, evictions, self._ctx.ids, now_ms)
             return RebalanceResponse(
                 moves=[TaskMove(task=move.task, to_node_id=move.to_node_id) for move in moves]
             )
 
-        return await self._seat.write(decide)
+        return await self._ctx.write(decide)
 
 
 class Nodes:
-    def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
-        self._seat = seat
-        self._lead = lead
+    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
+        self._ctx = ctx
+        self._leader_state = leader_state
 
     async def list_nodes(self, _request: ListNodesRequest) -> ListNodesResponse:
-        view = await self._seat.read()
-        consensus = self._seat.consensus
+        view = await self._ctx.read()
+        consensus = self._ctx.consensus
         return ListNodesResponse(
             nodes=list(view.nodes),
             leader_id=consensus.leadership.leader_id or "",
-            manager_ids_reachable=sorted(consensus.reachable() | {self._seat.node_id}),
+            manager_ids_reachable=sorted(consensus.reachable() | {self._ctx.node_id}),
             gossip=self._gossip(view),
         )
 
     def _gossip(self, view: View) -> Iterator[NodeGossip]:
         """Yield the gossip state of each node, as this manager sees it."""
-        hashes = self._lead().liveness.table_hashes
-        for node_id, one in self._seat.neighbours.picture.members.items():
+        hashes = self._leader_state().liveness.table_hashes
+        for node_id, member in self._ctx.neighbours.picture.members.items():
             if node_id in view.nodes:
                 yield NodeGossip(
                     node_id=node_id,
-                    state=one.state,
-                    age_s=one.age_s,
-                    certain=one.certain,
+                    state=member.state,
+                    age_s=member.age_s,
+                    certain=member.certain,
                     table_hash=hashes.get(node_id, 0),
                 )
 
     async def explain_network(self, _request: ExplainNetworkRequest) -> ExplainNetworkResponse:
         """Have every node that is not down probe the other nodes and its own data plane."""
-        view = await self._seat.read()
+        view = await self._ctx.read()
         up = [node for node in view.nodes if node.status.state != NODE_STATE_DOWN]
-        return await self._lead().probes.run(
-            {node.id: list(targets_of(node, view.nodes)) for node in up},
-            list(limited(view.network_policies, view.services)),
+        return await self._leader_state().connectivity.run(
+            {node.id: list(probe_targets(node, view.nodes)) for node in up},
+            list(restricted_services(view.network_policies, view.services)),
         )
 
     async def get_node(self, request: GetNodeRequest) -> Node:
-        return find_node(await self._seat.read(), request.node)
+        return find_node(await self._ctx.read(), request.node)
 
     async def update_node(self, request: UpdateNodeRequest) -> Node:
         """Apply the fields that the request sets. After a role change, the node's certificate is
@@ -119,23 +122,25 @@ class Nodes:
         """
         validate_node_update(request)
 
-        def decide(tx: Editor) -> str:
+        def decide(tx: Transaction) -> str:
             found = find_node(tx.view, request.node)
             if request.role == NODE_ROLE_WORKER:
-                require_survival(self._seat, tx.view, found)
+                require_quorum_without(self._ctx, tx.view, found)
             with tx.nodes.edit(found.id) as node:
                 if request.availability:
                     node.spec.availability = request.availability
                     if request.availability == AVAILABILITY_DRAIN:
                         volumes = tx.view.volumes.by("node_id", node.id)
-                        told = what_stays(node, volumes, tx.view.tasks.by("node_id", node.id))
-                        perform(tx, told, self._seat.ids, self._seat.now_ms)
+                        events = local_data_warnings(
+                            node, volumes, tx.view.tasks.by("node_id", node.id)
+                        )
+                        apply_actions(tx, events, self._ctx.ids, self._ctx.now_ms)
                 if request.role:
                     node.spec.role = request.role
                 node.spec.labels.update(request.labels_add)
                 for name in request.labels_remove:
                     node.spec.labels.pop(name, None)
-                taints = tainted(node.spec.taints, request, self._seat.now_ms)
+                taints = updated_taints(node.spec.taints, request, self._ctx.now_ms)
                 del node.spec.taints[:]
                 node.spec.taints.extend(taints)
                 if request.HasField("maintenance"):
@@ -144,26 +149,28 @@ class Nodes:
                     node.spec.ClearField("maintenance")
             return found.id
 
-        node_id = await self._seat.write(decide)
-        return self._seat.store.view.nodes.get(node_id)
+        node_id = await self._ctx.write(decide)
+        return self._ctx.store.view.nodes.get(node_id)
 
     async def remove_node(self, request: RemoveNodeRequest) -> RemoveNodeResponse:
         """Delete a node. From then on its certificate is rejected and its gossip is ignored."""
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             node = find_node(tx.view, request.node)
-            self._refuse_removal(node, force=request.force)
-            tell_of_node(self._seat, tx, node, "NodeRemoved", f"{name_of(node)} was removed")
+            self._check_removable(node, force=request.force)
+            record_node_event(
+                self._ctx, tx, node, "NodeRemoved", f"{node_display_name(node)} was removed"
+            )
             tx.nodes.delete(node.id)
             with tx.clusters.edit(tx.view.cluster.id) as cluster:
-                remember_removed(cluster, node.id)
+                record_node_removal(cluster, node.id)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return RemoveNodeResponse()
 
-    def _refuse_removal(self, node: Node, *, force: bool) -> None:
-        name = name_of(node)
-        is_member = node.HasField("manager") or node.id in self._seat.consensus.members()
+    def _check_removable(self, node: Node, *, force: bool) -> None:
+        name = node_display_name(node)
+        is_member = node.HasField("manager") or node.id in self._ctx.consensus.members()
         if is_member or node.spec.role == NODE_ROLE_MANAGER:
             raise WrongState(
                 f"{name} is a manager", remedy=f"demote it first: swarmpy node demote {name}"

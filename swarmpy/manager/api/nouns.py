@@ -23,18 +23,20 @@ from swarmpy.manager.api.streams import Exec, Logs, PortForward
 from swarmpy.manager.api.tasks import Explain, Tasks, Usage
 from swarmpy.manager.api.volumes import Volumes
 from swarmpy.manager.api.watch import Events, Watch
-from swarmpy.manager.context import Seat
-from swarmpy.manager.leader import Lead
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.leader import LeaderState
 
 
-def control_parts(seat: Seat, lead: Callable[[], Lead], transport: Transport) -> list[object]:
+def control_handlers(
+    ctx: ManagerContext, leader_state: Callable[[], LeaderState], transport: Transport
+) -> list[object]:
     """Return the handlers of the Control service. Exactly one of them implements each RPC."""
     return [
-        *(noun(seat) for noun in (Clusters, Tokens, Services, Rollouts, CronJobs, Tasks)),
-        *(noun(seat) for noun in (Configs, Secrets, Registries, Networks, LoadBalancers)),
-        *(noun(seat) for noun in (Volumes, Stacks, Images)),
-        *(noun(seat) for noun in (Objects, Accounts, PortForward)),
-        *(noun(seat) for noun in (Explain, Rebalance, Watch, Events)),
-        *(noun(seat, lead) for noun in (Nodes, Logs, Exec, Usage, Routes)),
-        Audit(seat, transport),
+        *(handler(ctx) for handler in (Clusters, Tokens, Services, Rollouts, CronJobs, Tasks)),
+        *(handler(ctx) for handler in (Configs, Secrets, Registries, Networks, LoadBalancers)),
+        *(handler(ctx) for handler in (Volumes, Stacks, Images)),
+        *(handler(ctx) for handler in (Objects, Accounts, PortForward)),
+        *(handler(ctx) for handler in (Explain, Rebalance, Watch, Events)),
+        *(handler(ctx, leader_state) for handler in (Nodes, Logs, Exec, Usage, Routes)),
+        Audit(ctx, transport),
     ]

@@ -9,7 +9,7 @@ from __future__ import annotations
 from swarmpy.core.container.images import registry_name
 from swarmpy.core.validation.access import validate_login
 from swarmpy.errors import NotFound
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     ListRegistriesRequest,
     ListRegistriesResponse,
@@ -18,12 +18,12 @@ from swarmpy.pb.control_pb2 import (
     LogoutRegistryResponse,
 )
 from swarmpy.pb.objects_pb2 import RegistryCredential
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 
 
 class Registries:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def login_registry(self, request: LoginRegistryRequest) -> RegistryCredential:
         """Store or replace the credentials for a registry.
@@ -33,11 +33,11 @@ class Registries:
         """
         validate_login(request)
         name = registry_name(request.registry)
-        new_id = self._seat.ids.new_id()
+        new_id = self._ctx.ids.new_id()
 
-        def decide(tx: Editor) -> str:
-            known = tx.view.registry_credentials.by("registry", name)
-            if not known:
+        def decide(tx: Transaction) -> str:
+            existing = tx.view.registry_credentials.by("registry", name)
+            if not existing:
                 tx.registry_credentials.create(
                     RegistryCredential(
                         id=new_id,
@@ -47,34 +47,34 @@ class Registries:
                     )
                 )
                 return new_id
-            with tx.registry_credentials.edit(known[0].id) as row:
+            with tx.registry_credentials.edit(existing[0].id) as row:
                 row.username, row.password = request.username, request.password
-            return known[0].id
+            return existing[0].id
 
-        row_id = await self._seat.write(decide)
-        return without_password(self._seat.store.view.registry_credentials.get(row_id))
+        row_id = await self._ctx.write(decide)
+        return without_password(self._ctx.store.view.registry_credentials.get(row_id))
 
     async def list_registries(self, _request: ListRegistriesRequest) -> ListRegistriesResponse:
-        rows = (await self._seat.read()).registry_credentials
+        rows = (await self._ctx.read()).registry_credentials
         return ListRegistriesResponse(registries=[without_password(row) for row in rows])
 
     async def logout_registry(self, request: LogoutRegistryRequest) -> LogoutRegistryResponse:
         """Delete the credentials for a registry. Images that were already pulled are kept."""
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             name = registry_name(request.registry)
-            known = tx.view.registry_credentials.by("registry", name)
-            if not known:
+            existing = tx.view.registry_credentials.by("registry", name)
+            if not existing:
                 raise NotFound.named("registry", request.registry)
-            tx.registry_credentials.delete(known[0].id)
+            tx.registry_credentials.delete(existing[0].id)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return LogoutRegistryResponse()
 
 
 def without_password(row: RegistryCredential) -> RegistryCredential:
     """Return a copy of a credential without its password."""
-    shown = RegistryCredential()
-    shown.CopyFrom(row)
-    shown.ClearField("password")
-    return shown
+    redacted = RegistryCredential()
+    redacted.CopyFrom(row)
+    redacted.ClearField("password")
+    return redacted

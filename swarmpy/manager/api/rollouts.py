@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from swarmpy.core.model.references import resolve_references
 from swarmpy.errors import NotFound, WrongState
-from swarmpy.manager.api.service_rows import restart, resume, return_to, roll_back
+from swarmpy.manager.api.service_rows import restart, restore_revision, resume, roll_back
 from swarmpy.manager.api.services import edit_service, names_for
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries.image_pins import digests_of_revision
-from swarmpy.manager.queries.service_revisions import record
+from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.pb.control_pb2 import (
     ListRevisionsRequest,
     ListRevisionsResponse,
@@ -18,13 +18,13 @@ from swarmpy.pb.control_pb2 import (
     RollbackServiceRequest,
 )
 from swarmpy.pb.objects_pb2 import Revision, Service
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
 class Rollouts:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def rollback_service(self, request: RollbackServiceRequest) -> Service:
         """Restore the spec from before the last update, or the spec of a given revision.
@@ -34,52 +34,52 @@ class Rollouts:
             NotFound: the revision does not exist, or references a deleted object.
         """
 
-        def change(tx: Editor, service: Service) -> None:
+        def change(tx: Transaction, service: Service) -> None:
             if request.revision:
                 spec = _revision(tx.view, service, request.revision).spec
                 resolved = resolve_references(spec, names_for(spec, tx.view))
                 digests = digests_of_revision(tx.view, service, spec, request.revision)
                 tasks = tx.view.tasks.by("service_id", service.id)
-                return_to(service, resolved, digests, tasks, self._seat.now_ms)
+                restore_revision(service, resolved, digests, tasks, self._ctx.now_ms)
                 reason = f"rolled back to revision {request.revision}"
             else:
                 _require_previous(service)
                 digests = dict(service.previous_image_digests) or digests_of_revision(
                     tx.view, service, service.previous_spec, service.revision - 1
                 )
-                roll_back(service, digests, self._seat.now_ms)
+                roll_back(service, digests, self._ctx.now_ms)
                 reason = "rolled back"
-            record(tx, service, reason, self._seat.ids)
+            record_revision(tx, service, reason, self._ctx.ids)
 
-        return await edit_service(self._seat, request.service, change)
+        return await edit_service(self._ctx, request.service, change)
 
     async def pause_service(self, request: PauseServiceRequest) -> Service:
         """Pause the current update, and any later one, until the service is resumed."""
 
-        def change(_tx: Editor, service: Service) -> None:
+        def change(_tx: Transaction, service: Service) -> None:
             service.paused = True
 
-        return await edit_service(self._seat, request.service, change)
+        return await edit_service(self._ctx, request.service, change)
 
     async def resume_service(self, request: ResumeServiceRequest) -> Service:
         """Resume updates. An update that paused because it failed is retried."""
 
-        def change(_tx: Editor, service: Service) -> None:
-            resume(service, self._seat.now_ms)
+        def change(_tx: Transaction, service: Service) -> None:
+            resume(service, self._ctx.now_ms)
 
-        return await edit_service(self._seat, request.service, change)
+        return await edit_service(self._ctx, request.service, change)
 
     async def restart_service(self, request: RestartServiceRequest) -> Service:
         """Replace every task in a rolling update. A job runs again."""
 
-        def change(tx: Editor, service: Service) -> None:
+        def change(tx: Transaction, service: Service) -> None:
             restart(service, tx.view.tasks.by("service_id", service.id))
-            record(tx, service, "restarted", self._seat.ids)
+            record_revision(tx, service, "restarted", self._ctx.ids)
 
-        return await edit_service(self._seat, request.service, change)
+        return await edit_service(self._ctx, request.service, change)
 
     async def list_revisions(self, request: ListRevisionsRequest) -> ListRevisionsResponse:
-        view = await self._seat.read()
+        view = await self._ctx.read()
         rows = view.revisions.by("service_id", view.services.resolve(request.service).id)
         return ListRevisionsResponse(revisions=sorted(rows, key=lambda row: row.number))
 
@@ -88,9 +88,9 @@ def _revision(view: View, service: Service, number: int) -> Revision:
     rows = view.revisions.by("service_id", service.id)
     found = next((row for row in rows if row.number == number), None)
     if found is None:
-        there = ", ".join(str(row.number) for row in sorted(rows, key=lambda row: row.number))
+        available = ", ".join(str(row.number) for row in sorted(rows, key=lambda row: row.number))
         raise NotFound(
-            f"service {service.spec.name!r} has no revision {number}; available: {there or 'none'}",
+            f"service {service.spec.name!r} has no revision {number}; available: {available or 'none'}",
             remedy=f"swarmpy service history {service.spec.name}",
         )
     return found

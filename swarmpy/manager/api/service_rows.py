@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from swarmpy.core.allocator.ports import share_address
+from swarmpy.core.allocator.ports import addresses_overlap
 from swarmpy.core.container.images import (
     NO_DIGESTS,
     changed_digests,
@@ -18,8 +18,8 @@ from swarmpy.core.container.images import (
     set_pins,
 )
 from swarmpy.core.model.events import port_name
-from swarmpy.core.model.service import in_present_size
-from swarmpy.core.update.status import has_come_up, has_failed_to_come_up, has_working_task
+from swarmpy.core.model.service import with_current_scale
+from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
@@ -33,8 +33,8 @@ from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PortConfig
 
 
-def refuse_taken_ports(
-    spec: ServiceSpec, services: Iterable[Service], passed_over: Collection[str]
+def reject_taken_ports(
+    spec: ServiceSpec, services: Iterable[Service], ignored_ids: Collection[str]
 ) -> None:
     """Raise InUse if another service publishes a routing mesh port of `spec`.
 
@@ -42,16 +42,16 @@ def refuse_taken_ports(
     changes or removes. The allocator makes the final decision.
     """
     wanted: dict[tuple[int, int], list[PortConfig]] = {}
-    for port in _mesh(spec.endpoint.ports):
+    for port in _mesh_ports(spec.endpoint.ports):
         wanted.setdefault((port.protocol, port.published), []).append(port)
     if not wanted:
         return
     for service in services:
-        if service.id in passed_over or service.removing:
+        if service.id in ignored_ids or service.removing:
             continue
-        for held in (*_mesh(service.ports), *_mesh(service.spec.endpoint.ports)):
+        for held in (*_mesh_ports(service.ports), *_mesh_ports(service.spec.endpoint.ports)):
             same = wanted.get((held.protocol, held.published), ())
-            if any(share_address(port.address, held.address) for port in same):
+            if any(addresses_overlap(port.address, held.address) for port in same):
                 name = port_name(held.protocol, held.published)
                 raise InUse(
                     f"port {name} of service {spec.name!r} is published by service "
@@ -61,11 +61,11 @@ def refuse_taken_ports(
                 )
 
 
-def _mesh(ports: Iterable[PortConfig]) -> Iterator[PortConfig]:
+def _mesh_ports(ports: Iterable[PortConfig]) -> Iterator[PortConfig]:
     return (port for port in ports if port.published and port.mode == PUBLISH_MODE_MESH)
 
 
-def begin(service: Service, resolved: Mapping[str, str] = NO_DIGESTS) -> Service:
+def init_service(service: Service, resolved: Mapping[str, str] = NO_DIGESTS) -> Service:
     """Prepare a new service for storing: spec version 1, with nothing allocated.
 
     `resolved` maps images to the digests that their registries returned.
@@ -90,7 +90,7 @@ def set_spec(
     """
     rows = list(tasks)
     has_new_digest = bool(changed_digests(service, spec, resolved, rows))
-    if in_present_size(service, spec) == service.spec and not has_new_digest:
+    if with_current_scale(service, spec) == service.spec and not has_new_digest:
         service.spec.CopyFrom(spec)
         return
     changes_tasks = has_new_digest or service.spec.task != spec.task
@@ -102,13 +102,13 @@ def roll_back(service: Service, digests: Mapping[str, str], now_ms: int) -> None
     """Restore the previous spec and its image digests. A second rollback does not undo
     the first.
     """
-    previous = in_present_size(service, service.previous_spec)
+    previous = with_current_scale(service, service.previous_spec)
     service.ClearField("previous_spec")
     service.ClearField("previous_image_digests")
-    _turn_back(service, previous, digests, now_ms)
+    _apply_rollback(service, previous, digests, now_ms)
 
 
-def return_to(
+def restore_revision(
     service: Service,
     revision: ServiceSpec,
     digests: Mapping[str, str],
@@ -116,9 +116,9 @@ def return_to(
     now_ms: int,
 ) -> None:
     """Restore the spec of a revision and its image digests."""
-    spec = in_present_size(service, revision)
+    spec = with_current_scale(service, revision)
     _keep_as_previous(service, list(tasks), changes_tasks=True)
-    _turn_back(service, spec, digests, now_ms)
+    _apply_rollback(service, spec, digests, now_ms)
 
 
 def resume(service: Service, now_ms: int) -> None:
@@ -135,7 +135,7 @@ def restart(service: Service, tasks: Iterable[Task]) -> None:
 
     The rollback target does not change.
     """
-    _note_success(service, list(tasks))
+    _mark_proven(service, list(tasks))
     spec = ServiceSpec()
     spec.CopyFrom(service.spec)
     spec.task.force_update += 1
@@ -146,25 +146,25 @@ def _keep_as_previous(service: Service, tasks: Sequence[Task], *, changes_tasks:
     """Make the current version the rollback target, unless it failed, or it is unproven and a safer
     earlier target exists.
     """
-    _note_success(service, tasks)
+    _mark_proven(service, tasks)
     if service.proven_revision != service.revision:
-        if has_failed_to_come_up(service, tasks):
+        if is_known_bad(service, tasks):
             return
-        is_doubtful = not changes_tasks or not has_working_task(service, tasks)
-        if is_doubtful and service.HasField("previous_spec"):
+        is_uncertain = not changes_tasks or not has_working_task(service, tasks)
+        if is_uncertain and service.HasField("previous_spec"):
             return
     service.previous_spec.CopyFrom(service.spec)
     service.ClearField("previous_image_digests")
     service.previous_image_digests.update(digests_for(service))
 
 
-def _note_success(service: Service, tasks: Sequence[Task]) -> None:
+def _mark_proven(service: Service, tasks: Sequence[Task]) -> None:
     """Before a change, mark the current revision as proven if its tasks became ready."""
-    if has_come_up(service, tasks) and not has_failed_to_come_up(service, tasks):
+    if is_known_good(service, tasks) and not is_known_bad(service, tasks):
         service.proven_revision = service.revision
 
 
-def _turn_back(
+def _apply_rollback(
     service: Service, spec: ServiceSpec, digests: Mapping[str, str], now_ms: int
 ) -> None:
     pins = restored_pins(service, spec, digests)

@@ -5,31 +5,31 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarmpy.core.container.images import changed_digests, validate_digests
-from swarmpy.core.model.job_status import is_done
+from swarmpy.core.model.job_status import is_slot_complete
 from swarmpy.core.model.service import (
     REPLICATED_JOB,
     can_be_scaled,
+    desired_replicas,
+    is_current_version,
     is_job,
-    is_of_this_version,
     mode_of,
     resize,
-    size_of,
 )
 from swarmpy.core.model.slots import slots_of
-from swarmpy.core.model.task import is_up, wants_to_run
-from swarmpy.core.orchestrator.depends_on import refuse_circle
-from swarmpy.core.stack.plan import Names, resolve_references
-from swarmpy.core.stack.services import refuse_ending
-from swarmpy.core.stack.volumes import refuse_misused
+from swarmpy.core.model.task import is_up, should_run
+from swarmpy.core.orchestrator.depends_on import reject_dependency_cycle
+from swarmpy.core.stack.plan import NameIndex, resolve_references
+from swarmpy.core.stack.services import reject_if_removing
+from swarmpy.core.stack.volumes import reject_invalid_slot_mounts
 from swarmpy.core.validation.errors import REPLICAS_MAX
 from swarmpy.core.validation.stack import validate_service, validate_service_update
 from swarmpy.errors import AlreadyExists, Conflict, InUse, InvalidInput, WrongState
-from swarmpy.manager.api.lookup import concerned
-from swarmpy.manager.api.service_rows import begin, refuse_taken_ports, set_spec
-from swarmpy.manager.api.volumes import let_go_of_service
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.apply_actions import finder
-from swarmpy.manager.queries.service_revisions import record
+from swarmpy.manager.api.lookup import relevant_files
+from swarmpy.manager.api.service_rows import init_service, reject_taken_ports, set_spec
+from swarmpy.manager.api.volumes import remove_service_volumes
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     GetServiceRequest,
@@ -43,7 +43,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
@@ -52,12 +52,12 @@ def tally_of(view: View, service: Service) -> ServiceTally:
     tasks = view.tasks.by("service_id", service.id)
     if service.removing:
         wanted = 0
-    elif (size := size_of(service)) is not None:
+    elif (size := desired_replicas(service)) is not None:
         wanted = size
     elif mode_of(service) == REPLICATED_JOB:
         wanted = service.spec.replicated_job.completions
     else:
-        wanted = len({task.node_id for task in tasks if wants_to_run(task)})
+        wanted = len({task.node_id for task in tasks if should_run(task)})
     return ServiceTally(
         service_id=service.id,
         running=sum(is_up(task, view.nodes.find(task.node_id)) for task in tasks),
@@ -68,32 +68,32 @@ def tally_of(view: View, service: Service) -> ServiceTally:
 
 def _completed(service: Service, tasks: list[Task]) -> int:
     return sum(
-        is_done(slot)
-        for slot in slots_of(task for task in tasks if is_of_this_version(service, task))
+        is_slot_complete(slot)
+        for slot in slots_of(task for task in tasks if is_current_version(service, task))
     )
 
 
 class Services:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def create_service(self, request: CreateServiceRequest) -> Service:
         validate_service(request.spec)
-        service_id = self._seat.ids.new_id()
+        service_id = self._ctx.ids.new_id()
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             for taken in tx.view.services.by("name", request.spec.name):
-                refuse_ending(taken)
+                reject_if_removing(taken)
                 raise AlreadyExists.named("service", request.spec.name)
             spec = resolve_references(request.spec, names_for(request.spec, tx.view))
-            refuse_taken_ports(spec, tx.view.services, ())
-            refuse_misused([(spec.name, spec)], finder(tx.view))
-            refuse_circle([spec], tx.view.services)
-            service = tx.services.create(begin(Service(id=service_id, spec=spec)))
-            record(tx, service, "created", self._seat.ids)
+            reject_taken_ports(spec, tx.view.services, ())
+            reject_invalid_slot_mounts([(spec.name, spec)], volume_finder(tx.view))
+            reject_dependency_cycle([spec], tx.view.services)
+            service = tx.services.create(init_service(Service(id=service_id, spec=spec)))
+            record_revision(tx, service, "created", self._ctx.ids)
 
-        await self._seat.write(decide)
-        return self._seat.store.view.services.get(service_id)
+        await self._ctx.write(decide)
+        return self._ctx.store.view.services.get(service_id)
 
     async def update_service(self, request: UpdateServiceRequest) -> Service:
         """Replace the spec.
@@ -103,7 +103,7 @@ class Services:
         """
         validate_digests(request.image_digests)
 
-        def change(tx: Editor, service: Service) -> None:
+        def change(tx: Transaction, service: Service) -> None:
             if request.version and request.version != service.version:
                 raise Conflict(
                     f"service {service.spec.name!r} changed since it was read",
@@ -111,15 +111,15 @@ class Services:
                 )
             validate_service_update(service.spec, request.spec)
             spec = resolve_references(request.spec, names_for(request.spec, tx.view))
-            refuse_taken_ports(spec, tx.view.services, (service.id,))
-            refuse_misused([(spec.name, spec)], finder(tx.view))
-            refuse_circle([spec], tx.view.services)
+            reject_taken_ports(spec, tx.view.services, (service.id,))
+            reject_invalid_slot_mounts([(spec.name, spec)], volume_finder(tx.view))
+            reject_dependency_cycle([spec], tx.view.services)
             tasks, digests = tx.view.tasks.by("service_id", service.id), request.image_digests
             if spec != service.spec or changed_digests(service, spec, digests, tasks):
                 set_spec(service, spec, tasks, digests)
-                record(tx, service, request.reason or "updated", self._seat.ids)
+                record_revision(tx, service, request.reason or "updated", self._ctx.ids)
 
-        return await edit_service(self._seat, request.service, change)
+        return await edit_service(self._ctx, request.service, change)
 
     async def scale_service(self, request: ScaleServiceRequest) -> Service:
         if request.replicas > REPLICAS_MAX:
@@ -127,7 +127,7 @@ class Services:
                 f"invalid replicas {request.replicas}: expected at most {REPLICAS_MAX}"
             )
 
-        def change(_tx: Editor, service: Service) -> None:
+        def change(_tx: Transaction, service: Service) -> None:
             if not can_be_scaled(service):
                 raise WrongState(
                     f"service {service.spec.name!r} cannot be scaled: it is not replicated, "
@@ -136,23 +136,23 @@ class Services:
                 )
             resize(service.spec, request.replicas)  # no new version, so a rollback ignores it
 
-        return await edit_service(self._seat, request.service, change)
+        return await edit_service(self._ctx, request.service, change)
 
     async def remove_service(self, request: RemoveServiceRequest) -> RemoveServiceResponse:
         """Mark a service for removal. It is deleted once its tasks have stopped. Idempotent."""
 
-        def decide(tx: Editor) -> RemoveServiceResponse:
+        def decide(tx: Transaction) -> RemoveServiceResponse:
             found = tx.view.services.resolve(request.service)
             with tx.services.edit(found.id) as service:
                 service.removing = True
             if request.volumes:
-                let_go_of_service(tx, found.id)
+                remove_service_volumes(tx, found.id)
             return RemoveServiceResponse(id=found.id)
 
-        return await self._seat.write(decide)
+        return await self._ctx.write(decide)
 
     async def list_services(self, request: ListServicesRequest) -> ListServicesResponse:
-        view = await self._seat.read()
+        view = await self._ctx.read()
         if request.stack:
             services = view.services.by("stack_id", view.stacks.resolve(request.stack).id)
         else:
@@ -161,11 +161,11 @@ class Services:
         return ListServicesResponse(services=services, tallies=tallies)
 
     async def get_service(self, request: GetServiceRequest) -> Service:
-        return (await self._seat.read()).services.resolve(request.service)
+        return (await self._ctx.read()).services.resolve(request.service)
 
 
 async def edit_service(
-    seat: Seat, reference: str, change: Callable[[Editor, Service], None]
+    ctx: ManagerContext, reference: str, change: Callable[[Transaction, Service], None]
 ) -> Service:
     """Change one service in one transaction and return the result.
 
@@ -174,7 +174,7 @@ async def edit_service(
         InUse: the service is being removed.
     """
 
-    def decide(tx: Editor) -> str:
+    def decide(tx: Transaction) -> str:
         found = tx.view.services.resolve(reference)
         if found.removing:
             raise InUse(
@@ -185,14 +185,14 @@ async def edit_service(
             change(tx, service)
         return found.id
 
-    service_id = await seat.write(decide)
-    return seat.store.view.services.get(service_id)
+    service_id = await ctx.write(decide)
+    return ctx.store.view.services.get(service_id)
 
 
-def names_for(spec: ServiceSpec, view: View) -> Names:
+def names_for(spec: ServiceSpec, view: View) -> NameIndex:
     """Return the networks, configs and secrets that a spec's references can resolve to."""
-    return Names.of(
+    return NameIndex.of(
         view.networks,
-        concerned(view.configs, (), (spec,)),
-        concerned(view.secrets, (), (spec,)),
+        relevant_files(view.configs, (), (spec,)),
+        relevant_files(view.secrets, (), (spec,)),
     )

@@ -7,25 +7,25 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from swarmpy.core.container.images import NO_DIGESTS, validate_digests
-from swarmpy.core.stack.forecast import Swarm, forecast
+from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.images import with_digests
-from swarmpy.core.stack.objects import KINDS, RulePlan
-from swarmpy.core.stack.plan import Leaves, Present, StackPlan, all_leave, plan
+from swarmpy.core.stack.objects import KINDS, ObjectPlan
+from swarmpy.core.stack.plan import CurrentState, PrunePredicate, StackPlan, plan, prune_all
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import Clash, InUse
 from swarmpy.manager.api import cron_jobs
-from swarmpy.manager.api.file_versions import move_followers
-from swarmpy.manager.api.lookup import concerned
-from swarmpy.manager.api.service_rows import begin, refuse_taken_ports, set_spec
+from swarmpy.manager.api.file_versions import update_followers
+from swarmpy.manager.api.lookup import relevant_files
+from swarmpy.manager.api.service_rows import init_service, reject_taken_ports, set_spec
 from swarmpy.manager.api.services import tally_of
-from swarmpy.manager.api.volumes import let_go_of_stack
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.apply_actions import finder, perform
+from swarmpy.manager.api.volumes import remove_stack_volumes
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.manager.queries import stack_revisions
-from swarmpy.manager.queries.route_status import refuse_bad_certificates
-from swarmpy.manager.queries.selectors import around
-from swarmpy.manager.queries.service_revisions import record
-from swarmpy.manager.queries.stack_revisions import remembered
+from swarmpy.manager.queries.route_status import validate_route_certificates
+from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.queries.service_revisions import record_revision
+from swarmpy.manager.queries.stack_revisions import referenced_file_ids
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -42,7 +42,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Network, Stack
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 NAME_LABEL = "kubernetes.io/metadata.name"
@@ -53,24 +53,24 @@ NAME_LABEL = "kubernetes.io/metadata.name"
 class StackChanges:
     """Plans changes to stacks and writes them to one transaction."""
 
-    seat: Seat
-    tx: Editor
+    ctx: ManagerContext
+    tx: Transaction
     reason: str = ""
     """Recorded in the revision of each service that changes."""
-    made: list[Network] = field(default_factory=list)
+    created_networks: list[Network] = field(default_factory=list)
     """Cluster-wide networks that the transaction creates."""
 
-    def share(self, spec: NetworkSpec) -> None:
+    def ensure_network(self, spec: NetworkSpec) -> None:
         """Create a cluster-wide network, unless one with that name exists."""
         if not self.tx.view.networks.by("name", spec.name):
-            row = Network(id=self.seat.ids.new_id(), spec=spec)
-            self.made.append(self.tx.networks.create(row))
+            row = Network(id=self.ctx.ids.new_id(), spec=spec)
+            self.created_networks.append(self.tx.networks.create(row))
 
-    def begin(self, name: str) -> Stack:
+    def ensure_stack(self, name: str) -> Stack:
         """Return the named stack, creating it if needed. Raises InUse while it is being removed."""
         named = self.tx.view.stacks.by("name", name)
         if not named:
-            row = Stack(id=self.seat.ids.new_id(), name=name, labels={NAME_LABEL: name})
+            row = Stack(id=self.ctx.ids.new_id(), name=name, labels={NAME_LABEL: name})
             return self.tx.stacks.create(row)
         if named[0].removing:
             raise InUse(
@@ -79,11 +79,11 @@ class StackChanges:
             )
         return named[0]
 
-    def change(
+    def apply(
         self,
         spec: StackSpec,
         stack_id: str,
-        leaves: Leaves = all_leave,
+        should_remove: PrunePredicate = prune_all,
         digests: Mapping[str, str] = NO_DIGESTS,
     ) -> StackPlan:
         """Write the changes that make the stack match `spec`, and return the plan. Raises as
@@ -91,33 +91,33 @@ class StackChanges:
 
         `digests` maps images to the digests that the services are to run.
         """
-        refuse_bad_certificates(self.tx.view, spec, self.seat.clock.now())
-        planned = self._plan(spec, stack_id, leaves)
-        _refuse_ports(self.tx.view, planned)
+        validate_route_certificates(self.tx.view, spec, self.ctx.clock.now())
+        planned = self._plan(spec, stack_id, should_remove)
+        _check_ports(self.tx.view, planned)
         tasks_of = partial(self.tx.view.tasks.by, "service_id")
         planned = with_digests(planned, self.tx.view.services, tasks_of, digests)
-        _write(self.seat, self.tx, planned, stack_id, self.reason, digests)
-        move_followers(self.seat, self.tx, [*planned.create_configs, *planned.create_secrets])
+        _write(self.ctx, self.tx, planned, stack_id, self.reason, digests)
+        update_followers(self.ctx, self.tx, [*planned.create_configs, *planned.create_secrets])
         return planned
 
-    def end(self, stack: Stack, *, volumes: bool) -> None:
+    def remove(self, stack: Stack, *, volumes: bool) -> None:
         """Mark a stack and its workloads for removal. Its volumes are removed only with `volumes`.
 
         If other stacks use any of its objects, this raises before anything is stopped.
         """
-        planned = self._plan(StackSpec(name=stack.name), stack.id, all_leave)
+        planned = self._plan(StackSpec(name=stack.name), stack.id, prune_all)
         with self.tx.stacks.edit(stack.id) as edited:
             edited.removing = True
-        _let_end(self.tx, planned)
+        _mark_removing(self.tx, planned)
         if volumes:
-            let_go_of_stack(self.tx, stack.id)
+            remove_stack_volumes(self.tx, stack.id)
 
-    def _plan(self, spec: StackSpec, stack_id: str, leaves: Leaves) -> StackPlan:
-        present = _present(self.tx.view, spec, stack_id, self.made)
-        return plan(spec, stack_id, present, self.seat.ids.new_id, leaves)
+    def _plan(self, spec: StackSpec, stack_id: str, should_remove: PrunePredicate) -> StackPlan:
+        current = _current_state(self.tx.view, spec, stack_id, self.created_networks)
+        return plan(spec, stack_id, current, self.ctx.ids.new_id, should_remove)
 
 
-def _let_end(tx: Editor, planned: StackPlan) -> None:
+def _mark_removing(tx: Transaction, planned: StackPlan) -> None:
     """Mark services and cron jobs for removal. They are deleted once their tasks have stopped."""
     for service_id in planned.remove_services:
         with tx.services.edit(service_id) as service:
@@ -127,30 +127,32 @@ def _let_end(tx: Editor, planned: StackPlan) -> None:
             cron_job.removing = True
 
 
-def _present(view: View, spec: StackSpec, stack_id: str, made: Sequence[Network] = ()) -> Present:
+def _current_state(
+    view: View, spec: StackSpec, stack_id: str, created: Sequence[Network] = ()
+) -> CurrentState:
     """Return the current cluster state that planning this stack needs."""
     configs = [config.name for config in spec.configs]
     secrets = [secret.name for secret in spec.secrets]
     specs = [*spec.services, *(cron_job.job for cron_job in spec.cron_jobs)]
-    return Present(
+    return CurrentState(
         services=list(view.services),
         cron_jobs=list(view.cron_jobs),
-        networks=[*view.networks, *made],
+        networks=[*view.networks, *created],
         nodes=list(view.nodes),
         volumes=[row for row in view.volumes if not row.removing],
         stacks=view.stacks,
-        configs=concerned(view.configs, configs, specs, stack_id),
-        secrets=concerned(view.secrets, secrets, specs, stack_id),
+        configs=relevant_files(view.configs, configs, specs, stack_id),
+        secrets=relevant_files(view.secrets, secrets, specs, stack_id),
         tasks=view.tasks,
         revisions=view.revisions,
-        rules={table: list(view.table(table)) for table in KINDS},
-        remembered=remembered(view, stack_id),
+        objects={table: list(view.table(table)) for table in KINDS},
+        retained_file_ids=referenced_file_ids(view, stack_id),
     )
 
 
 def _write(
-    seat: Seat,
-    tx: Editor,
+    ctx: ManagerContext,
+    tx: Transaction,
     planned: StackPlan,
     stack_id: str,
     reason: str,
@@ -167,34 +169,36 @@ def _write(
     for secret in planned.create_secrets:
         tx.secrets.create(secret)
     for service in planned.create_services:
-        record(tx, tx.services.create(begin(service, digests)), reason or "created", seat.ids)
+        record_revision(
+            tx, tx.services.create(init_service(service, digests)), reason or "created", ctx.ids
+        )
     for service_id, service_spec in planned.update_services:
         with tx.services.edit(service_id) as updated:
             set_spec(updated, service_spec, tx.view.tasks.by("service_id", service_id), digests)
-            record(tx, updated, reason or "deployed", seat.ids)
+            record_revision(tx, updated, reason or "deployed", ctx.ids)
     for cron_job in planned.create_cron_jobs:
-        tx.cron_jobs.create(cron_jobs.begin(cron_job, seat.now_ms))
+        tx.cron_jobs.create(cron_jobs.init_cron_job(cron_job, ctx.now_ms))
     for cron_job_id, cron_job_spec in planned.update_cron_jobs:
         with tx.cron_jobs.edit(cron_job_id) as changed:
-            cron_jobs.set_spec(changed, cron_job_spec, seat.now_ms)
-    _write_rules(tx, planned.rules)
-    _let_end(tx, planned)
-    perform(tx, planned.delete, seat.ids, seat.now_ms)
+            cron_jobs.set_spec(changed, cron_job_spec, ctx.now_ms)
+    _write_rules(tx, planned.objects)
+    _mark_removing(tx, planned)
+    apply_actions(tx, planned.delete, ctx.ids, ctx.now_ms)
 
 
-def _write_volumes(tx: Editor, planned: StackPlan, stack_id: str) -> None:
+def _write_volumes(tx: Transaction, planned: StackPlan, stack_id: str) -> None:
     for volume in planned.create_volumes:
         tx.volumes.create(volume)
     for volume_id, spec in planned.update_volumes:
-        left_by = tx.view.volumes.get(volume_id).stack_id
+        previous_stack_id = tx.view.volumes.get(volume_id).stack_id
         with tx.volumes.edit(volume_id) as volume:
             volume.spec.CopyFrom(spec)
-        for row in tx.view.volumes.by("stack_id", left_by):
-            with tx.volumes.edit(row.id) as taken:
-                taken.stack_id = stack_id
+        for row in tx.view.volumes.by("stack_id", previous_stack_id):
+            with tx.volumes.edit(row.id) as adopted:
+                adopted.stack_id = stack_id
 
 
-def _write_rules(tx: Editor, planned: RulePlan) -> None:
+def _write_rules(tx: Transaction, planned: ObjectPlan) -> None:
     for table, row in planned.create:
         tx.table(table).create(row)
     for table, row_id, spec in planned.update:
@@ -202,19 +206,19 @@ def _write_rules(tx: Editor, planned: RulePlan) -> None:
             row.spec.CopyFrom(spec)
 
 
-def _refuse_ports(view: View, planned: StackPlan) -> None:
+def _check_ports(view: View, planned: StackPlan) -> None:
     """Raise InUse if a service outside this deployment publishes one of its ports."""
     updated = {service_id for service_id, _ in planned.update_services}
-    passed_over = updated | set(planned.remove_services)
+    ignored_ids = updated | set(planned.remove_services)
     specs = [service.spec for service in planned.create_services]
     specs.extend(spec for _, spec in planned.update_services)
     for spec in specs:
-        refuse_taken_ports(spec, view.services, passed_over)
+        reject_taken_ports(spec, view.services, ignored_ids)
 
 
 class Stacks:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def deploy_stack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Make the stack match a manifest or an earlier revision. Other objects in it are removed.
@@ -223,41 +227,41 @@ class Stacks:
             Clash: the stack has changed since the index that the request was planned against.
         """
 
-        def decide(tx: Editor) -> DeployStackResponse:
+        def decide(tx: Transaction) -> DeployStackResponse:
             spec, digests = request.spec, dict(request.image_digests)
             validate_digests(digests)
             if request.revision:
                 spec, recorded = stack_revisions.find(tx.view, spec.name, request.revision)
                 digests = {**recorded, **digests}
             validate_stack(spec)
-            changes = StackChanges(self._seat, tx, request.reason)
-            stack = changes.begin(spec.name)
+            changes = StackChanges(self._ctx, tx, request.reason)
+            stack = changes.ensure_stack(spec.name)
             index = stack_revisions.index(tx.view, stack.id)
-            _refuse_moved(spec.name, index, request.check_index)
+            _check_index(spec.name, index, request.check_index)
             with tx.stacks.edit(stack.id) as edited:
                 edited.source = spec.source
-            planned = changes.change(spec, stack.id, digests=digests)
-            stack_revisions.record(self._seat, tx, stack, spec, planned, request.reason)
+            planned = changes.apply(spec, stack.id, digests=digests)
+            stack_revisions.record(self._ctx, tx, stack, spec, planned, request.reason)
             forecasts = self._forecast(tx, planned) if request.dry_run else []
             return DeployStackResponse(
                 stack=stack, changes=planned.changes, index=index, forecasts=forecasts
             )
 
         if request.dry_run:
-            return await self._seat.dry_run(decide)
-        answer = await self._seat.write(decide)
-        view = self._seat.store.view
+            return await self._ctx.dry_run(decide)
+        response = await self._ctx.write(decide)
+        view = self._ctx.store.view
         stack = view.stacks.resolve(request.spec.name)
-        answer.stack.CopyFrom(stack)
-        answer.index = stack_revisions.index(view, stack.id)
-        answer.services.extend(
+        response.stack.CopyFrom(stack)
+        response.index = stack_revisions.index(view, stack.id)
+        response.services.extend(
             row
             for row in view.services.by("stack_id", stack.id)
             if not row.removing and not row.cron_job_id
         )
-        return answer
+        return response
 
-    def _forecast(self, tx: Editor, planned: StackPlan) -> list[TaskForecast]:
+    def _forecast(self, tx: Transaction, planned: StackPlan) -> list[TaskForecast]:
         """Predict the effect on tasks of a plan that is written to `tx` but will not be
         committed.
         """
@@ -265,30 +269,30 @@ class Stacks:
         ids += [row_id for row_id, _ in planned.update_services]
         rows = [tx.services.find(row_id) for row_id in (*ids, *planned.remove_services)]
         view = tx.view
-        made = {row.spec.name: row for row in planned.create_volumes}
-        find = finder(view)
-        swarm = Swarm(
+        created = {row.spec.name: row for row in planned.create_volumes}
+        find = volume_finder(view)
+        swarm = ClusterSnapshot(
             list(view.nodes),
             list(view.tasks),
-            around(view),
-            self._seat.now_ms,
-            lambda name: made.get(name) or find(name),
+            scheduling_context(view),
+            self._ctx.now_ms,
+            lambda name: created.get(name) or find(name),
         )
         return forecast([row for row in rows if row is not None], swarm)
 
     async def list_stack_revisions(
         self, request: ListStackRevisionsRequest
     ) -> ListStackRevisionsResponse:
-        view = await self._seat.read()
+        view = await self._ctx.read()
         stack = view.stacks.resolve(request.stack)
         return ListStackRevisionsResponse(revisions=stack_revisions.history(view, stack.id))
 
     async def list_stacks(self, _request: ListStacksRequest) -> ListStacksResponse:
-        view = await self._seat.read()
+        view = await self._ctx.read()
         return ListStacksResponse(stacks=[_summary(view, stack) for stack in view.stacks])
 
     async def get_stack(self, request: GetStackRequest) -> GetStackResponse:
-        view = await self._seat.read()
+        view = await self._ctx.read()
         stack = view.stacks.resolve(request.stack)
         services = view.services.by("stack_id", stack.id)
         return GetStackResponse(
@@ -300,15 +304,15 @@ class Stacks:
     async def remove_stack(self, request: RemoveStackRequest) -> RemoveStackResponse:
         """Mark a stack for removal. It is deleted once its tasks have stopped. Idempotent."""
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             found = tx.view.stacks.resolve(request.stack)
-            StackChanges(self._seat, tx).end(found, volumes=request.volumes)
+            StackChanges(self._ctx, tx).remove(found, volumes=request.volumes)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return RemoveStackResponse()
 
 
-def _refuse_moved(name: str, index: int, expected: int) -> None:
+def _check_index(name: str, index: int, expected: int) -> None:
     """Raise Clash if the stack's index is not the expected one. An expected index of 0
     matches any.
     """

@@ -12,13 +12,13 @@ from typing import Final
 
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.pod import container_key
-from swarmpy.core.model.task import is_ended
+from swarmpy.core.model.task import is_terminated
 from swarmpy.core.network.node_ports import node_port
 from swarmpy.errors import InvalidInput, NotFound, Unavailable
 from swarmpy.manager.api.lookup import find_target, find_task
 from swarmpy.manager.brokers.logs import LogTarget, has_started
-from swarmpy.manager.context import Seat
-from swarmpy.manager.leader import Lead
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import ExecClientFrame, LogsRequest, PortForwardFrame
 from swarmpy.pb.dispatcher_pb2 import LogOptions
@@ -28,29 +28,29 @@ from swarmpy.task_group import TaskGroup
 
 
 class Exec:
-    def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
-        self._seat = seat
-        self._lead = lead
+    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
+        self._ctx = ctx
+        self._leader_state = leader_state
 
     async def exec(self, frames: AsyncIterator[ExecClientFrame], send: Send) -> None:
         """Run a command in a task's container, or attach to it. The first frame selects which."""
         async for first in frames:
             if not first.start.task_id:
                 break
-            task = find_task(await self._seat.read(), first.start.task_id)
-            await self._lead().execs.run(task, first.start, frames, send)
+            task = find_task(await self._ctx.read(), first.start.task_id)
+            await self._leader_state().execs.run(task, first.start, frames, send)
             return
         raise InvalidInput("the first exec frame must name a task")
 
 
 class Logs:
-    def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
-        self._seat = seat
-        self._lead = lead
+    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
+        self._ctx = ctx
+        self._leader_state = leader_state
 
     async def logs(self, request: LogsRequest, send: Send) -> None:
         """Stream the logs of a service's or a task's containers, including those that exited."""
-        view = await self._seat.read()
+        view = await self._ctx.read()
         target = find_target(view, request.target)
         options = LogOptions()
         options.CopyFrom(request.options)
@@ -59,18 +59,20 @@ class Logs:
         spec = target.spec.task if isinstance(target, Service) else target.spec
         if container_key(spec, options.container) is None:
             raise NotFound.named("container", options.container)
-        wanted = _of_service(target) if isinstance(target, Service) else _of_task(target)
-        await self._lead().logs.logs(wanted, options, send)
+        log_target = (
+            _service_target(target) if isinstance(target, Service) else _task_target(target)
+        )
+        await self._leader_state().logs.logs(log_target, options, send)
 
 
-def _of_service(service: Service) -> LogTarget:
+def _service_target(service: Service) -> LogTarget:
     return LogTarget(
         tasks=lambda view: view.tasks.by("service_id", service.id),
         may_grow=lambda view: service.id in view.services,
     )
 
 
-def _of_task(task: Task) -> LogTarget:
+def _task_target(task: Task) -> LogTarget:
     def rows(view: View) -> list[Task]:
         return [row for row in [view.tasks.find(task.id)] if row is not None]
 
@@ -80,13 +82,13 @@ def _of_task(task: Task) -> LogTarget:
     )
 
 
-CONNECT_S: Final = 5.0
-PIECE_BYTES: Final = 64 * 1024
+CONNECT_TIMEOUT_S: Final = 5.0
+CHUNK_BYTES: Final = 64 * 1024
 
 
 class PortForward:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def port_forward(self, frames: AsyncIterator[PortForwardFrame], send: Send) -> None:
         """Relay until both directions have ended. The first frame names the task and the port."""
@@ -106,13 +108,13 @@ class PortForward:
     async def _connect(
         self, request: PortForwardFrame
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        view = await self._seat.read()
+        view = await self._ctx.read()
         task = find_task(view, request.task)
-        if is_ended(task):  # its port on the node may belong to another task by now
+        if is_terminated(task):  # its port on the node may belong to another task by now
             raise Unavailable(f"task {task_name(task)} has ended")
         port = node_port(task, request.port)
         try:
-            async with asyncio.timeout(CONNECT_S):
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 return await asyncio.open_connection(
                     view.nodes.get(task.node_id).status.address, port
                 )
@@ -130,6 +132,6 @@ async def _to_task(frames: AsyncIterator[PortForwardFrame], writer: asyncio.Stre
 
 async def _to_client(reader: asyncio.StreamReader, send: Send) -> None:
     with suppress(OSError):
-        while data := await reader.read(PIECE_BYTES):
+        while data := await reader.read(CHUNK_BYTES):
             await send(PortForwardFrame(data=data))
     await send(PortForwardFrame(eof=True))

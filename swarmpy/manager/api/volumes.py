@@ -12,14 +12,14 @@ from swarmpy.core.allocator.volume_reattach import (
 )
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.model.service import wanted_slots
+from swarmpy.core.model.service import desired_slots
 from swarmpy.core.model.task import is_live
-from swarmpy.core.model.volumes import is_made_for_a_slot, mounted
+from swarmpy.core.model.volumes import is_slot_volume, mounted_volumes
 from swarmpy.core.validation.files import validate_volume
 from swarmpy.errors import AlreadyExists, InUse, WrongState
 from swarmpy.manager.api.lookup import find_node
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.apply_actions import finder, perform
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.pb.control_pb2 import (
     CreateVolumeRequest,
     GetVolumeRequest,
@@ -37,31 +37,31 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_PENDING,
     TASK_STATE_SHUTDOWN,
 )
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 _WAITING = (TASK_STATE_NEW, TASK_STATE_PENDING)
 
 
 class Volumes:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def create_volume(self, request: CreateVolumeRequest) -> Volume:
         validate_volume(request.spec)
-        volume = Volume(id=self._seat.ids.new_id(), spec=request.spec)
+        volume = Volume(id=self._ctx.ids.new_id(), spec=request.spec)
 
-        def decide(tx: Editor) -> None:
-            if finder(tx.view)(request.spec.name) is not None:
+        def decide(tx: Transaction) -> None:
+            if volume_finder(tx.view)(request.spec.name) is not None:
                 raise AlreadyExists.named("volume", request.spec.name)
             tx.volumes.create(volume)
 
-        await self._seat.write(decide)
-        return self._seat.store.view.volumes.get(volume.id)
+        await self._ctx.write(decide)
+        return self._ctx.store.view.volumes.get(volume.id)
 
     async def list_volumes(self, request: ListVolumesRequest) -> ListVolumesResponse:
         """Return the volumes that match every filter, with their users."""
-        view = await self._seat.read()
+        view = await self._ctx.read()
         rows: Iterable[Volume] = view.volumes
         if request.stack:
             stack_id = view.stacks.resolve(request.stack).id
@@ -72,7 +72,7 @@ class Volumes:
         return ListVolumesResponse(volumes=[_summary(view, row) for row in rows])
 
     async def get_volume(self, request: GetVolumeRequest) -> VolumeSummary:
-        view = await self._seat.read()
+        view = await self._ctx.read()
         return _summary(view, find_volume(view, request.volume))
 
     async def remove_volume(self, request: RemoveVolumeRequest) -> RemoveVolumeResponse:
@@ -82,19 +82,21 @@ class Volumes:
             InUse: the volume is in use; with `force`, only if a running task mounts it.
         """
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             row = find_volume(tx.view, request.volume)
             summary = _summary(tx.view, row)
             if request.force:
-                _refuse_running(tx.view, row)
+                _reject_if_running(tx.view, row)
             elif summary.users or summary.tasks:
-                _refuse_used(summary)
-            let_go(tx, row)
-            if summary.users and not is_made_for_a_slot(row):
-                anew = Volume(id=self._seat.ids.new_id(), spec=row.spec, stack_id=row.stack_id)
-                tx.volumes.create(anew)
+                _raise_in_use(summary)
+            mark_volume_removing(tx, row)
+            if summary.users and not is_slot_volume(row):
+                replacement = Volume(
+                    id=self._ctx.ids.new_id(), spec=row.spec, stack_id=row.stack_id
+                )
+                tx.volumes.create(replacement)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return RemoveVolumeResponse()
 
     async def reattach_volume(self, request: ReattachVolumeRequest) -> Volume:
@@ -105,7 +107,7 @@ class Volumes:
             InUse: a task may still write the volume on its current node.
         """
 
-        def decide(tx: Editor) -> str:
+        def decide(tx: Transaction) -> str:
             view = tx.view
             row = find_volume(view, request.volume)
             if not can_be_reattached(row):
@@ -118,13 +120,15 @@ class Volumes:
             if node.id != owner:
                 tasks = view.tasks.by("node_id", owner) if owner else []
                 check_reattach(row, node, view.nodes.find(owner), tasks)
-                members = [one for one in row.candidate_node_ids if one in view.nodes]
-                now_ms = self._seat.now_ms
-                perform(tx, reattach(row, node, members, tasks, now_ms), self._seat.ids, now_ms)
+                members = [node_id for node_id in row.candidate_node_ids if node_id in view.nodes]
+                now_ms = self._ctx.now_ms
+                apply_actions(
+                    tx, reattach(row, node, members, tasks, now_ms), self._ctx.ids, now_ms
+                )
             return row.id
 
-        volume_id = await self._seat.write(decide)
-        return self._seat.store.view.volumes.get(volume_id)
+        volume_id = await self._ctx.write(decide)
+        return self._ctx.store.view.volumes.get(volume_id)
 
 
 def _find_holder(view: View, row: Volume, reference: str) -> Node:
@@ -133,8 +137,10 @@ def _find_holder(view: View, row: Volume, reference: str) -> Node:
     """
     for ids in (row.candidate_node_ids, row.node_ids):
         nodes = (view.nodes.find(node_id) for node_id in ids)
-        named = [one for one in nodes if one is not None and one.description.hostname == reference]
-        ready = [one for one in named if one.status.state == NODE_STATE_READY]
+        named = [
+            node for node in nodes if node is not None and node.description.hostname == reference
+        ]
+        ready = [node for node in named if node.status.state == NODE_STATE_READY]
         if len(ready) == 1:
             return ready[0]
     return find_node(view, reference)
@@ -142,33 +148,33 @@ def _find_holder(view: View, row: Volume, reference: str) -> Node:
 
 def find_volume(view: View, reference: str) -> Volume:
     """Resolve a volume by name or id, preferring one that is not being removed."""
-    return finder(view)(reference) or view.volumes.resolve(reference)
+    return volume_finder(view)(reference) or view.volumes.resolve(reference)
 
 
-def let_go(tx: Editor, row: Volume) -> None:
+def mark_volume_removing(tx: Transaction, row: Volume) -> None:
     """Mark a volume for removal, and replace the pending tasks that wait for its node."""
     with tx.volumes.edit(row.id) as volume:
         volume.removing = True
     for node_id in row.node_ids:
         for task in tx.view.tasks.by("node_id", node_id):
-            waits = task.status.state in _WAITING and task.desired_state < TASK_STATE_SHUTDOWN
-            if waits and row.spec.name in task.bound_by.split(", "):
-                with tx.tasks.edit(task.id) as ended:
-                    ended.desired_state = TASK_STATE_SHUTDOWN
+            is_waiting = task.status.state in _WAITING and task.desired_state < TASK_STATE_SHUTDOWN
+            if is_waiting and row.spec.name in task.bound_by.split(", "):
+                with tx.tasks.edit(task.id) as stopped:
+                    stopped.desired_state = TASK_STATE_SHUTDOWN
 
 
-def let_go_of_service(tx: Editor, service_id: str) -> None:
+def remove_service_volumes(tx: Transaction, service_id: str) -> None:
     """Mark a service's per-slot volumes for removal."""
     for row in tx.view.volumes.by("service_id", service_id):
         if service_id and not row.removing:
-            let_go(tx, row)
+            mark_volume_removing(tx, row)
 
 
-def let_go_of_stack(tx: Editor, stack_id: str) -> None:
+def remove_stack_volumes(tx: Transaction, stack_id: str) -> None:
     """Mark all volumes of a stack for removal."""
     for row in tx.view.volumes.by("stack_id", stack_id):
         if stack_id and not row.removing:
-            let_go(tx, row)
+            mark_volume_removing(tx, row)
 
 
 def _summary(view: View, row: Volume) -> VolumeSummary:
@@ -180,15 +186,15 @@ def _summary(view: View, row: Volume) -> VolumeSummary:
 
 def users_of(view: View, row: Volume) -> set[str]:
     """Return the names of the services and cron jobs that mount a volume."""
-    if is_made_for_a_slot(row):
+    if is_slot_volume(row):
         service = view.services.find(row.service_id)
-        if service is None or row.slot not in wanted_slots(service):
+        if service is None or row.slot not in desired_slots(service):
             return set()
         return {service.spec.name}
     return {
         user.spec.name
         for user in (*view.services, *view.cron_jobs)
-        if row.spec.name in mounted(task_spec(user))
+        if row.spec.name in mounted_volumes(task_spec(user))
     }
 
 
@@ -202,15 +208,15 @@ def _tasks(view: View, row: Volume) -> list[Task]:
     ]
 
 
-def _refuse_used(summary: VolumeSummary) -> None:
+def _raise_in_use(summary: VolumeSummary) -> None:
     name = summary.volume.spec.name
     users = ", ".join(summary.users or summary.tasks)
-    first = "scale or remove" if is_made_for_a_slot(summary.volume) else "update or remove"
+    first = "scale or remove" if is_slot_volume(summary.volume) else "update or remove"
     remedy = f"{first} these first, or discard the data: swarmpy volume rm --force {name}"
     raise InUse(f"volume {name!r} is used by {users}", remedy=remedy)
 
 
-def _refuse_running(view: View, row: Volume) -> None:
+def _reject_if_running(view: View, row: Volume) -> None:
     """Raise InUse if a task mounts the volume on a ready node: the engine could not remove it."""
     for task in _tasks(view, row):
         node = view.nodes.find(task.node_id)

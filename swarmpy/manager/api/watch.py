@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from swarmpy.core.model.events import concerns
+from swarmpy.core.model.events import event_matches
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.files import without_data
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import (
     ListEventsRequest,
@@ -23,20 +23,20 @@ from swarmpy.store.watch import Commit, RowChange
 
 
 class Events:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def list_events(self, request: ListEventsRequest) -> ListEventsResponse:
         """Return all events, or those of one object given by id or name, oldest first.
 
         A service's events include those of its tasks.
         """
-        events = (await self._seat.read()).events
-        fits = [row for row in events if concerns(row, request.object)]
-        return ListEventsResponse(events=fits)
+        events = (await self._ctx.read()).events
+        matching = [row for row in events if event_matches(row, request.object)]
+        return ListEventsResponse(events=matching)
 
 
-COMMITS_WAITING = 256
+MAX_PENDING_COMMITS = 256
 """Commits buffered for one slow client. Beyond this they are replaced by one resync."""
 FIELD_OF = {
     "nodes": "node",
@@ -61,8 +61,8 @@ FIELD_OF = {
 
 
 class Watch:
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def watch(self, request: WatchRequest, send: Send) -> None:
         """Send all matching objects, then one batch per commit that changes any, until cancelled.
@@ -74,16 +74,16 @@ class Watch:
             raise InvalidInput(
                 f"unknown table {unknown[0]!r}: expected one of {', '.join(FIELD_OF)}"
             )
-        interest = Interest(await self._seat.read(), request)
-        store = self._seat.store
-        with store.watching(interest.tables, COMMITS_WAITING) as watch:
+        watch_filter = WatchFilter(await self._ctx.read(), request)
+        store = self._ctx.store
+        with store.watching(watch_filter.tables, MAX_PENDING_COMMITS) as watch:
             async for commit in watch:
-                batch = interest.batch(store.view, store.index, commit)
+                batch = watch_filter.batch(store.view, store.index, commit)
                 if batch is not None:
                     await send(batch)
 
 
-class Interest:
+class WatchFilter:
     """Selects the objects that one watch covers."""
 
     def __init__(self, view: View, request: WatchRequest) -> None:
@@ -93,48 +93,48 @@ class Interest:
         self._services: set[str] = set()
         if request.service:
             self._services.add(view.services.resolve(request.service).id)
-        self._is_narrow = bool(request.stack or request.service)
+        self._is_filtered = bool(request.stack or request.service)
 
     def batch(self, view: View, index: int, commit: Commit) -> WatchBatch | None:
         """Return the changes of a commit that match this watch, or None if there are none."""
         if commit.resync:
-            return WatchBatch(index=index, resync=True, changes=self._everything(view))
+            return WatchBatch(index=index, resync=True, changes=self._snapshot(view))
         changes = list(self._changes(view, commit.changes))
         return WatchBatch(index=commit.index, changes=changes) if changes else None
 
-    def _everything(self, view: View) -> Iterator[WatchChange]:
+    def _snapshot(self, view: View) -> Iterator[WatchChange]:
         for table in self.tables:
             for row in view.table(table):
-                if self._fits(view, table, row):
-                    yield _shown(table, row)
+                if self._matches(view, table, row):
+                    yield _to_change(table, row)
 
     def _changes(self, view: View, changes: Iterable[RowChange]) -> Iterator[WatchChange]:
         for change in changes:
-            if not self._fits(view, change.table, change.new or change.old):
+            if not self._matches(view, change.table, change.new or change.old):
                 continue
             if change.new is None:
                 yield WatchChange(removed=RemovedRow(table=change.table, id=change.id))
             else:
-                yield _shown(change.table, change.new)
+                yield _to_change(change.table, change.new)
 
-    def _fits(self, view: View, table: str, row: Any) -> bool:
-        if not self._is_narrow:
+    def _matches(self, view: View, table: str, row: Any) -> bool:
+        if not self._is_filtered:
             return True
         match table:
             case "services" | "cron_jobs":
-                return self._is_wanted(view, row.id) or row.stack_id == self._stack_id != ""
+                return self._matches_service(view, row.id) or row.stack_id == self._stack_id != ""
             case "tasks":
-                return self._is_wanted(view, row.service_id)
+                return self._matches_service(view, row.service_id)
             case "stacks":
                 return bool(row.id == self._stack_id)
             case "events":
                 task = view.tasks.find(row.object_id)
                 service_id = row.object_id if task is None else task.service_id
-                return self._is_wanted(view, service_id)
+                return self._matches_service(view, service_id)
             case _:
                 return False
 
-    def _is_wanted(self, view: View, service_id: str) -> bool:
+    def _matches_service(self, view: View, service_id: str) -> bool:
         """Match a service. Matches are remembered because tasks may outlive their service."""
         service = view.services.find(service_id)
         if service is not None and service.stack_id == self._stack_id != "":
@@ -142,7 +142,7 @@ class Interest:
         return service_id in self._services
 
 
-def _shown(table: str, row: Any) -> WatchChange:
+def _to_change(table: str, row: Any) -> WatchChange:
     if table == "secrets":
         row = without_data(row)
     fields: dict[str, Any] = {FIELD_OF[table]: row}

@@ -14,7 +14,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from swarmpy.core.auth.rbac import EVERYTHING, Rights, rule_for, told
+from swarmpy.core.auth.rbac import EVERYTHING, Authorizer, describe_request, rule_for
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import task_spec
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
@@ -26,7 +26,7 @@ from swarmpy.pb.control_pb2 import ApplyObjectsRequest, UpdateServiceRequest
 from swarmpy.pb.objects_pb2 import CronJob, Service, Stack
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.rpc.call_warnings import warn
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 T = TypeVar("T")
@@ -46,7 +46,7 @@ class AccountCall:
     """A control API call that an account makes."""
 
     request: Any
-    authorize: Callable[[View], Rights]
+    authorize: Callable[[View], Authorizer]
     """Returns the account's permissions in a view. Raises PermissionDenied if the call is
     denied.
     """
@@ -58,7 +58,7 @@ ACTOR: ContextVar[str] = ContextVar("actor", default="")
 """The user whose call is being served, for revision histories. Empty in controllers."""
 
 
-def admit(tx: Editor, decide: Callable[[Editor], T]) -> T:
+def admit(tx: Transaction, decide: Callable[[Transaction], T]) -> T:
     """Run `decide`, check what it wrote, and return its result.
 
     Raises:
@@ -67,7 +67,7 @@ def admit(tx: Editor, decide: Callable[[Editor], T]) -> T:
     """
     call = CALLER.get()
     rights = None if call is None else call.authorize(tx.view)
-    if call is None or rights is None or rights.allow(EVERYTHING):
+    if call is None or rights is None or rights.allows(EVERYTHING):
         result = decide(tx)
         cluster = Cluster(tx)
         enforce_pod_security(cluster, is_administrator=True)
@@ -76,7 +76,7 @@ def admit(tx: Editor, decide: Callable[[Editor], T]) -> T:
     try:
         result = decide(tx)
     except (NotFound, InvalidInput):
-        _hide_foreign_objects(Cluster(Editor(tx.view)), rights, call.request)
+        _hide_foreign_objects(Cluster(Transaction(tx.view)), rights, call.request)
         raise
     cluster = Cluster(tx)
     for old, stack in tx.stacks.written():
@@ -84,28 +84,30 @@ def admit(tx: Editor, decide: Callable[[Editor], T]) -> T:
             _require(rights, stack.name, requirement)
     for table in TABLES:
         for old, row in tx.table(table).written():
-            for requirement in _row_requirements(cluster, old, row):
-                is_absent = _is_hypothetical(cluster, cluster.namespaces.of_row(row), requirement)
+            for requirement in _object_requirements(cluster, old, row):
+                is_absent = _is_hypothetical(
+                    cluster, cluster.namespaces.of_object(row), requirement
+                )
                 _require(rights, name_of(row), requirement, AMBIGUOUS_NAME if is_absent else "")
     enforce_pod_security(cluster, is_administrator=False)
     return result
 
 
-def _require(rights: Rights, name: str, requirement: Requirement, hint: str = "") -> None:
+def _require(rights: Authorizer, name: str, requirement: Requirement, hint: str = "") -> None:
     question = requirement.question
-    if rights.allow(question):
+    if rights.allows(question):
         return
     if question == EVERYTHING:
-        refusal, remedy = f"{rights.user} is not a cluster administrator", requirement.remedy
+        denial, remedy = f"{rights.user} is not a cluster administrator", requirement.remedy
     else:
-        refusal = f"{rights.user} may not {told(question)}"
+        denial = f"{rights.user} may not {describe_request(question)}"
         remedy = f"change it, or bind a role to the account that has the rule {rule_for(question)}"
-    raise PermissionDenied(f"{name}: {requirement.reason}: {refusal}", remedy=hint or remedy)
+    raise PermissionDenied(f"{name}: {requirement.reason}: {denial}", remedy=hint or remedy)
 
 
-def _row_requirements(cluster: Cluster, old: Any, row: Any) -> Iterator[Requirement]:
+def _object_requirements(cluster: Cluster, old: Any, row: Any) -> Iterator[Requirement]:
     """Yield the requirements of a written object that the stored one does not have."""
-    scope = Scope(cluster, cluster.namespaces.of_row(row), name_of(row))
+    scope = Scope(cluster, cluster.namespaces.of_object(row), name_of(row))
     if old is not None and old.stack_id != row.stack_id:  # a volume of a removed stack is adopted
         for namespace, name in scope.owners(scope.name, [old]):
             reason = "adopting the volume of a removed namespace"
@@ -118,7 +120,11 @@ def _row_requirements(cluster: Cluster, old: Any, row: Any) -> Iterator[Requirem
         return
     held = set(requirements(scope, old.spec))
     runs_new_code = isinstance(row, Service | CronJob) and _has_new_containers(cluster, old, row)
-    yield from (one for one in needed if one not in held or (one.exposes_data and runs_new_code))
+    yield from (
+        requirement
+        for requirement in needed
+        if requirement not in held or (requirement.exposes_data and runs_new_code)
+    )
 
 
 def _has_new_containers(cluster: Cluster, old: Service | CronJob, row: Service | CronJob) -> bool:
@@ -126,7 +132,9 @@ def _has_new_containers(cluster: Cluster, old: Service | CronJob, row: Service |
     known = [task_spec(old)]
     if isinstance(old, Service):
         known.append(old.previous_spec.task)
-        known += (one.spec.task for one in cluster.view.revisions.by("service_id", old.id))
+        known += (
+            revision.spec.task for revision in cluster.view.revisions.by("service_id", old.id)
+        )
     return _containers(task_spec(row)) not in map(_containers, known)
 
 
@@ -134,7 +142,7 @@ def _containers(task: TaskSpec) -> list[ContainerSpec]:
     return list(all_containers(task_template(task)))
 
 
-def _hide_foreign_objects(cluster: Cluster, rights: Rights, request: Any) -> None:
+def _hide_foreign_objects(cluster: Cluster, rights: Authorizer, request: Any) -> None:
     """Replace a failed request's error with PermissionDenied if it names forbidden files.
 
     The original error could reveal whether those secrets and configs exist, or which keys they
@@ -143,16 +151,16 @@ def _hide_foreign_objects(cluster: Cluster, rights: Rights, request: Any) -> Non
     specs: list[tuple[str, Any]] = []
     if isinstance(request, UpdateServiceRequest):
         row = cluster.view.services.resolve(request.service)
-        specs.append((cluster.namespaces.of_row(row), request.spec))
+        specs.append((cluster.namespaces.of_object(row), request.spec))
     elif isinstance(request, ApplyObjectsRequest):
         for stack in request.stacks:
-            specs += [(stack.name, one) for one in (*stack.services, *stack.cron_jobs)]
-            specs += [(stack.name, one) for one in stack.routes]
+            specs += [(stack.name, item) for item in (*stack.services, *stack.cron_jobs)]
+            specs += [(stack.name, item) for item in stack.routes]
     for namespace, spec in specs:
         with suppress(InvalidInput):  # the spec is invalid, which the original error reports
-            for one in requirements(Scope(cluster, namespace, spec.name), spec):
-                if one.resource in FILES and not _is_hypothetical(cluster, namespace, one):
-                    _require(rights, spec.name, one)
+            for item in requirements(Scope(cluster, namespace, spec.name), spec):
+                if item.resource in FILES and not _is_hypothetical(cluster, namespace, item):
+                    _require(rights, spec.name, item)
 
 
 def _is_hypothetical(cluster: Cluster, namespace: str, requirement: Requirement) -> bool:

@@ -18,8 +18,8 @@ from swarmpy.core.model.events import task_name
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.auth.credential_check import certificate_of
 from swarmpy.manager.auth.rbac import user_of
-from swarmpy.manager.context import Seat
-from swarmpy.manager.events import name_of
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import node_display_name
 from swarmpy.manager.forwarding import AUDITED, FOR_ACCOUNT
 from swarmpy.manager.server import Behaviour, Context, Method, prepended
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_STARTED, AuditEntry
@@ -36,15 +36,15 @@ NAMED_TABLES: Final = (
 
 
 def audited(
-    seat: Seat, method: Method, behaviour: Behaviour, peer_of: Callable[[Context], Peer]
+    ctx: ManagerContext, method: Method, behaviour: Behaviour, peer_of: Callable[[Context], Peer]
 ) -> Behaviour:
     """Wrap a control API method so that it records mutations, secret reads and denials."""
-    if seat.audit is None:
+    if ctx.audit is None:
         return behaviour
     is_always = audit.is_always_audited(method.name)
 
     async def recording(request: Any, context: Context) -> Any:
-        call = _Call(seat, method, context, peer_of(context))
+        call = _Call(ctx, method, context, peer_of(context))
         if call.is_recorded_elsewhere:
             return await behaviour(request, context)
         if method.streams_request:
@@ -72,12 +72,14 @@ def audited(
 
 
 @contextmanager
-def denials_recorded(seat: Seat, method: Method, context: Context, peer: Peer) -> Iterator[None]:
+def denials_recorded(
+    ctx: ManagerContext, method: Method, context: Context, peer: Peer
+) -> Iterator[None]:
     """Record an audit entry if the block denies a call to a node-facing service."""
     try:
         yield
     except PermissionDenied as error:
-        call = _Call(seat, method, context, peer)
+        call = _Call(ctx, method, context, peer)
         call.describe(b"")
         call.record_end(error)
         raise
@@ -86,8 +88,8 @@ def denials_recorded(seat: Seat, method: Method, context: Context, peer: Peer) -
 class _Call:
     """Builds the audit entries of one call."""
 
-    def __init__(self, seat: Seat, method: Method, context: Context, peer: Peer) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext, method: Method, context: Context, peer: Peer) -> None:
+        self._ctx = ctx
         self._method = method
         self._context = context
         self._peer = peer
@@ -97,7 +99,7 @@ class _Call:
     @property
     def is_recorded_elsewhere(self) -> bool:
         """Whether a manager of the quorum forwarded the call and records it itself."""
-        is_member = self._peer.is_manager and self._peer.node_id in self._seat.consensus.members()
+        is_member = self._peer.is_manager and self._peer.node_id in self._ctx.consensus.members()
         return is_member and AUDITED in self._metadata
 
     def parse(self, request: bytes) -> Any:
@@ -110,7 +112,7 @@ class _Call:
         """Fill in the caller, verb and objects, unless that was already done."""
         if self._entry is not None:
             return
-        view, self._entry = self._seat.store.view, self._caller()
+        view, self._entry = self._ctx.store.view, self._caller()
         audit.describe(
             self._entry, self._method.name, self.parse(request), lambda text: _name(view, text)
         )
@@ -118,15 +120,15 @@ class _Call:
     def record_start(self) -> None:
         assert self._entry is not None, "describe() comes first"
         self._entry.outcome = AUDIT_OUTCOME_STARTED
-        self._seat.record(self._entry)
+        self._ctx.record_audit(self._entry)
 
     def record_end(self, error: BaseException | None) -> None:
         assert self._entry is not None, "describe() comes first"
-        audit.conclude(self._entry, error)
-        self._seat.record(self._entry)
+        audit.set_outcome(self._entry, error)
+        self._ctx.record_audit(self._entry)
 
     def _caller(self) -> AuditEntry:
-        peer, metadata, view = self._peer, self._metadata, self._seat.store.view
+        peer, metadata, view = self._peer, self._metadata, self._ctx.store.view
         entry = AuditEntry(api="grpc", source="local" if peer.local else _address(self._context))
         if peer.local and KUBERNETES_SOURCE in metadata:
             entry.api, entry.source = (
@@ -163,7 +165,7 @@ def _name(view: View, reference: str) -> str:
     if (task := view.tasks.find(reference)) is not None:
         return task_name(task)
     if (node := view.nodes.find(reference)) is not None:
-        return name_of(node)
+        return node_display_name(node)
     for table in NAMED_TABLES:
         if (row := view.table(table).find(reference)) is not None:
             return str(row.spec.name)

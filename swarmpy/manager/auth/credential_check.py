@@ -12,8 +12,8 @@ from typing import Any, Final
 from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.core.auth.credentials import is_revoked
 from swarmpy.errors import PermissionDenied
-from swarmpy.manager.cancel_scope import until_first_ends
-from swarmpy.manager.context import Seat
+from swarmpy.manager.cancel_scope import run_until_first_done
+from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import Method
 from swarmpy.rpc.peer import Peer, PeerCertificate
 from swarmpy.security.trust import root_names
@@ -51,7 +51,9 @@ def require_valid(view: View, certificate: PeerCertificate) -> None:
             f"credential {certificate.serial} was revoked",
             remedy="ask an administrator for another: swarmpy kubectl create token NAME",
         )
-    if not certificate.serial and any(one.revoked_at_ms for one in account.credentials):
+    if not certificate.serial and any(
+        credential.revoked_at_ms for credential in account.credentials
+    ):
         raise PermissionDenied(
             "this account has revoked credentials, and the manager that forwarded this call runs "
             "an older version that does not report which one was used",
@@ -60,29 +62,29 @@ def require_valid(view: View, certificate: PeerCertificate) -> None:
 
 
 async def while_valid(
-    seat: Seat,
+    ctx: ManagerContext,
     certificate: PeerCertificate,
     method: Method,
-    answer: Callable[[], Awaitable[bytes | None]],
+    serve: Callable[[], Awaitable[bytes | None]],
 ) -> bytes | None:
     """Serve a call. A streaming call is aborted as soon as the certificate becomes invalid."""
-    require_valid(seat.store.view, certificate)
+    require_valid(ctx.store.view, certificate)
     # A connection can outlive its certificate, and with it the record of its revocation.
-    if 0 < certificate.expires_at_s < seat.clock.now():
+    if 0 < certificate.expires_at_s < ctx.clock.now():
         raise PermissionDenied(
             f"credential {certificate.serial} has expired",
             remedy="ask an administrator for another: swarmpy kubectl create token NAME",
         )
-    if not method.streams_answer or certificate == PeerCertificate():
-        return await answer()
+    if not method.streams_response or certificate == PeerCertificate():
+        return await serve()
 
     async def stream() -> None:
-        await answer()
+        await serve()
 
     async def until_invalid() -> None:
-        with seat.store.watching(("accounts", "clusters")) as watch:
+        with ctx.store.watching(("accounts", "clusters")) as watch:
             async for _ in watch:
-                require_valid(seat.store.view, certificate)
+                require_valid(ctx.store.view, certificate)
 
-    await until_first_ends(until_invalid(), stream())
+    await run_until_first_done(until_invalid(), stream())
     return None

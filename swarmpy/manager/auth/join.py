@@ -21,7 +21,7 @@ from typing import Any, Protocol, TypeVar
 import grpc
 import structlog
 
-from swarmpy.core.auth.audit import ANONYMOUS, conclude, printable
+from swarmpy.core.auth.audit import ANONYMOUS, printable, set_outcome
 from swarmpy.core.auth.ca_rotation import other_root, trusted_roots
 from swarmpy.core.cluster.protocol_versions import (
     SUPPORTED,
@@ -30,7 +30,7 @@ from swarmpy.core.cluster.protocol_versions import (
     require_compatible,
 )
 from swarmpy.core.cluster.settings import DAY_S, certificate_grace_s
-from swarmpy.core.model.actions import IN_ORDER, Decision, DeleteRow
+from swarmpy.core.model.actions import NO_ACTION, Decision, DeleteRow
 from swarmpy.errors import (
     NoLeader,
     PermissionDenied,
@@ -41,10 +41,10 @@ from swarmpy.errors import (
 )
 from swarmpy.interfaces import Clock, Transport
 from swarmpy.manager.auth.permission import require_member
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.dispatcher.session import role_due
-from swarmpy.manager.events import name_of, tell_of_node
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.dispatcher.session import effective_role
+from swarmpy.manager.events import node_display_name, record_node_event
 from swarmpy.manager.version_gate import is_upgraded
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
@@ -57,19 +57,19 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_UNKNOWN,
     NodeRole,
 )
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.rpc.frames import read_frame, write_frame
 from swarmpy.rpc.peer import Peer
 from swarmpy.security.possession import ProvenNode, verify_possession
 from swarmpy.security.tokens import matches
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
-KEPT_MS = 24 * 3600 * 1000
+EXPIRED_TOKEN_RETENTION_MS = 24 * 3600 * 1000
 
 
-class ExpiredTokens(ControlLoop):
+class TokenExpiryController(Controller):
     """Deletes join tokens a day after they expire. Keys are token ids."""
 
     tables = ("join_tokens",)
@@ -77,16 +77,16 @@ class ExpiredTokens(ControlLoop):
     def keys(self, view: View) -> Iterable[str]:
         return [token.id for token in view.join_tokens]
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         return (change.id,)
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         token = view.join_tokens.find(key)
         if token is None:
-            return IN_ORDER
-        forget_at_ms = token.expires_at_ms + KEPT_MS
-        if now_ms < forget_at_ms:
-            return Decision(look_again_ms=forget_at_ms)
+            return NO_ACTION
+        delete_at_ms = token.expires_at_ms + EXPIRED_TOKEN_RETENTION_MS
+        if now_ms < delete_at_ms:
+            return Decision(requeue_at_ms=delete_at_ms)
         return Decision((DeleteRow("join_tokens", key),))
 
 
@@ -97,8 +97,8 @@ REMEDY = "create a new token on a manager: swarmpy token create"
 class Enrollment:
     """Issues node certificates. Runs on the leader; followers forward joins to it."""
 
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def admit(self, request: JoinRequest) -> JoinResponse:
         """Return a certificate for a new node, or for the member whose certificate is presented.
@@ -114,7 +114,7 @@ class Enrollment:
             NotLeader, OutcomeUnknown: as for any write.
         """
         self._check_clock(request)
-        is_rotating = self._seat.store.view.cluster.HasField("ca_rotation")
+        is_rotating = self._ctx.store.view.cluster.HasField("ca_rotation")
         if is_rotating and not is_upgraded(request.protocols):
             raise WrongState(
                 "the swarm is rotating its CA, which this node's version does not support",
@@ -125,29 +125,29 @@ class Enrollment:
         return await self._add(request)
 
     async def _add(self, request: JoinRequest) -> JoinResponse:
-        seat = self._seat
-        node_id = seat.ids.new_id()
-        role = usable_token(seat.store.view, request, seat.now_ms).role
+        ctx = self._ctx
+        node_id = ctx.ids.new_id()
+        role = usable_token(ctx.store.view, request, ctx.now_ms).role
         require_compatible(
             protocols_with_leader(is_manager=role == NODE_ROLE_MANAGER),
             ("the joining node", from_wire(request.protocols)),
             ("the leader", SUPPORTED),
         )
 
-        def decide(tx: Editor) -> JoinResponse:
-            token = usable_token(tx.view, request, seat.now_ms)
-            certificate_pem = sign(seat, request.csr_pem, node_id, role)
+        def decide(tx: Transaction) -> JoinResponse:
+            token = usable_token(tx.view, request, ctx.now_ms)
+            certificate_pem = sign_node_certificate(ctx, request.csr_pem, node_id, role)
             with tx.join_tokens.edit(token.id) as used:
                 used.uses_left -= 1
-            node = tx.nodes.create(_new_node(node_id, role, seat.now_ms))
-            tell_of_node(seat, tx, node, "NodeJoined", f"joined with token {token.id}")
+            node = tx.nodes.create(_new_node(node_id, role, ctx.now_ms))
+            record_node_event(ctx, tx, node, "NodeJoined", f"joined with token {token.id}")
             return self._response(node_id, role, certificate_pem)
 
-        return await seat.write(decide)
+        return await ctx.write(decide)
 
     async def _renew(self, request: JoinRequest) -> JoinResponse:
-        seat = self._seat
-        view = await seat.read()
+        ctx = self._ctx
+        view = await ctx.read()
         proven = verify_possession(
             trusted_roots(view.cluster),
             request.expired_certificate_pem,
@@ -155,40 +155,40 @@ class Enrollment:
             request.csr_signature,
         )
 
-        def decide(tx: Editor) -> JoinResponse:
+        def decide(tx: Transaction) -> JoinResponse:
             node = require_member(tx.view, proven.node_id)
             if request.token_id:
-                token = usable_token(tx.view, request, seat.now_ms, node.id)
+                token = usable_token(tx.view, request, ctx.now_ms, node.id)
                 with tx.join_tokens.edit(token.id) as used:
                     used.uses_left -= 1
                 how = f"with token {token.id}"
             else:
-                _check_grace(tx.view, node, proven, seat.clock.now())
+                _check_grace(tx.view, node, proven, ctx.clock.now())
                 how = "with its previous key"
-            role = role_due(node)
-            certificate_pem = sign(seat, request.csr_pem, node.id, role)
-            tell_of_node(seat, tx, node, "NodeRejoined", f"renewed its certificate {how}")
+            role = effective_role(node)
+            certificate_pem = sign_node_certificate(ctx, request.csr_pem, node.id, role)
+            record_node_event(ctx, tx, node, "NodeRejoined", f"renewed its certificate {how}")
             return self._response(node.id, role, certificate_pem)
 
-        return await seat.write(decide)
+        return await ctx.write(decide)
 
     def _response(
         self, node_id: str, role: NodeRole.ValueType, certificate_pem: bytes
     ) -> JoinResponse:
-        seat = self._seat
+        ctx = self._ctx
         return JoinResponse(
             node_id=node_id,
-            cluster_id=seat.store.view.cluster.id,
+            cluster_id=ctx.store.view.cluster.id,
             role=role,
             certificate_pem=certificate_pem,
-            trusted_pem=trusted_roots(seat.store.view.cluster),
-            api_addresses=seat.api_addresses(),
+            trusted_pem=trusted_roots(ctx.store.view.cluster),
+            api_addresses=ctx.api_addresses(),
             members=self._members() if role == NODE_ROLE_MANAGER else (),
         )
 
     def _check_clock(self, request: JoinRequest) -> None:
-        skew_s = (request.now_ms - self._seat.now_ms) / 1000
-        limit_s = self._seat.settings.join_clock_skew_s
+        skew_s = (request.now_ms - self._ctx.now_ms) / 1000
+        limit_s = self._ctx.settings.join_clock_skew_s
         if abs(skew_s) > limit_s:
             raise WrongState(
                 f"the joining node's clock is {abs(skew_s):.0f} s "
@@ -198,7 +198,7 @@ class Enrollment:
             )
 
     def _members(self) -> list[QuorumMember]:
-        members = self._seat.consensus.members()
+        members = self._ctx.consensus.members()
         return [
             QuorumMember(node_id=node_id, raft_address=address)
             for node_id, address in sorted(members.items())
@@ -209,7 +209,7 @@ def _check_grace(view: View, node: Node, proven: ProvenNode, now_s: float) -> No
     late_s, grace_s = now_s - proven.expires_at_s, certificate_grace_s(view.cluster.spec)
     if late_s > grace_s:
         raise PermissionDenied(
-            f"the certificate of node {name_of(node)} expired {late_s / DAY_S:.1f} days ago, "
+            f"the certificate of node {node_display_name(node)} expired {late_s / DAY_S:.1f} days ago, "
             f"and the grace period for renewing it is {grace_s / DAY_S:g} days",
             remedy=f"on a manager: swarmpy token create --node {node.id}; then run the "
             "swarmpy rejoin command that it prints on this node",
@@ -244,16 +244,18 @@ def usable_token(view: View, request: JoinRequest, now_ms: int, node_id: str = "
     return token
 
 
-def sign(seat: Seat, csr_pem: bytes, node_id: str, role: NodeRole.ValueType) -> bytes:
+def sign_node_certificate(
+    ctx: ManagerContext, csr_pem: bytes, node_id: str, role: NodeRole.ValueType
+) -> bytes:
     """Sign a node certificate with the cluster CA. Raises InvalidInput for an invalid CSR."""
-    cluster = seat.store.view.cluster
-    return seat.authority().sign(
+    cluster = ctx.store.view.cluster
+    return ctx.authority().sign(
         csr_pem,
         node_id=node_id,
         role=role,
         cluster_id=cluster.id,
         ttl_s=cluster.spec.node_certificate_ttl_s or CERTIFICATE_TTL_S,
-        now_s=seat.clock.now(),
+        now_s=ctx.clock.now(),
     )
 
 
@@ -274,58 +276,60 @@ log = structlog.get_logger()
 
 T = TypeVar("T")
 
-FAILURES_ALLOWED = 5
-FAILURES_FORGOTTEN_S = 60.0
-HOSTS_REMEMBERED = 1024
+MAX_FAILURES = 5
+FAILURE_WINDOW_S = 60.0
+MAX_TRACKED_HOSTS = 1024
 
 
-class FailedJoins:
+class JoinRateLimiter:
     """Rate-limits joins: a host with five failures within a minute must wait."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._failures: OrderedDict[str, list[float]] = OrderedDict()
 
-    def note(self, host: str) -> None:
+    def record_failure(self, host: str) -> None:
         """Record a failed join from `host`."""
         self._failures[host] = [*self._recent(host), self._clock.monotonic()]
         self._failures.move_to_end(host)
-        if len(self._failures) > HOSTS_REMEMBERED:
+        if len(self._failures) > MAX_TRACKED_HOSTS:
             self._failures.popitem(last=False)
 
     def check(self, host: str) -> None:
         """Raise PermissionDenied while `host` has failed too often."""
-        if len(self._recent(host)) >= FAILURES_ALLOWED:
+        if len(self._recent(host)) >= MAX_FAILURES:
             raise PermissionDenied(
-                f"{FAILURES_ALLOWED} joins from {host} were refused within a minute",
+                f"{MAX_FAILURES} joins from {host} were refused within a minute",
                 remedy="wait a minute, then join with a valid token",
             )
 
     def _recent(self, host: str) -> list[float]:
-        since = self._clock.monotonic() - FAILURES_FORGOTTEN_S
+        since = self._clock.monotonic() - FAILURE_WINDOW_S
         return [at for at in self._failures.get(host, ()) if at > since]
 
 
-class AtHome(Protocol):
+class StoreLoopRunner(Protocol):
     """Runs a coroutine on the event loop that owns the store."""
 
-    async def __call__(self, work: Coroutine[Any, Any, T], /) -> T: ...
+    async def __call__(self, coroutine: Coroutine[Any, Any, T], /) -> T: ...
 
 
-async def here(work: Coroutine[Any, Any, T]) -> T:
+async def run_inline(coroutine: Coroutine[Any, Any, T]) -> T:
     """Await a coroutine directly, for when the store's event loop also serves the port."""
-    return await work
+    return await coroutine
 
 
 class JoinServer:
     """Serves the join protocol on every manager. Followers forward requests to the leader."""
 
-    def __init__(self, seat: Seat, transport: Transport, at_home: AtHome = here) -> None:
+    def __init__(
+        self, ctx: ManagerContext, transport: Transport, on_store_loop: StoreLoopRunner = run_inline
+    ) -> None:
         """If `handle` runs on another event loop, `on_store_loop` must switch to the store's."""
-        self._seat = seat
+        self._ctx = ctx
         self._transport = transport
-        self._at_home = at_home
-        self._failed = FailedJoins(seat.clock)
+        self._on_store_loop = on_store_loop
+        self._rate_limiter = JoinRateLimiter(ctx.clock)
 
     async def handle(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, _peer: Peer | None
@@ -338,31 +342,31 @@ class JoinServer:
         """
         host = _host_of(writer)
         try:
-            async with asyncio.timeout(self._seat.settings.join_timeout_s):
-                await write_frame(writer, await self._at_home(self._offer()))
+            async with asyncio.timeout(self._ctx.settings.join_timeout_s):
+                await write_frame(writer, await self._on_store_loop(self._offer()))
                 request = await read_frame(reader, JoinRequest)
-                await write_frame(writer, await self._at_home(self._answer(host, request)))
+                await write_frame(writer, await self._on_store_loop(self._respond(host, request)))
         except TimeoutError as error:
             raise Unavailable(f"the join from {host} timed out") from error
 
     async def _offer(self) -> JoinOffer:
-        cluster = self._seat.store.view.cluster
+        cluster = self._ctx.store.view.cluster
         return JoinOffer(
             ca_certificate_pem=cluster.ca_certificate_pem,
             other_ca_certificate_pem=other_root(cluster),
         )
 
-    async def _answer(self, host: str, request: JoinRequest) -> JoinResponse:
+    async def _respond(self, host: str, request: JoinRequest) -> JoinResponse:
         # Renewals cannot guess a secret and daemons retry them, so they are not rate-limited.
         # Otherwise they could lock out `rejoin`.
         is_limited = bool(request.token_id) or not request.expired_certificate_pem
         try:
             if is_limited:
-                self._failed.check(host)
+                self._rate_limiter.check(host)
             response = await self._admit(request)
         except SwarmPyError as error:
             if is_limited and not isinstance(error, Unavailable):
-                self._failed.note(host)
+                self._rate_limiter.record_failure(host)
             self._audit(host, request, "node", error)
             log.warning("join_refused", host=host, token=request.token_id, error=str(error))
             return JoinResponse(
@@ -376,26 +380,26 @@ class JoinServer:
         verb = "rejoin" if request.expired_certificate_pem else "join"
         entry = AuditEntry(api="join", user=ANONYMOUS, source=host, verb=verb, objects=[node])
         entry.credential = printable(request.token_id)
-        conclude(entry, error)
+        set_outcome(entry, error)
         if error is not None:
             # Unauthenticated clients can cause these, and denials are rotated separately.
             entry.outcome = AUDIT_OUTCOME_DENIED
-        self._seat.record(entry)
+        self._ctx.record_audit(entry)
 
     async def _admit(self, request: JoinRequest) -> JoinResponse:
-        if self._seat.leads:
-            return await Enrollment(self._seat).admit(request)
-        leader = self._seat.leader_address()
+        if self._ctx.is_leader:
+            return await Enrollment(self._ctx).admit(request)
+        leader = self._ctx.leader_address()
         if not leader:
-            consensus = self._seat.consensus
-            up = len(consensus.reachable() | {self._seat.node_id})
+            consensus = self._ctx.consensus
+            up = len(consensus.reachable() | {self._ctx.node_id})
             raise NoLeader.counted(up, len(consensus.members()))
         channel: grpc.aio.Channel = self._transport.channel(leader)
         try:
-            with errors_from_the_wire():
+            with convert_grpc_errors():
                 join: Any = DispatcherStub(channel).Join
-                answer: JoinResponse = await join(request, timeout=5.0)
-                return answer
+                response: JoinResponse = await join(request, timeout=5.0)
+                return response
         finally:
             await channel.close(None)
 

@@ -28,7 +28,7 @@ class Namespaces:
     def names(self) -> set[str]:
         return {NO_STACK, *(stack.name for stack in (*self._view.stacks, *self._written.values()))}
 
-    def of_row(self, row: Any) -> str:
+    def of_object(self, row: Any) -> str:
         """Return an object's namespace. For a volume that outlived its stack, use its
         name prefix.
         """

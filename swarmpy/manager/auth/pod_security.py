@@ -23,7 +23,7 @@ from swarmpy.core.auth.pod_security import (
 )
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import file_references
-from swarmpy.core.model.volumes import mounted
+from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.auth.scope import Cluster, Scope
 from swarmpy.pb.objects_pb2 import CronJob, Service, Stack, Volume
@@ -86,7 +86,7 @@ def _host_ports(spec: ServiceSpec) -> list[PortConfig]:
 
 
 def _namespace(cluster: Cluster, row: Workload | Volume) -> Stack:
-    name = cluster.namespaces.of_row(row)
+    name = cluster.namespaces.of_object(row)
     return cluster.namespaces.named(name) or Stack(name=name)
 
 
@@ -105,8 +105,8 @@ def _violations(cluster: Cluster, row: Workload | Volume, level: str) -> list[st
         return volume_violations(row.spec, level)
     spec = _spec(row)
     networks = [net.spec for one in spec.task.networks for net in cluster.networks(one.network)]
-    scope = Scope(cluster, cluster.namespaces.of_row(row), row.spec.name)
-    volumes = [one.spec for source in mounted(spec.task) for one in scope.volumes(source)]
+    scope = Scope(cluster, cluster.namespaces.of_object(row), row.spec.name)
+    volumes = [one.spec for source in mounted_volumes(spec.task) for one in scope.volumes(source)]
     return violations(spec, level, networks, volumes)
 
 
@@ -124,7 +124,7 @@ def _check(cluster: Cluster, row: Workload | Volume, *, is_administrator: bool) 
     if found := _violations(cluster, row, warned):
         warn(f'{name} would violate PodSecurity "{warned}:latest": {"; ".join(found)}')
     containers = () if isinstance(row, Volume) else all_containers(_spec(row).task)
-    if level != RESTRICTED and any(one.run_as_non_root for one in containers):
+    if level != RESTRICTED and any(container.run_as_non_root for container in containers):
         warn(
             f"{name}: runAsNonRoot without runAsUser has no effect: the image's user is checked "
             "only where the restricted level is enforced"
@@ -173,7 +173,7 @@ def _warn_of_existing(cluster: Cluster, stack: Stack, level: str) -> None:
     view = cluster.view
     rows: list[Workload] = [*view.services, *view.cron_jobs]
     for row in rows:
-        if row.removing or cluster.namespaces.of_row(row) != stack.name:
+        if row.removing or cluster.namespaces.of_object(row) != stack.name:
             continue
         found = _violations(cluster, row, level)
         nodes = (view.nodes.find(task.node_id) for task in view.tasks.by("service_id", row.id))

@@ -17,8 +17,8 @@ from swarmpy.core.auth.rbac import (
     EVERYTHING,
     READ,
     USE,
-    USER,
-    Rights,
+    USER_PREFIX,
+    Authorizer,
     grants_to,
     needed_to_impersonate,
 )
@@ -26,12 +26,12 @@ from swarmpy.core.auth.resources import RESOURCES, resource_of
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.errors import NotFound, PermissionDenied
-from swarmpy.manager.api.file_versions import versions
+from swarmpy.manager.api.file_versions import resolve_versions
 from swarmpy.manager.api.lookup import find_target, find_task
 from swarmpy.manager.api.objects import TABLES, find_named
 from swarmpy.manager.auth.admission import ACTOR, CALLER, AccountCall
 from swarmpy.manager.auth.namespaces import Namespaces
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import Method, Send, prepended
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
@@ -61,7 +61,7 @@ from swarmpy.rpc.call_metadata import Impersonation
 from swarmpy.store.tables import BY_FIELD
 from swarmpy.store.view import View
 
-Need: TypeAlias = Callable[[View, Any], Iterable[AccessQuestion]]
+PermissionRule: TypeAlias = Callable[[View, Any], Iterable[AccessQuestion]]
 
 RESOURCE_OF: Mapping[str, str] = {
     "cron_jobs": "cronjobs",
@@ -76,16 +76,18 @@ RESOURCE_OF: Mapping[str, str] = {
 """Stack spec field or table -> its RBAC resource. Roles and bindings are omitted, because an
 account that can write them could grant itself any permission.
 """
-SAID = {
+EMBEDDED_RESOURCES = {
     "autoscaler": "horizontalpodautoscalers",
     "disruption budget": "poddisruptionbudgets",
 }
 """Kind of object that is stored inside a service -> its RBAC resource."""
 
 
-def needs_of(view: View, call: str, request: Any) -> Iterable[AccessQuestion]:
+def required_permissions(view: View, call: str, request: Any) -> Iterable[AccessQuestion]:
     """Return the permissions that a call requires. Raises NotFound if its target is missing."""
-    return NEEDS[call](view, request) if call in NEEDS else (EVERYTHING,)
+    return (
+        REQUIRED_PERMISSIONS[call](view, request) if call in REQUIRED_PERMISSIONS else (EVERYTHING,)
+    )
 
 
 def namespace_of(view: View, row: Any) -> str:
@@ -101,13 +103,13 @@ def namespace_of(view: View, row: Any) -> str:
             service = view.services.find(row.service_id)
             return "" if service is None else namespace_of(view, service)
         case Event():
-            about = view.tasks.find(row.object_id) or view.services.find(row.object_id)
-            return "" if about is None else namespace_of(view, about)
+            subject = view.tasks.find(row.object_id) or view.services.find(row.object_id)
+            return "" if subject is None else namespace_of(view, subject)
         case _:
-            return Namespaces(view).of_row(row)
+            return Namespaces(view).of_object(row)
 
 
-def about(view: View, verb: str, resource: str, row: Any) -> AccessQuestion:
+def permission_for(view: View, verb: str, resource: str, row: Any) -> AccessQuestion:
     """Return the permission to apply `verb` to an object."""
     namespace = namespace_of(view, row)
     match row:
@@ -132,35 +134,37 @@ def resource_in(table: str, row: Any) -> str | None:
             return RESOURCE_OF.get(table)
 
 
-def _to_service(verb: str, part: str = "") -> Need:
-    def need(view: View, request: Any) -> Iterator[AccessQuestion]:
+def _on_service(verb: str, part: str = "") -> PermissionRule:
+    def required(view: View, request: Any) -> Iterator[AccessQuestion]:
         row = view.services.resolve(request.service)
-        yield about(view, verb, resource_of(row) + part, row)
+        yield permission_for(view, verb, resource_of(row) + part, row)
 
-    return need
+    return required
 
 
-def _to_row(verb: str, table: str, field: str) -> Need:
-    def need(view: View, request: Any) -> Iterator[AccessQuestion]:
+def _on_object(verb: str, table: str, field: str) -> PermissionRule:
+    def required(view: View, request: Any) -> Iterator[AccessQuestion]:
         row = view.table(table).resolve(getattr(request, field))
-        yield about(view, verb, RESOURCE_OF[table], row)
+        yield permission_for(view, verb, RESOURCE_OF[table], row)
 
-    return need
-
-
-def _to_versions(verb: str, table: str, field: str) -> Need:
-    def need(view: View, request: Any) -> Iterator[AccessQuestion]:
-        for row in versions(view.table(table), getattr(request, field)):
-            yield about(view, verb, RESOURCE_OF[table], row)
-
-    return need
+    return required
 
 
-def _to_pod(verb: str, find: Callable[[View, Any], Service | Task], part: str = "") -> Need:
-    return lambda view, request: [about(view, verb, f"pods{part}", find(view, request))]
+def _on_versions(verb: str, table: str, field: str) -> PermissionRule:
+    def required(view: View, request: Any) -> Iterator[AccessQuestion]:
+        for row in resolve_versions(view.table(table), getattr(request, field)):
+            yield permission_for(view, verb, RESOURCE_OF[table], row)
+
+    return required
 
 
-def _applied(view: View, request: ApplyObjectsRequest) -> Iterator[AccessQuestion]:
+def _on_pod(
+    verb: str, find: Callable[[View, Any], Service | Task], part: str = ""
+) -> PermissionRule:
+    return lambda view, request: [permission_for(view, verb, f"pods{part}", find(view, request))]
+
+
+def _for_apply(view: View, request: ApplyObjectsRequest) -> Iterator[AccessQuestion]:
     if request.roles or request.role_bindings:
         yield EVERYTHING
     for name in request.declared:
@@ -168,14 +172,16 @@ def _applied(view: View, request: ApplyObjectsRequest) -> Iterator[AccessQuestio
     for network in request.networks:
         if not view.networks.by("name", network.name):
             yield AccessQuestion(verb="create", resource="networks", name=network.name)
-    for care in request.care:
-        kind = "autoscaler" if care.HasField("autoscale") else "disruption budget"
-        yield AccessQuestion(verb="patch", resource=SAID[kind], namespace=care.stack)
+    for embedded in request.care:
+        kind = "autoscaler" if embedded.HasField("autoscale") else "disruption budget"
+        yield AccessQuestion(
+            verb="patch", resource=EMBEDDED_RESOURCES[kind], namespace=embedded.stack
+        )
     for spec in request.stacks:
-        yield from _of_stack(view, spec)
+        yield from _for_stack(view, spec)
 
 
-def _of_stack(view: View, spec: StackSpec) -> Iterator[AccessQuestion]:
+def _for_stack(view: View, spec: StackSpec) -> Iterator[AccessQuestion]:
     if not view.stacks.by("name", spec.name):
         yield AccessQuestion(verb="create", resource="namespaces", name=spec.name)
     for field, value in spec.ListFields():
@@ -189,27 +195,27 @@ def _of_stack(view: View, spec: StackSpec) -> Iterator[AccessQuestion]:
                 yield EVERYTHING
                 continue
             index = "family" if field.name in {"configs", "secrets"} else "name"
-            is_there = view.table(field.name).by(index, item.name)
-            verb = "patch" if is_there else "create"
+            exists = view.table(field.name).by(index, item.name)
+            verb = "patch" if exists else "create"
             yield AccessQuestion(verb=verb, resource=resource, namespace=spec.name, name=name)
 
 
-def _deleted(view: View, request: DeleteObjectsRequest) -> Iterator[AccessQuestion]:
-    for one in request.objects:
-        row = find_named(view, one)
-        resource = SAID.get(one.kind) or resource_in(TABLES[one.kind], row)
+def _for_delete(view: View, request: DeleteObjectsRequest) -> Iterator[AccessQuestion]:
+    for item in request.objects:
+        row = find_named(view, item)
+        resource = EMBEDDED_RESOURCES.get(item.kind) or resource_in(TABLES[item.kind], row)
         if isinstance(row, Stack):
             yield AccessQuestion(verb="delete", resource="namespaces", name=row.name)
         elif row is not None:
-            yield about(view, "delete", resource, row) if resource else EVERYTHING
+            yield permission_for(view, "delete", resource, row) if resource else EVERYTHING
 
 
-def _resolved(view: View, request: ResolveImagesRequest) -> Iterable[AccessQuestion]:
+def _for_resolve_images(view: View, request: ResolveImagesRequest) -> Iterable[AccessQuestion]:
     """A lookup uses the swarm's registry credentials, as updating a service's image does."""
     if not request.service:
         yield EVERYTHING
         return
-    yield from _to_service("patch")(view, request)
+    yield from _on_service("patch")(view, request)
     namespace = namespace_of(view, view.services.resolve(request.service))
     for registry in map(registry_of, request.images):
         if view.registry_credentials.by("registry", registry):
@@ -218,38 +224,38 @@ def _resolved(view: View, request: ResolveImagesRequest) -> Iterable[AccessQuest
             )
 
 
-NEEDS: Mapping[str, Need] = {
+REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "CheckAccess": lambda _view, _request: (),
     "Watch": lambda _view, request: request.reads,
-    "ApplyObjects": _applied,
-    "DeleteObjects": _deleted,
-    "GetService": _to_service("get"),
-    "ListRevisions": _to_service("get"),
-    "ScaleService": _to_service("patch", "/scale"),
+    "ApplyObjects": _for_apply,
+    "DeleteObjects": _for_delete,
+    "GetService": _on_service("get"),
+    "ListRevisions": _on_service("get"),
+    "ScaleService": _on_service("patch", "/scale"),
     **dict.fromkeys(
         ("UpdateService", "RollbackService", "PauseService", "ResumeService", "RestartService"),
-        _to_service("patch"),
+        _on_service("patch"),
     ),
-    "RemoveService": _to_service("delete"),
-    "RemoveCronJob": _to_row("delete", "cron_jobs", "cron_job"),
-    "RemoveConfig": _to_versions("delete", "configs", "config"),
-    "RemoveSecret": _to_versions("delete", "secrets", "secret"),
-    "RemoveLoadBalancer": _to_row("delete", "load_balancers", "load_balancer"),
-    "ReattachVolume": _to_row("patch", "volumes", "volume"),
-    "ResolveImages": _resolved,
-    "GetTask": _to_pod("get", lambda view, request: find_task(view, request.task)),
-    "RemoveTask": _to_pod("delete", lambda view, request: find_task(view, request.task)),
-    "Logs": _to_pod("get", lambda view, request: find_target(view, request.target), "/log"),
-    "PortForward": _to_pod(
+    "RemoveService": _on_service("delete"),
+    "RemoveCronJob": _on_object("delete", "cron_jobs", "cron_job"),
+    "RemoveConfig": _on_versions("delete", "configs", "config"),
+    "RemoveSecret": _on_versions("delete", "secrets", "secret"),
+    "RemoveLoadBalancer": _on_object("delete", "load_balancers", "load_balancer"),
+    "ReattachVolume": _on_object("patch", "volumes", "volume"),
+    "ResolveImages": _for_resolve_images,
+    "GetTask": _on_pod("get", lambda view, request: find_task(view, request.task)),
+    "RemoveTask": _on_pod("delete", lambda view, request: find_task(view, request.task)),
+    "Logs": _on_pod("get", lambda view, request: find_target(view, request.target), "/log"),
+    "PortForward": _on_pod(
         "create", lambda view, request: find_task(view, request.task), "/portforward"
     ),
-    "Exec": _to_pod(
+    "Exec": _on_pod(
         "create", lambda view, request: find_task(view, request.start.task_id), "/exec"
     ),
 }
 
 
-CONTENT = {
+CONTAINER_FIELDS = {
     "services": ("spec.task", "previous_spec"),
     "tasks": ("spec", "environment"),
     "revisions": ("spec",),
@@ -258,7 +264,7 @@ CONTENT = {
 """Table -> fields that hold container specs. Only accounts that may read workloads see them."""
 
 
-def rights_of(view: View, account: Account) -> Rights:
+def rights_of(view: View, account: Account) -> Authorizer:
     """Return an account's current permissions."""
     return rights_of_user(view, user_of(view, account))
 
@@ -266,16 +272,16 @@ def rights_of(view: View, account: Account) -> Rights:
 def user_of(view: View, account: Account) -> str:
     """Return the Kubernetes user name of an account."""
     namespace = namespace_of(view, account)
-    return f"{USER}{namespace}:{account.spec.name.removeprefix(f'{namespace}_')}"
+    return f"{USER_PREFIX}{namespace}:{account.spec.name.removeprefix(f'{namespace}_')}"
 
 
-def rights_of_user(view: View, user: str, groups: Sequence[str] = ()) -> Rights:
+def rights_of_user(view: View, user: str, groups: Sequence[str] = ()) -> Authorizer:
     """Return a user's permissions. No account is needed, because bindings may name any user."""
     bindings = [
         (namespace_of(view, row) if row.stack_id else "", row.spec) for row in view.role_bindings
     ]
     roles = {row.spec.name: row.spec.rules for row in view.roles}
-    return Rights(user, tuple(grants_to(user, bindings, roles, groups)))
+    return Authorizer(user, tuple(grants_to(user, bindings, roles, groups)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,28 +292,32 @@ class Subject:
     """Empty for an administrator."""
     impersonated: Impersonation | None = None
 
-    def rights(self, view: View) -> Rights:
+    def rights(self, view: View) -> Authorizer:
         """Return the rights that apply to the call.
 
         Raises:
             PermissionDenied: the account was deleted, or may not impersonate that user.
         """
         if self.impersonated is None:
-            return rights_of(view, _present(view, self.account_id))
+            return rights_of(view, _require_account(view, self.account_id))
         if self.account_id:
-            own = rights_of(view, _present(view, self.account_id))
+            own = rights_of(view, _require_account(view, self.account_id))
             own.require(needed_to_impersonate(*self.impersonated))
         return rights_of_user(view, *self.impersonated)
 
     def actor(self, view: View) -> str:
         """Return the name under which histories record the caller's changes."""
-        own = user_of(view, _present(view, self.account_id)) if self.account_id else ADMINISTRATOR
+        own = (
+            user_of(view, _require_account(view, self.account_id))
+            if self.account_id
+            else ADMINISTRATOR
+        )
         return own if self.impersonated is None else f"{own} as {printable(self.impersonated.user)}"
 
 
 def find_account(view: View, reference: str) -> Account:
     """Return the account with this id, id prefix, name or user name. Raises NotFound."""
-    stored_name = reference.removeprefix(USER).replace(":", "_", 1)
+    stored_name = reference.removeprefix(USER_PREFIX).replace(":", "_", 1)
     try:
         return view.accounts.resolve(stored_name)
     except NotFound as error:
@@ -316,8 +326,8 @@ def find_account(view: View, reference: str) -> Account:
         ) from error
 
 
-async def let_in(
-    seat: Seat, subject: Subject, method: Method, request: Any, send: Send
+async def authorize_call(
+    ctx: ManagerContext, subject: Subject, method: Method, request: Any, send: Send
 ) -> tuple[Any, Send]:
     """Authorize a call, and return the request and the `send` function to serve it with.
 
@@ -326,32 +336,32 @@ async def let_in(
     Raises:
         PermissionDenied: the account lacks a permission, or was deleted.
     """
-    view = await seat.read()
+    view = await ctx.read()
     if method.streams_request:
         first = await anext(aiter(request), b"")
-        request, asked = prepended(first, request), method.request.FromString(first)
+        request, parsed = prepended(first, request), method.request.FromString(first)
     else:
-        asked = method.request.FromString(request)
+        parsed = method.request.FromString(request)
 
-    def authorize(view: View) -> Rights:
+    def authorize(view: View) -> Authorizer:
         rights = subject.rights(view)
-        rights.require(needs_of(view, method.name, asked))
+        rights.require(required_permissions(view, method.name, parsed))
         return rights
 
     authorize(view)
-    CALLER.set(AccountCall(asked, authorize))
+    CALLER.set(AccountCall(parsed, authorize))
     ACTOR.set(subject.actor(view))
     if method.name != "Watch":
         return request, send
 
     async def send_readable(batch: WatchBatch) -> None:
-        view = seat.store.view
-        await send(readable(view, subject.rights(view), batch))
+        view = ctx.store.view
+        await send(filter_batch(view, subject.rights(view), batch))
 
     return request, send_readable
 
 
-def _present(view: View, account_id: str) -> Account:
+def _require_account(view: View, account_id: str) -> Account:
     """Return the account of a certificate. Raises PermissionDenied if it was deleted."""
     account = view.accounts.find(account_id)
     if account is None:
@@ -362,7 +372,7 @@ def _present(view: View, account_id: str) -> Account:
     return account
 
 
-def readable(view: View, rights: Rights, batch: WatchBatch) -> WatchBatch:
+def filter_batch(view: View, rights: Authorizer, batch: WatchBatch) -> WatchBatch:
     """Filter a watch batch for an account.
 
     It gets the objects whose Kubernetes resources it may read. Workloads that it needs only as
@@ -370,44 +380,48 @@ def readable(view: View, rights: Rights, batch: WatchBatch) -> WatchBatch:
     """
 
     @cache
-    def sees(table: str, namespace: str, *, whole: bool) -> bool:
+    def may_read(table: str, namespace: str, *, whole: bool) -> bool:
         return any(
-            rights.allow(AccessQuestion(verb=verb, resource=name, namespace=namespace))
+            rights.allows(AccessQuestion(verb=verb, resource=name, namespace=namespace))
             for name, resource in RESOURCES.items()
             if table in resource.tables and (resource.is_workload or not whole)
             for verb in READ
         )
 
-    seen = WatchBatch(index=batch.index, resync=batch.resync)
+    visible = WatchBatch(index=batch.index, resync=batch.resync)
     for change in batch.changes:
         field = change.WhichOneof("row")
         if field is None or field == "removed":
-            seen.changes.append(change)  # an id alone reveals nothing
+            visible.changes.append(change)  # an id alone reveals nothing
             continue
         table, row = BY_FIELD[field].name, getattr(change, field)
         namespace = namespace_of(view, row)
         if table == "stacks":
             if any(grant.namespace in {"", namespace} for grant in rights.grants):
-                seen.changes.append(change)
+                visible.changes.append(change)
         elif table == "nodes":
-            is_whole = rights.allow(AccessQuestion(verb="list", resource="nodes"))
-            seen.changes.append(change if is_whole else WatchChange(node=_address(row)))
-        elif sees(table, namespace, whole=table in CONTENT) or _is_named(view, rights, table, row):
-            seen.changes.append(change)
-        elif sees(table, namespace, whole=False):
-            for path in CONTENT[table]:
+            may_list_nodes = rights.allows(AccessQuestion(verb="list", resource="nodes"))
+            visible.changes.append(
+                change if may_list_nodes else WatchChange(node=_node_summary(row))
+            )
+        elif may_read(table, namespace, whole=table in CONTAINER_FIELDS) or _may_get(
+            view, rights, table, row
+        ):
+            visible.changes.append(change)
+        elif may_read(table, namespace, whole=False):
+            for path in CONTAINER_FIELDS[table]:
                 _clear(row, path)
-            seen.changes.append(change)
-    return seen
+            visible.changes.append(change)
+    return visible
 
 
-def _is_named(view: View, rights: Rights, table: str, row: Any) -> bool:
+def _may_get(view: View, rights: Authorizer, table: str, row: Any) -> bool:
     """Return whether a rule allows reading this particular object."""
     resource = resource_in(table, row)
-    return resource is not None and rights.allow(about(view, "get", resource, row))
+    return resource is not None and rights.allows(permission_for(view, "get", resource, row))
 
 
-def _address(node: Node) -> Node:
+def _node_summary(node: Node) -> Node:
     """Return only the node fields that a pod's status exposes."""
     return Node(
         id=node.id,

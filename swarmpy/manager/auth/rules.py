@@ -252,7 +252,7 @@ def _network(scope: Scope, attachment: NetworkAttachment) -> Requirements:
 )
 def _service_dns_names(scope: Scope, spec: ServiceSpec) -> Requirements:
     """The engine resolves a container's hostname before the cluster DNS server is queried."""
-    hostnames = [scope.expanded(one.hostname) for one in all_containers(spec.task)]
+    hostnames = [scope.expanded(container.hostname) for container in all_containers(spec.task)]
     if spec.stateful.hostname:
         hostnames.append(f"{spec.stateful.hostname}-{VARIABLE}")
     yield from _dns_names(scope, spec.task.networks, hostnames)
@@ -301,9 +301,11 @@ def _is_outside(scope: Scope, name: str) -> bool:
     if "." not in name and "_" not in name:
         return False
     own = scope.namespace.lower()
-    others = {one.lower() for one in scope.cluster.namespaces.names()} - {own}
+    others = {other.lower() for other in scope.cluster.namespaces.names()} - {own}
     is_own = name.startswith(f"{own}_")
-    if any(name.startswith(f"{one}_") and (len(one) > len(own) or not is_own) for one in others):
+    if any(
+        name.startswith(f"{other}_") and (len(other) > len(own) or not is_own) for other in others
+    ):
         return True
     if "." not in name:
         return False

@@ -14,7 +14,7 @@ from swarmpy.manager.auth.namespaces import Namespaces, name_of
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.objects_pb2 import Network, Volume
 from swarmpy.store.tables import BY_NAME
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 
 VARIABLE = "\0"
 """Placeholder for the part of a template that is expanded only on the node."""
@@ -50,7 +50,7 @@ class Requirement:
 class Cluster:
     """Store lookups that include the objects which a transaction writes."""
 
-    def __init__(self, tx: Editor) -> None:
+    def __init__(self, tx: Transaction) -> None:
         self.tx = tx
         self.view = tx.view
         self.namespaces = Namespaces(tx.view, [row for _, row in tx.stacks.written()])
@@ -63,7 +63,9 @@ class Cluster:
             for old, row in self.tx.table(table).written():
                 if old is None:
                     created.setdefault(name_of(row), []).append(row)
-        indexes = [one for one in ("name", "family") if one in BY_NAME[table].indexes]
+        indexes = [
+            index_name for index_name in ("name", "family") if index_name in BY_NAME[table].indexes
+        ]
         ids = {row.id for index in indexes for row in self.view.table(table).by(index, name)}
         stored = (self.tx.table(table).find(row_id) for row_id in sorted(ids))
         return [*filter(None, stored), *self._created[table].get(name, ())]
@@ -77,7 +79,7 @@ class Cluster:
     def hosts(self) -> HostOwners:
         """The owners of route hosts before the transaction."""
         claims = (
-            HostClaim(pattern, self.namespaces.of_row(route), route.created_at_ms)
+            HostClaim(pattern, self.namespaces.of_object(route), route.created_at_ms)
             for route in self.view.routes
             for pattern, _ in patterns_of(route.spec)
         )
@@ -115,7 +117,7 @@ class Scope:
     def foreign(self, table: str) -> Iterator[tuple[str, Any]]:
         """Yield (namespace, object) for the stored objects of other namespaces."""
         for row in self.cluster.view.table(table):
-            if (namespace := self.cluster.namespaces.of_row(row)) != self.namespace:
+            if (namespace := self.cluster.namespaces.of_object(row)) != self.namespace:
                 yield namespace, row
 
     def owners(self, name: str, rows: Iterable[Any]) -> list[tuple[str, str]]:
@@ -125,10 +127,10 @@ class Scope:
         could later belong to counts.
         """
         namespaces = self.cluster.namespaces
-        meant = {(namespaces.of_row(row), name_of(row)) for row in rows}
-        meant = meant or {(namespace, name) for namespace in namespaces.candidates(name)}
+        targets = {(namespaces.of_object(row), name_of(row)) for row in rows}
+        targets = targets or {(namespace, name) for namespace in namespaces.candidates(name)}
         return [
             (namespace, full.removeprefix(f"{namespace}_"))
-            for namespace, full in sorted(meant)
+            for namespace, full in sorted(targets)
             if namespace != self.namespace
         ]

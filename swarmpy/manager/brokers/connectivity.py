@@ -8,21 +8,21 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from swarmpy.manager.brokers.fan_out import Gathering
-from swarmpy.manager.context import Seat
-from swarmpy.manager.dispatcher.session_registry import Roster
+from swarmpy.manager.brokers.fan_out import FanOut
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.pb.control_pb2 import ExplainNetworkResponse
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage, ProbeReport, ProbeRequest, ProbeTarget
 
-PATIENCE_S = 6.0
+TIMEOUT_S = 6.0
 """Twice the timeout of one probe."""
 
 
-class ProbeBroker:
+class ConnectivityBroker:
     """Runs connectivity checks, any number of them concurrently."""
 
-    def __init__(self, seat: Seat, roster: Roster) -> None:
-        self._gathering: Gathering[ProbeReport] = Gathering(seat, roster, PATIENCE_S)
+    def __init__(self, ctx: ManagerContext, sessions: SessionRegistry) -> None:
+        self._fan_out: FanOut[ProbeReport] = FanOut(ctx, sessions, TIMEOUT_S)
 
     async def run(
         self, targets: Mapping[str, Iterable[ProbeTarget]], limited_ids: Sequence[str] = ()
@@ -32,7 +32,7 @@ class ProbeBroker:
         Nodes that are not connected or do not report are listed in `silent_ids`. `limited_ids` are
         the services whose ingress traffic a network policy restricts.
         """
-        reports = await self._gathering.ask(
+        reports = await self._fan_out.gather(
             targets,
             lambda round_id, node_id: ManagerMessage(
                 probe=ProbeRequest(id=round_id, targets=targets[node_id], limited_ids=limited_ids)
@@ -44,9 +44,9 @@ class ProbeBroker:
             for probe in report.probes
             if probe.from_id == node_id
         ]
-        silent = sorted(targets.keys() - set(reports))
-        return ExplainNetworkResponse(probes=probes, silent_ids=silent)
+        unresponsive = sorted(targets.keys() - set(reports))
+        return ExplainNetworkResponse(probes=probes, silent_ids=unresponsive)
 
-    def reported(self, node_id: str, report: ProbeReport) -> None:
+    def on_report(self, node_id: str, report: ProbeReport) -> None:
         """Accept a node's probe results."""
-        self._gathering.reported(node_id, report.request_id, report)
+        self._fan_out.on_report(node_id, report.request_id, report)

@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 
 from swarmpy.core.model.pod import container_key
 from swarmpy.errors import NotFound, TimedOut, Unavailable, WrongState
-from swarmpy.manager.cancel_scope import Leash, until_first_ends
-from swarmpy.manager.context import Seat
-from swarmpy.manager.dispatcher.session_registry import Roster
+from swarmpy.manager.cancel_scope import CancelScope, run_until_first_done
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import ExecClientFrame
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest, ManagerMessage
@@ -24,7 +24,7 @@ from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
 from swarmpy.rpc.peer import Peer
 
-FRAMES_WAITING = 16
+MAX_QUEUED_FRAMES = 16
 """Frames buffered in each direction before the sender blocks."""
 
 
@@ -33,21 +33,25 @@ class _Exec:
     """The state of one command, shared by the client's and the agent's stream."""
 
     node_id: str
-    stdin: asyncio.Queue[ExecInput] = field(default_factory=lambda: asyncio.Queue(FRAMES_WAITING))
-    output: asyncio.Queue[ExecOutput] = field(default_factory=lambda: asyncio.Queue(FRAMES_WAITING))
+    stdin: asyncio.Queue[ExecInput] = field(
+        default_factory=lambda: asyncio.Queue(MAX_QUEUED_FRAMES)
+    )
+    output: asyncio.Queue[ExecOutput] = field(
+        default_factory=lambda: asyncio.Queue(MAX_QUEUED_FRAMES)
+    )
     attached: asyncio.Event = field(default_factory=asyncio.Event)
     ended: bool = False
     """Whether the agent has sent the final frame, with the exit code or an error."""
-    client: Leash = field(default_factory=Leash)
-    agent: Leash = field(default_factory=Leash)
+    client_scope: CancelScope = field(default_factory=CancelScope)
+    agent_scope: CancelScope = field(default_factory=CancelScope)
 
 
 class ExecBroker:
     """Connects Exec calls with AttachExec calls by request id."""
 
-    def __init__(self, seat: Seat, roster: Roster) -> None:
-        self._seat = seat
-        self._roster = roster
+    def __init__(self, ctx: ManagerContext, sessions: SessionRegistry) -> None:
+        self._ctx = ctx
+        self._sessions = sessions
         self._open: dict[str, _Exec] = {}
 
     async def run(
@@ -74,10 +78,12 @@ class ExecBroker:
             request.CopyFrom(start)
             request.id, request.task_id = request_id, task.id
             request.container = container
-            self._roster.ask(task.node_id, ManagerMessage(exec=request))
-            async with command.client.held():
-                await self._attachment(command)
-                await until_first_ends(_send_output(command, send), _take_input(command, frames))
+            self._sessions.send_request(task.node_id, ManagerMessage(exec=request))
+            async with command.client_scope.enter():
+                await self._wait_for_agent(command)
+                await run_until_first_done(
+                    _send_output(command, send), _receive_input(command, frames)
+                )
 
     async def attach(self, peer: Peer, frames: AsyncIterator[ExecOutput], send: Send) -> None:
         """Serve the agent's stream of a command.
@@ -90,42 +96,42 @@ class ExecBroker:
             if command is None or command.node_id != peer.node_id or command.attached.is_set():
                 break
             command.attached.set()
-            async with command.agent.held():
+            async with command.agent_scope.enter():
                 try:
                     await _put_output(command, first)
-                    await until_first_ends(
-                        _take_output(command, frames), _send_input(command, send)
+                    await run_until_first_done(
+                        _receive_output(command, frames), _send_input(command, send)
                     )
                 finally:
                     if not command.ended:
                         lost = f"node {peer.node_id} disconnected during the command"
-                        command.client.pull(Unavailable(lost))
+                        command.client_scope.cancel(Unavailable(lost))
             return
         raise NotFound("no client is waiting for this command")
 
     @contextmanager
     def _opened(self, node_id: str) -> Iterator[tuple[str, _Exec]]:
-        request_id, command = self._seat.ids.new_id(), _Exec(node_id)
+        request_id, command = self._ctx.ids.new_id(), _Exec(node_id)
         self._open[request_id] = command
         try:
             yield request_id, command
         finally:
             del self._open[request_id]
-            command.agent.pull(NotFound("the client is no longer waiting for this command"))
+            command.agent_scope.cancel(NotFound("the client is no longer waiting for this command"))
 
-    async def _attachment(self, command: _Exec) -> None:
-        silence_s = self._seat.settings.silence_s
+    async def _wait_for_agent(self, command: _Exec) -> None:
+        timeout_s = self._ctx.settings.agent_timeout_s
         try:
-            async with asyncio.timeout(silence_s):
+            async with asyncio.timeout(timeout_s):
                 await command.attached.wait()
         except TimeoutError:
             raise TimedOut(
-                f"node {command.node_id} did not start the command within {silence_s:g} s",
+                f"node {command.node_id} did not start the command within {timeout_s:g} s",
                 remedy="see swarmpy node ls, and try again",
             ) from None
 
 
-async def _take_input(command: _Exec, frames: AsyncIterator[ExecClientFrame]) -> None:
+async def _receive_input(command: _Exec, frames: AsyncIterator[ExecClientFrame]) -> None:
     """Queue the client's input until it ends, then block so that the output keeps flowing."""
     async for frame in frames:
         await command.stdin.put(frame.input)
@@ -138,7 +144,7 @@ async def _send_input(command: _Exec, send: Send) -> None:
         await send(await command.stdin.get())
 
 
-async def _take_output(command: _Exec, frames: AsyncIterator[ExecOutput]) -> None:
+async def _receive_output(command: _Exec, frames: AsyncIterator[ExecOutput]) -> None:
     async for frame in frames:
         await _put_output(command, frame)
 

@@ -2,43 +2,43 @@
 
 from __future__ import annotations
 
-from swarmpy.core.routes.role import routes_http
-from swarmpy.manager.brokers.fan_out import Gathering
-from swarmpy.manager.context import Seat
-from swarmpy.manager.dispatcher.session_registry import Roster
+from swarmpy.core.routes.role import is_ingress_node
+from swarmpy.manager.brokers.fan_out import FanOut
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.pb.control_pb2 import GetIngressResponse, NodeIngress
 from swarmpy.pb.dispatcher_pb2 import IngressAnswer, IngressQuestion, ManagerMessage
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
 
-PATIENCE_S = 3.0
+TIMEOUT_S = 3.0
 
 
 class IngressBroker:
     """Queries the ingress routers. Calls may run concurrently."""
 
-    def __init__(self, seat: Seat, roster: Roster) -> None:
-        self._seat = seat
-        self._gathering: Gathering[IngressAnswer] = Gathering(seat, roster, PATIENCE_S)
+    def __init__(self, ctx: ManagerContext, sessions: SessionRegistry) -> None:
+        self._ctx = ctx
+        self._fan_out: FanOut[IngressAnswer] = FanOut(ctx, sessions, TIMEOUT_S)
 
     async def run(self) -> GetIngressResponse:
         """Return the router reports of nodes that are not down, and list the unresponsive ones."""
-        asked = [
+        node_ids = [
             node.id
-            for node in self._seat.store.view.nodes
-            if routes_http(node) and node.status.state != NODE_STATE_DOWN
+            for node in self._ctx.store.view.nodes
+            if is_ingress_node(node) and node.status.state != NODE_STATE_DOWN
         ]
-        answers = await self._gathering.ask(
-            asked,
+        replies = await self._fan_out.gather(
+            node_ids,
             lambda round_id, _node_id: ManagerMessage(ingress=IngressQuestion(id=round_id)),
         )
         return GetIngressResponse(
             nodes=[
-                NodeIngress(node_id=node_id, report=answer.report)
-                for node_id, answer in sorted(answers.items())
+                NodeIngress(node_id=node_id, report=reply.report)
+                for node_id, reply in sorted(replies.items())
             ],
-            silent_ids=[node_id for node_id in asked if node_id not in answers],
+            silent_ids=[node_id for node_id in node_ids if node_id not in replies],
         )
 
-    def reported(self, node_id: str, answer: IngressAnswer) -> None:
+    def on_report(self, node_id: str, reply: IngressAnswer) -> None:
         """Accept a node's router report."""
-        self._gathering.reported(node_id, answer.question_id, answer)
+        self._fan_out.on_report(node_id, reply.question_id, reply)

@@ -25,9 +25,9 @@ from swarmpy.core.container.log_cursor import LogCursor, resume_all
 from swarmpy.core.model.events import node_name
 from swarmpy.errors import NotFound, Unavailable
 from swarmpy.interfaces import Clock
-from swarmpy.manager.cancel_scope import Leash, until_first_ends
-from swarmpy.manager.context import Seat
-from swarmpy.manager.dispatcher.session_registry import Roster
+from swarmpy.manager.cancel_scope import CancelScope, run_until_first_done
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import (
@@ -45,7 +45,7 @@ from swarmpy.store.view import View
 
 log = structlog.get_logger()
 
-BATCHES_WAITING = 64
+MAX_QUEUED_BATCHES = 64
 """Batches of lines buffered for a slow client before backpressure reaches the agents."""
 
 
@@ -68,13 +68,13 @@ class TaskLog:
     cursor: LogCursor
     reads_all: bool
     """The task started after the call, or was read in part: the call's `tail` does not apply."""
-    part: Part | None = None
+    request: NodeLogRequest | None = None
     """The request that is reading it."""
     done: bool = False
 
 
 @dataclass(eq=False, slots=True)
-class Part:
+class NodeLogRequest:
     """One log request to one node, on behalf of a subscription."""
 
     request_id: str
@@ -82,10 +82,10 @@ class Part:
     node_name: str
     tasks: dict[str, TaskLog]
     reads_all: bool
-    heard_at: float
+    last_seen_at: float
     attached: bool = False
     ended: bool = False
-    leash: Leash = field(default_factory=Leash)
+    scope: CancelScope = field(default_factory=CancelScope)
 
 
 @dataclass(slots=True)
@@ -100,17 +100,17 @@ class Outage:
     """The outage was reported and the node is down, so the call no longer waits for it."""
 
 
-class Answer:
+class LogSubscription:
     """One Logs call: its node requests, and a bounded queue between them and the client."""
 
     def __init__(self, clock: Clock, options: LogOptions) -> None:
         self.options = options
         self._clock = clock
-        self._lines: asyncio.Queue[LogsResponse] = asyncio.Queue(BATCHES_WAITING)
+        self._lines: asyncio.Queue[LogsResponse] = asyncio.Queue(MAX_QUEUED_BATCHES)
         self._warnings: list[str] = []
         self._changed = asyncio.Event()
-        self._room = asyncio.Event()
-        self.parts: list[Part] = []
+        self._has_space = asyncio.Event()
+        self.requests: list[NodeLogRequest] = []
         """The requests that are open."""
         self.tasks: dict[str, TaskLog] = {}
         self.outages: dict[str, Outage] = {}
@@ -119,19 +119,19 @@ class Answer:
     @property
     def complete(self) -> bool:
         """Whether every node has finished and everything was sent to the client."""
-        ended = all(task.done or self._is_given_up(task) for task in self.tasks.values())
+        ended = all(task.done or self._is_abandoned(task) for task in self.tasks.values())
         return ended and self._lines.empty() and not self._warnings
 
-    def _is_given_up(self, task: TaskLog) -> bool:
+    def _is_abandoned(self, task: TaskLog) -> bool:
         outage = self.outages.get(task.node_id)
-        return task.part is None and outage is not None and outage.is_down
+        return task.request is None and outage is not None and outage.is_down
 
     async def changed(self) -> None:
         """Wait until there may be something to send, or the subscription may be complete."""
         await self._changed.wait()
         self._changed.clear()
 
-    def nudge(self) -> None:
+    def notify(self) -> None:
         """Wake the task that waits in `changed`."""
         self._changed.set()
 
@@ -143,36 +143,36 @@ class Answer:
             self._warnings = []
         while not self._lines.empty():
             taken.append(self._lines.get_nowait())
-        self._room.set()
+        self._has_space.set()
         return taken
 
-    async def add(self, part: Part, lines: Iterable[LogLine]) -> None:
+    async def add(self, node_request: NodeLogRequest, lines: Iterable[LogLine]) -> None:
         """Queue lines of the requested tasks, labelled with the node's authenticated id.
 
         Blocks while the queue is full.
         """
-        part.heard_at = math.inf  # backpressure must not count as a node timeout
+        node_request.last_seen_at = math.inf  # backpressure must not count as a node timeout
         while self._lines.full():
-            self._room.clear()
-            await self._room.wait()
+            self._has_space.clear()
+            await self._has_space.wait()
         # No await from here on: a line that a cursor has admitted must reach the client.
-        response = LogsResponse(lines=[line for line in lines if self._admits(part, line)])
+        response = LogsResponse(lines=[line for line in lines if self._admits(node_request, line)])
         for line in response.lines:
-            line.node_id = part.node_id
+            line.node_id = node_request.node_id
         if response.lines:
             self._lines.put_nowait(response)
-            self.nudge()
-        part.heard_at = self._clock.monotonic()
+            self.notify()
+        node_request.last_seen_at = self._clock.monotonic()
 
     def warn(self, warning: str) -> None:
         """Queue a warning about missing logs for the client."""
         log.warning("logs_incomplete", warning=warning)
         self._warnings.append(warning)
-        self.nudge()
+        self.notify()
 
-    def _admits(self, part: Part, line: LogLine) -> bool:
-        task = part.tasks.get(line.task_id)
-        if task is None or part.ended:
+    def _admits(self, node_request: NodeLogRequest, line: LogLine) -> bool:
+        task = node_request.tasks.get(line.task_id)
+        if task is None or node_request.ended:
             return False
         return not self.options.follow or task.cursor.admits(line)
 
@@ -188,28 +188,33 @@ at a time, and tasks that start one by one would each use one.
 def has_started(task: Task) -> bool:
     """Return whether a task has, or had, a started container, or will never have one."""
     status = task.status
-    return status.state >= TASK_STATE_STARTING or any(one.run_id for one in status.containers)
+    return status.state >= TASK_STATE_STARTING or any(
+        container.run_id for container in status.containers
+    )
 
 
 class LogBroker:
     """Connects Logs calls with PublishLogs calls by request id."""
 
-    def __init__(self, seat: Seat, roster: Roster) -> None:
-        self._seat = seat
-        self._roster = roster
-        self._open: dict[str, tuple[Answer, Part]] = {}
+    def __init__(self, ctx: ManagerContext, sessions: SessionRegistry) -> None:
+        self._ctx = ctx
+        self._sessions = sessions
+        self._open: dict[str, tuple[LogSubscription, NodeLogRequest]] = {}
 
     async def logs(self, target: LogTarget, options: LogOptions, send: Send) -> None:
         """Stream the target's logs until every node has finished. In follow mode, also wait until
         the target can get no more tasks.
         """
-        with self._answer(options) as answer:
-            self._add_tasks(answer, target, started_later=False)
-            self._ask(answer)
-            works = [self._pass_on(answer, target, send), self._watch_nodes(answer)]
+        with self._subscribe(options) as subscription:
+            self._add_tasks(subscription, target, started_later=False)
+            self._request_pending(subscription)
+            coroutines = [
+                self._forward(subscription, target, send),
+                self._watch_nodes(subscription),
+            ]
             if options.follow:
-                works.append(self._follow(answer, target))
-            await until_first_ends(*works)
+                coroutines.append(self._follow(subscription, target))
+            await run_until_first_done(*coroutines)
 
     async def publish(self, peer: Peer, chunks: AsyncIterator[LogChunk]) -> PublishLogsResponse:
         """Receive the lines for one LogRequest from the node that it was sent to.
@@ -218,175 +223,196 @@ class LogBroker:
             NotFound: no client is subscribed to this request.
         """
         async for first in chunks:
-            answer, part = self._listener(peer, first.request_id)
-            part.attached = True
-            answer.outages.pop(part.node_id, None)
-            async with part.leash.held():
+            subscription, node_request = self._find_request(peer, first.request_id)
+            node_request.attached = True
+            subscription.outages.pop(node_request.node_id, None)
+            async with node_request.scope.enter():
                 try:
-                    await answer.add(part, first.lines)
+                    await subscription.add(node_request, first.lines)
                     async for chunk in chunks:
-                        await answer.add(part, chunk.lines)
+                        await subscription.add(node_request, chunk.lines)
                         for warning in chunk.warnings:
-                            answer.warn(warning)
-                    self._close(answer, part, done=True)
+                            subscription.warn(warning)
+                    self._close(subscription, node_request, done=True)
                 finally:
                     self._fail(
-                        answer, part, f"the log stream from {part.node_name} was interrupted"
+                        subscription,
+                        node_request,
+                        f"the log stream from {node_request.node_name} was interrupted",
                     )
         return PublishLogsResponse()
 
     # --- client side
 
     @contextmanager
-    def _answer(self, options: LogOptions) -> Iterator[Answer]:
-        answer = Answer(self._seat.clock, options)
+    def _subscribe(self, options: LogOptions) -> Iterator[LogSubscription]:
+        subscription = LogSubscription(self._ctx.clock, options)
         try:
-            yield answer
+            yield subscription
         finally:
-            for part in list(answer.parts):
-                self._cancel(answer, part)
+            for node_request in list(subscription.requests):
+                self._cancel(subscription, node_request)
 
-    def _add_tasks(self, answer: Answer, target: LogTarget, *, started_later: bool) -> None:
+    def _add_tasks(
+        self, subscription: LogSubscription, target: LogTarget, *, started_later: bool
+    ) -> None:
         """Add the tasks that can have logs by now, and drop those that were deleted."""
-        view, options = self._seat.store.view, answer.options
+        view, options = self._ctx.store.view, subscription.options
         for task in target.tasks(view):
-            if task.id in answer.tasks or not task.node_id:
+            if task.id in subscription.tasks or not task.node_id:
                 continue
             is_accepted = task.status.state >= TASK_STATE_ACCEPTED
             if has_started(task) if options.follow else is_accepted:
-                cursor = LogCursor(options, None if started_later else self._seat.now_ms)
-                answer.tasks[task.id] = TaskLog(task.node_id, cursor, reads_all=started_later)
-        for task_id, known in list(answer.tasks.items()):
-            if known.part is None and task_id not in view.tasks:
-                del answer.tasks[task_id]
+                cursor = LogCursor(options, None if started_later else self._ctx.now_ms)
+                subscription.tasks[task.id] = TaskLog(task.node_id, cursor, reads_all=started_later)
+        for task_id, known in list(subscription.tasks.items()):
+            if known.request is None and task_id not in view.tasks:
+                del subscription.tasks[task_id]
 
-    def _ask(self, answer: Answer) -> None:
+    def _request_pending(self, subscription: LogSubscription) -> None:
         """Request every task that is neither done nor being read."""
-        now = self._seat.clock.monotonic()
+        now = self._ctx.clock.monotonic()
         wanted: dict[tuple[str, bool], dict[str, TaskLog]] = {}
-        for task_id, task in answer.tasks.items():
-            outage = answer.outages.get(task.node_id)
-            if not task.done and task.part is None and (outage is None or outage.retry_at <= now):
+        for task_id, task in subscription.tasks.items():
+            outage = subscription.outages.get(task.node_id)
+            if (
+                not task.done
+                and task.request is None
+                and (outage is None or outage.retry_at <= now)
+            ):
                 wanted.setdefault((task.node_id, task.reads_all), {})[task_id] = task
         for (node_id, reads_all), tasks in sorted(wanted.items()):
-            alike = [p for p in answer.parts if (p.node_id, p.reads_all) == (node_id, reads_all)]
-            if len(alike) >= REQUESTS_PER_NODE:
-                for part in alike:
-                    self._cancel(answer, part)
-                    tasks.update(part.tasks)
-            self._ask_node(answer, node_id, tasks, reads_all=reads_all)
+            mergeable = [
+                p for p in subscription.requests if (p.node_id, p.reads_all) == (node_id, reads_all)
+            ]
+            if len(mergeable) >= REQUESTS_PER_NODE:
+                for node_request in mergeable:
+                    self._cancel(subscription, node_request)
+                    tasks.update(node_request.tasks)
+            self._request_from_node(subscription, node_id, tasks, reads_all=reads_all)
 
-    def _ask_node(
-        self, answer: Answer, node_id: str, tasks: dict[str, TaskLog], *, reads_all: bool
+    def _request_from_node(
+        self,
+        subscription: LogSubscription,
+        node_id: str,
+        tasks: dict[str, TaskLog],
+        *,
+        reads_all: bool,
     ) -> None:
-        part = Part(
-            request_id=self._seat.ids.new_id(),
+        node_request = NodeLogRequest(
+            request_id=self._ctx.ids.new_id(),
             node_id=node_id,
-            node_name=node_name(self._seat.store.view.nodes.find(node_id), node_id),
+            node_name=node_name(self._ctx.store.view.nodes.find(node_id), node_id),
             tasks=tasks,
             reads_all=reads_all,
-            heard_at=self._seat.clock.monotonic(),
+            last_seen_at=self._ctx.clock.monotonic(),
         )
-        answer.parts.append(part)
-        self._open[part.request_id] = (answer, part)
+        subscription.requests.append(node_request)
+        self._open[node_request.request_id] = (subscription, node_request)
         for task in tasks.values():
-            task.part = part
-        options = answer.options
+            task.request = node_request
+        options = subscription.options
         if reads_all:
             options = resume_all([task.cursor for task in tasks.values()])
-        request = LogRequest(id=part.request_id, task_ids=sorted(tasks), options=options)
+        request = LogRequest(id=node_request.request_id, task_ids=sorted(tasks), options=options)
         try:
-            self._roster.ask(node_id, ManagerMessage(logs=request))
+            self._sessions.send_request(node_id, ManagerMessage(logs=request))
         except Unavailable as error:
-            self._fail(answer, part, f"cannot get logs from {part.node_name}: {error.message}")
+            self._fail(
+                subscription,
+                node_request,
+                f"cannot get logs from {node_request.node_name}: {error.message}",
+            )
 
-    def _close(self, answer: Answer, part: Part, *, done: bool) -> None:
+    def _close(
+        self, subscription: LogSubscription, node_request: NodeLogRequest, *, done: bool
+    ) -> None:
         """End a request. Its tasks are requested again unless they are `done`."""
-        if part.ended:
+        if node_request.ended:
             return
-        part.ended = True
-        answer.parts.remove(part)
-        del self._open[part.request_id]
-        for task in part.tasks.values():
-            task.part, task.done = None, done
-            task.reads_all |= part.attached or answer.options.tail <= 0
-        answer.nudge()
+        node_request.ended = True
+        subscription.requests.remove(node_request)
+        del self._open[node_request.request_id]
+        for task in node_request.tasks.values():
+            task.request, task.done = None, done
+            task.reads_all |= node_request.attached or subscription.options.tail <= 0
+        subscription.notify()
 
-    def _cancel(self, answer: Answer, part: Part) -> None:
-        self._close(answer, part, done=False)
-        part.leash.pull(NotFound("the client is no longer reading these logs"))
+    def _cancel(self, subscription: LogSubscription, node_request: NodeLogRequest) -> None:
+        self._close(subscription, node_request, done=False)
+        node_request.scope.cancel(NotFound("the client is no longer reading these logs"))
 
-    def _fail(self, answer: Answer, part: Part, reason: str) -> None:
+    def _fail(
+        self, subscription: LogSubscription, node_request: NodeLogRequest, reason: str
+    ) -> None:
         """Close a failed request. Warn the client, or in follow mode schedule a retry."""
-        if part.ended:
+        if node_request.ended:
             return
-        self._close(answer, part, done=not answer.options.follow)
-        if not answer.options.follow:
-            answer.warn(reason)
+        self._close(subscription, node_request, done=not subscription.options.follow)
+        if not subscription.options.follow:
+            subscription.warn(reason)
             return
-        now = self._seat.clock.monotonic()
-        outage = answer.outages.setdefault(part.node_id, Outage(now, now, reason))
+        now = self._ctx.clock.monotonic()
+        outage = subscription.outages.setdefault(node_request.node_id, Outage(now, now, reason))
         outage.retry_at, outage.reason = now + RETRY_S, reason
 
-    async def _pass_on(self, answer: Answer, target: LogTarget, send: Send) -> None:
+    async def _forward(self, subscription: LogSubscription, target: LogTarget, send: Send) -> None:
         """Forward queued responses to the client until the subscription is complete."""
         while True:
-            for response in answer.take():
+            for response in subscription.take():
                 await send(response)
-            grows = answer.options.follow and target.may_grow(self._seat.store.view)
-            if answer.options.follow and not grows:
+            grows = subscription.options.follow and target.may_grow(self._ctx.store.view)
+            if subscription.options.follow and not grows:
                 # The store may be ahead of `_follow`.
-                self._add_tasks(answer, target, started_later=True)
-            if not grows and answer.complete:
+                self._add_tasks(subscription, target, started_later=True)
+            if not grows and subscription.complete:
                 return
-            await answer.changed()
+            await subscription.changed()
 
-    async def _watch_nodes(self, answer: Answer) -> None:
+    async def _watch_nodes(self, subscription: LogSubscription) -> None:
         """Time out unresponsive nodes and retry failed requests.
 
         In follow mode a node may stay idle, but only after it has attached to the request.
         """
-        silence_s = self._seat.settings.silence_s
+        timeout_s = self._ctx.settings.agent_timeout_s
         while True:
-            await self._seat.clock.sleep(silence_s / 5)
-            now = self._seat.clock.monotonic()
-            for part in list(answer.parts):
-                may_be_silent = answer.options.follow and part.attached
-                if not may_be_silent and now - part.heard_at >= silence_s:
-                    reason = (
-                        f"cannot get logs from {part.node_name}: no response for {silence_s:g} s"
-                    )
-                    self._fail(answer, part, reason)
-                    self._cancel(answer, part)
-            if answer.outages:
-                self._report_outages(answer, now - silence_s)
-            if answer.options.follow:
-                self._ask(answer)
+            await self._ctx.clock.sleep(timeout_s / 5)
+            now = self._ctx.clock.monotonic()
+            for node_request in list(subscription.requests):
+                may_be_idle = subscription.options.follow and node_request.attached
+                if not may_be_idle and now - node_request.last_seen_at >= timeout_s:
+                    reason = f"cannot get logs from {node_request.node_name}: no response for {timeout_s:g} s"
+                    self._fail(subscription, node_request, reason)
+                    self._cancel(subscription, node_request)
+            if subscription.outages:
+                self._report_outages(subscription, now - timeout_s)
+            if subscription.options.follow:
+                self._request_pending(subscription)
 
-    def _report_outages(self, answer: Answer, before: float) -> None:
+    def _report_outages(self, subscription: LogSubscription, before: float) -> None:
         """Warn once about each long outage. A short one loses no lines and needs no warning."""
-        unread = {task.node_id for task in answer.tasks.values() if not task.done}
-        for node_id, outage in list(answer.outages.items()):
+        unread = {task.node_id for task in subscription.tasks.values() if not task.done}
+        for node_id, outage in list(subscription.outages.items()):
             if node_id not in unread:
-                del answer.outages[node_id]
+                del subscription.outages[node_id]
             elif outage.since <= before:
                 if not outage.reported:
                     outage.reported = True
-                    answer.warn(outage.reason)
-                node = self._seat.store.view.nodes.find(node_id)
+                    subscription.warn(outage.reason)
+                node = self._ctx.store.view.nodes.find(node_id)
                 outage.is_down = node is None or node.status.state == NODE_STATE_DOWN
-                answer.nudge()
+                subscription.notify()
 
-    async def _follow(self, answer: Answer, target: LogTarget) -> None:
+    async def _follow(self, subscription: LogSubscription, target: LogTarget) -> None:
         """Request the logs of tasks that start during the call."""
-        async for _ in self._seat.store.watch(("tasks", "services")):
-            self._add_tasks(answer, target, started_later=True)
-            self._ask(answer)
-            answer.nudge()
+        async for _ in self._ctx.store.watch(("tasks", "services")):
+            self._add_tasks(subscription, target, started_later=True)
+            self._request_pending(subscription)
+            subscription.notify()
 
     # --- agent side
 
-    def _listener(self, peer: Peer, request_id: str) -> tuple[Answer, Part]:
+    def _find_request(self, peer: Peer, request_id: str) -> tuple[LogSubscription, NodeLogRequest]:
         found = self._open.get(request_id)
         if found is None or found[1].node_id != peer.node_id:
             raise NotFound("no client is reading these logs")

@@ -5,50 +5,50 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
-from swarmpy.core.orchestrator.autoscale import Use
-from swarmpy.manager.brokers.fan_out import Gathering
-from swarmpy.manager.context import Seat
-from swarmpy.manager.dispatcher.session_registry import Roster
+from swarmpy.core.orchestrator.autoscale import ResourceUsage
+from swarmpy.manager.brokers.fan_out import FanOut
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage, TaskUsage, UsageReport, UsageRequest
 from swarmpy.pb.objects_pb2 import Task
 
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 """An engine needs a second per sample and takes only a few samples at a time."""
 NANO = 1e9
 
 
-class Measuring:
-    def __init__(self, seat: Seat, roster: Roster) -> None:
-        self._gathering: Gathering[UsageReport] = Gathering(seat, roster, PATIENCE_S)
+class StatsCollector:
+    def __init__(self, ctx: ManagerContext, sessions: SessionRegistry) -> None:
+        self._fan_out: FanOut[UsageReport] = FanOut(ctx, sessions, TIMEOUT_S)
 
-    def reported(self, node_id: str, report: UsageReport) -> None:
+    def on_report(self, node_id: str, report: UsageReport) -> None:
         """Accept a node's usage report."""
-        self._gathering.reported(node_id, report.request_id, report)
+        self._fan_out.on_report(node_id, report.request_id, report)
 
     async def sample(self, tasks: Iterable[Task]) -> dict[str, TaskUsage]:
         """Return cumulative usage by task id. Tasks that no node reports are omitted."""
-        asked: defaultdict[str, list[str]] = defaultdict(list)
+        task_ids_by_node: defaultdict[str, list[str]] = defaultdict(list)
         for task in tasks:
-            asked[task.node_id].append(task.id)
-        if not asked:
+            task_ids_by_node[task.node_id].append(task.id)
+        if not task_ids_by_node:
             return {}
-        reports = await self._gathering.ask(
-            asked,
+        reports = await self._fan_out.gather(
+            task_ids_by_node,
             lambda round_id, node_id: ManagerMessage(
-                usage=UsageRequest(id=round_id, task_ids=asked[node_id])
+                usage=UsageRequest(id=round_id, task_ids=task_ids_by_node[node_id])
             ),
         )
         return {
             usage.task_id: usage
             for node_id, report in reports.items()
             for usage in report.usages
-            if usage.task_id in asked[node_id]
+            if usage.task_id in task_ids_by_node[node_id]
         }
 
 
-def rates(
+def usage_rates(
     before: Mapping[str, TaskUsage], now: Mapping[str, TaskUsage]
-) -> Iterator[tuple[str, Use]]:
+) -> Iterator[tuple[str, ResourceUsage]]:
     """Yield each task's usage between two samples. Tasks with only one sample are skipped."""
     for task_id, sample in now.items():
         earlier = before.get(task_id)
@@ -58,4 +58,4 @@ def rates(
         used_s = max(0.0, sample.cpu_seconds - earlier.cpu_seconds)
         received = max(0, sample.received_bytes - earlier.received_bytes) / seconds
         sent = max(0, sample.sent_bytes - earlier.sent_bytes) / seconds
-        yield task_id, Use(used_s / seconds * NANO, sample.memory_bytes, received, sent)
+        yield task_id, ResourceUsage(used_s / seconds * NANO, sample.memory_bytes, received, sent)

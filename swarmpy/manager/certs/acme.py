@@ -85,7 +85,7 @@ class AcmeAccount:
             for authorization in resource.authorizations:
                 if authorization.body.status == messages.STATUS_VALID:
                     continue
-                body = _offered(authorization, HTTP01 if by_http else _TlsAlpn)
+                body = _select_challenge(authorization, HTTP01 if by_http else _TlsAlpn)
                 text = body.chall.validation(self._key)
                 if isinstance(body.chall, HTTP01):
                     challenge = ServerCertificate(id=f"acme:{host}", hosts=[host], http_proof=text)
@@ -118,31 +118,33 @@ class AcmeAccount:
                 self._log_in(client)
                 yield client
         except (errors.Error, messages.Error, JoseError, OSError, ValueError) as error:
-            raise Unavailable(_in_words(error), remedy=REMEDY) from error
+            raise Unavailable(_format_error(error), remedy=REMEDY) from error
 
     def _log_in(self, client: ClientV2) -> None:
         """Register the account, or look it up if its key is already registered."""
-        wish = messages.NewRegistration.from_data(
+        registration = messages.NewRegistration.from_data(
             email=self._settings.email or None, terms_of_service_agreed=True
         )
         try:
-            client.new_account(wish)
-        except errors.ConflictError as known:
-            client.net.account = messages.RegistrationResource(uri=known.location, body=wish)
+            client.new_account(registration)
+        except errors.ConflictError as conflict:
+            client.net.account = messages.RegistrationResource(
+                uri=conflict.location, body=registration
+            )
 
 
-def _offered(
-    authorization: messages.AuthorizationResource, wanted: type[KeyAuthorizationChallenge]
+def _select_challenge(
+    authorization: messages.AuthorizationResource, preferred: type[KeyAuthorizationChallenge]
 ) -> messages.ChallengeBody:
     """Return the challenge of the preferred type, or else the other type that routers support."""
-    for kind in (wanted, HTTP01, _TlsAlpn):
+    for kind in (preferred, HTTP01, _TlsAlpn):
         for body in authorization.body.challenges:
             if isinstance(body.chall, kind):
                 return body
     raise errors.ClientError("the server offers neither TLS-ALPN-01 nor HTTP-01")
 
 
-def _in_words(error: Exception) -> str:
+def _format_error(error: Exception) -> str:
     """Format an error as one line. The library's own messages omit the validation details."""
     if isinstance(error, errors.ValidationError):
         problems = [

@@ -11,11 +11,11 @@ from collections.abc import Iterator
 import structlog
 
 from swarmpy.core.routes.host_certificates import hosts_to_certify, renewal_ms
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.base import repeat
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.base import run_periodically
 from swarmpy.pb.objects_pb2 import Certificate
 from swarmpy.security.trust import issuer_of
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 log = structlog.get_logger()
@@ -23,26 +23,28 @@ log = structlog.get_logger()
 LIFETIME_S = 90 * 86400.0
 
 
-class HostCertificates:
+class HostCertificateIssuer:
     """Polls the routes, so that a new host gets its certificate within a second."""
 
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
 
     async def run(self) -> None:
         """Issue and renew certificates until cancelled."""
-        every_s = self._seat.settings.host_certificates_check_s
-        await repeat(self.look, self._seat.clock, every_s, "host_certificate_check_failed")
+        interval_s = self._ctx.settings.host_certificates_check_s
+        await run_periodically(
+            self.run_once, self._ctx.clock, interval_s, "host_certificate_check_failed"
+        )
 
-    async def look(self) -> None:
+    async def run_once(self) -> None:
         """Issue and renew the certificates that are due, and delete unused ones."""
-        view = self._seat.store.view
-        if not any(self._due(view)) and not any(_unwanted(view)):
+        view = self._ctx.store.view
+        if not any(self._due(view)) and not any(_unused(view)):
             return
-        signed = [self._signed(host) for host in self._due(view)]
+        signed = [self._issue(host) for host in self._due(view)]
 
-        def decide(tx: Editor) -> None:
-            for row in list(_unwanted(tx.view)):
+        def decide(tx: Transaction) -> None:
+            for row in list(_unused(tx.view)):
                 tx.certificates.delete(row.id)
             for new in signed:
                 for old in tx.view.certificates.by("host", new.host):
@@ -50,7 +52,7 @@ class HostCertificates:
                 tx.certificates.create(new)
                 log.info("host_certificate_signed", host=new.host)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
 
     def _due(self, view: View) -> Iterator[str]:
         """Yield the hosts that need a new certificate now."""
@@ -61,26 +63,26 @@ class HostCertificates:
 
     def _is_current(self, view: View, row: Certificate) -> bool:
         """Return whether a certificate is from the current CA and not yet due for renewal."""
-        if not row.chain_pem or self._seat.now_ms >= row.renew_at_ms:
+        if not row.chain_pem or self._ctx.now_ms >= row.renew_at_ms:
             return False
         return issuer_of(row.chain_pem) == issuer_of(view.cluster.ca_certificate_pem)
 
-    def _signed(self, host: str) -> Certificate:
-        seat = self._seat
-        now_s = seat.clock.now()
-        chain_pem, key_pem = seat.authority().sign_host(host, ttl_s=LIFETIME_S, now_s=now_s)
+    def _issue(self, host: str) -> Certificate:
+        ctx = self._ctx
+        now_s = ctx.clock.now()
+        chain_pem, key_pem = ctx.authority().sign_host(host, ttl_s=LIFETIME_S, now_s=now_s)
         expires_at_ms = int((now_s + LIFETIME_S) * 1000)
         return Certificate(
-            id=seat.ids.new_id(),
+            id=ctx.ids.new_id(),
             host=host,
             chain_pem=chain_pem,
             key_pem=key_pem,
             expires_at_ms=expires_at_ms,
-            renew_at_ms=renewal_ms(host, seat.now_ms, expires_at_ms),
+            renew_at_ms=renewal_ms(host, ctx.now_ms, expires_at_ms),
         )
 
 
-def _unwanted(view: View) -> Iterator[Certificate]:
+def _unused(view: View) -> Iterator[Certificate]:
     """Yield the certificates that no route needs any more."""
     hosts = hosts_to_certify(view.routes) if len(view.certificates) else {}
     return (row for row in view.certificates if hosts.get(row.host) != row.acme)

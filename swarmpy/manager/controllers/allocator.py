@@ -7,31 +7,31 @@ from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.allocator.addresses import HeldAddresses
-from swarmpy.core.allocator.allocate import Holdings, allocate
+from swarmpy.core.allocator.allocate import AllocatorInput, allocate
 from swarmpy.core.model.actions import (
     Action,
     AllocatePorts,
     AllocateVirtualAddresses,
     Decision,
-    take,
+    batch_steps,
 )
-from swarmpy.core.model.events import Tell
-from swarmpy.core.model.task import is_ended, keeps_slot
+from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.model.task import is_terminated, occupies_slot
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
-from swarmpy.manager.controllers.apply_actions import finder
-from swarmpy.manager.controllers.base import ControlLoop
+from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.controllers.base import Controller
 from swarmpy.pb.objects_pb2 import Node, NodeSubnet, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
-EVERYTHING = "everything"
+KEY = "everything"
 """The only key: objects compete for the same resources, so all are allocated together."""
 
 
-class Allocator(ControlLoop):
+class Allocator(Controller):
     """Runs when an object needs an allocation or releases one."""
 
     tables: ClassVar[tuple[str, ...]] = (
@@ -46,57 +46,63 @@ class Allocator(ControlLoop):
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
-        self._forget()
+        self._reset()
 
-    def _forget(self) -> None:
+    def _reset(self) -> None:
         """Drop the caches. They can be rebuilt from the services and tasks in the store."""
         self._held = HeldAddresses(partial(self.store.view.tasks.by, "network_id"))
         self._settled: set[str] = set()
 
     def keys(self, view: View) -> Iterable[str]:
-        self._forget()
-        return (EVERYTHING,)
+        self._reset()
+        return (KEY,)
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         if change.table == "nodes":
-            return () if _subnets(change.old) == _subnets(change.new) else (EVERYTHING,)
+            return () if _subnets(change.old) == _subnets(change.new) else (KEY,)
         if change.table == "networks":
-            self._forget()
+            self._reset()
         self._settled.discard(change.id)
-        return (EVERYTHING,)
+        return (KEY,)
 
-    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
         if self.store.view.networks:
             for _, _, old, new in changes:
-                self._held.follow(old, new)
-        matters = any(_asks(new) or _gives_back(old, new) for _, _, old, new in changes)
-        return (EVERYTHING,) if matters else ()
+                self._held.apply_change(old, new)
+        is_relevant = any(
+            _needs_allocation(new) or _releases_allocation(old, new) for _, _, old, new in changes
+        )
+        return (KEY,) if is_relevant else ()
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
-        assert key == EVERYTHING
+        assert key == KEY
         pools = [pool for cluster in view.clusters for pool in cluster.spec.address_pools]
-        holdings = Holdings(
+        holdings = AllocatorInput(
             services=view.services.by_id(),
             networks=view.networks.by_id(),
             tasks=view.tasks,
-            waiting=view.tasks.by("to_allocate", "yes"),
+            new_tasks=view.tasks.by("to_allocate", "yes"),
             held=self._held,
             settled=self._settled,
             balancers=list(view.load_balancers),
             nodes=view.nodes,
             pools=tuple(pools),
-            find_volume=finder(view),
+            find_volume=volume_finder(view),
         )
-        decision = take((action,) for action in allocate(holdings) if not _is_told(view, action))
-        if decision.look_again_ms is None:
+        decision = batch_steps(
+            (action,) for action in allocate(holdings) if not _is_duplicate_event(view, action)
+        )
+        if decision.requeue_at_ms is None:
             self._settle(holdings.services, decision)
         return decision
 
-    def _settle(self, services: Mapping[str, Service], whole: Decision) -> None:
+    def _settle(self, services: Mapping[str, Service], decision: Decision) -> None:
         """Skip fully allocated services in later passes, until they change."""
         kinds = (AllocatePorts, AllocateVirtualAddresses)
-        given = {action.service_id for action in whole.actions if isinstance(action, kinds)}
-        for service_id in services.keys() - self._settled - given:
+        allocated = {action.service_id for action in decision.actions if isinstance(action, kinds)}
+        for service_id in services.keys() - self._settled - allocated:
             service = services[service_id]
             if not service.allocation_error and not service.virtual_address_error:
                 self._settled.add(service_id)
@@ -106,22 +112,24 @@ def _subnets(node: Node | None) -> list[NodeSubnet]:
     return [] if node is None else list(node.description.subnets)
 
 
-def _asks(new: Task | None) -> bool:
+def _needs_allocation(new: Task | None) -> bool:
     return new is not None and new.status.state == TASK_STATE_NEW
 
 
-def _gives_back(old: Task | None, new: Task | None) -> bool:
+def _releases_allocation(old: Task | None, new: Task | None) -> bool:
     if old is None:
         return False
-    if new is None or is_ended(new):
-        return not is_ended(old) and (bool(old.addresses) or old.status.state == TASK_STATE_PENDING)
+    if new is None or is_terminated(new):
+        return not is_terminated(old) and (
+            bool(old.addresses) or old.status.state == TASK_STATE_PENDING
+        )
     # Other tasks may be waiting to learn which node this task binds a volume to.
-    return not keeps_slot(new) and keeps_slot(old) and old.status.state == TASK_STATE_PENDING
+    return not occupies_slot(new) and occupies_slot(old) and old.status.state == TASK_STATE_PENDING
 
 
-def _is_told(view: View, action: Action) -> bool:
+def _is_duplicate_event(view: View, action: Action) -> bool:
     """Return whether the same event is already stored, so that it is recorded only once."""
-    return isinstance(action, Tell) and any(
+    return isinstance(action, RecordEvent) and any(
         (event.reason, event.message) == (action.event.reason, action.event.message)
         for event in view.events.by("object_id", action.event.object_id)
     )

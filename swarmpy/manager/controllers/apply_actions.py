@@ -27,11 +27,11 @@ from swarmpy.core.model.actions import (
     EndTask,
     Evict,
     Nominate,
-    NoteSchedule,
+    RecordSchedule,
     RemoveService,
     RemoveVolume,
     SetDesiredState,
-    SetJob,
+    SetJobStatus,
     SetMaintenance,
     SetPendingReason,
     SetReplicas,
@@ -40,12 +40,12 @@ from swarmpy.core.model.actions import (
     SetVolumeNodes,
     StartAt,
 )
-from swarmpy.core.model.events import Tell
+from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.service import resize
-from swarmpy.core.model.task import may_become
-from swarmpy.core.model.volumes import Find, new_volume, uses
+from swarmpy.core.model.task import is_valid_transition
+from swarmpy.core.model.volumes import VolumeLookup, new_volume, volume_uses
 from swarmpy.ids import IdSource
-from swarmpy.manager.queries.service_revisions import turn_back
+from swarmpy.manager.queries.service_revisions import revert_to_revision
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 from swarmpy.pb.types_pb2 import (
@@ -54,11 +54,11 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TaskState,
 )
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
-def finder(view: View) -> Find:
+def volume_finder(view: View) -> VolumeLookup:
     """Return a function that looks up a volume by name, ignoring those being removed."""
 
     def find(name: str) -> Volume | None:
@@ -68,64 +68,64 @@ def finder(view: View) -> Find:
     return find
 
 
-def claim(tx: Editor, task: Task, node_id: str, ids: IdSource) -> bool:
+def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> bool:
     """Bind a task's volumes to a node. Return False if one of them is bound elsewhere.
 
     `task` is the object being written, and the ids of its volumes are recorded in it.
     """
-    used = uses(task, finder(tx.view)) if tx.view.volumes else ()
+    used = volume_uses(task, volume_finder(tx.view)) if tx.view.volumes else ()
     if not used:
         return True
     claimed: dict[str, str] = {}
     for use in used:
-        if use.is_another_s:
+        if use.has_name_conflict:
             return False
         tx.volumes.check(use.declared.id)
-        if use.made is None:
+        if use.volume is None:
             volume = new_volume(use, task)
             volume.id = ids.new_id()
             volume.node_ids.append(node_id)
             claimed[use.source] = tx.volumes.create(volume).id
             continue
-        row = tx.volumes.find(use.made.id)
+        row = tx.volumes.find(use.volume.id)
         assert row is not None, "it is in the view"
         tx.volumes.check(row.id)  # it may be reattached before this transaction is applied
         holders = row.node_ids or row.candidate_node_ids
         if row.spec.scope != VOLUME_SCOPE_NODE and holders and node_id not in holders:
             return False
-        _take(tx, row, use.declared.id, task, node_id)
+        _bind_volume(tx, row, use.declared.id, task, node_id)
         claimed[use.source] = row.id
     task.volumes.update(claimed)
     return True
 
 
-def _take(tx: Editor, row: Volume, declared_id: str, task: Task, node_id: str) -> None:
+def _bind_volume(tx: Transaction, row: Volume, declared_id: str, task: Task, node_id: str) -> None:
     """Record a volume's node and its current owner, since its service may have been recreated."""
-    is_own = row.id != declared_id
-    if node_id in row.node_ids and (not is_own or row.service_id == task.service_id):
+    is_per_slot = row.id != declared_id
+    if node_id in row.node_ids and (not is_per_slot or row.service_id == task.service_id):
         return
     with tx.volumes.edit(row.id) as volume:
         if node_id not in volume.node_ids:
             volume.node_ids.append(node_id)
         if node_id in volume.candidate_node_ids:
             volume.candidate_node_ids.remove(node_id)
-        if is_own:
+        if is_per_slot:
             volume.service_id, volume.slot = task.service_id, task.slot
 
 
 R = TypeVar("R", Task, Service, Event)
 
 
-def perform(tx: Editor, actions: Iterable[Action], ids: IdSource, now_ms: int) -> None:
+def apply_actions(tx: Transaction, actions: Iterable[Action], ids: IdSource, now_ms: int) -> None:
     """Write every action to `tx`, which takes ownership of the objects that the actions carry."""
     for action in actions:
         match action:
             case AssignTask():
                 _assign(tx, action.task_id, action.node_id, ids, now_ms)
-            case CreateTask() | CreateRun() | Tell():
+            case CreateTask() | CreateRun() | RecordEvent():
                 _create(tx, action, ids)
-            case NoteSchedule():
-                _note_schedule(tx, action)
+            case RecordSchedule():
+                _record_schedule(tx, action)
             case DeleteTask(task_id):
                 tx.tasks.delete(task_id)
             case DeleteRow(table, row_id):
@@ -139,13 +139,13 @@ def perform(tx: Editor, actions: Iterable[Action], ids: IdSource, now_ms: int) -
                 | SetRevisionOutcome()
                 | SetMaintenance()
             ):
-                _edit_belonging(tx, action)
+                _edit_other(tx, action)
             case (
                 AllocatePorts()
                 | AllocateVirtualAddresses()
                 | SetRollout()
                 | SetReplicas()
-                | SetJob()
+                | SetJobStatus()
                 | RemoveService()
             ):
                 _edit_service(tx, action, ids)
@@ -164,7 +164,7 @@ def perform(tx: Editor, actions: Iterable[Action], ids: IdSource, now_ms: int) -
                 assert_never(action)
 
 
-def _create(tx: Editor, action: CreateTask | CreateRun | Tell, ids: IdSource) -> None:
+def _create(tx: Transaction, action: CreateTask | CreateRun | RecordEvent, ids: IdSource) -> None:
     match action:
         case CreateTask(task):
             task.sequence = tx.view.index
@@ -175,11 +175,11 @@ def _create(tx: Editor, action: CreateTask | CreateRun | Tell, ids: IdSource) ->
         case CreateRun(run):
             tx.services.create(_with_id(run, ids))
             tx.cron_jobs.check(run.cron_job_id)
-        case Tell(event):
+        case RecordEvent(event):
             tx.events.create(_with_id(event, ids))
 
 
-def _copy_service_labels(tx: Editor, task: Task) -> None:
+def _copy_service_labels(tx: Transaction, task: Task) -> None:
     """Give a new task its service's current labels, if its templates could refer to them."""
     service = tx.view.services.find(task.service_id) if may_use_service_labels(task) else None
     if service is not None:
@@ -194,14 +194,14 @@ def _with_id(row: R, ids: IdSource) -> R:
     return row
 
 
-def _note_schedule(tx: Editor, action: NoteSchedule) -> None:
+def _record_schedule(tx: Transaction, action: RecordSchedule) -> None:
     with tx.cron_jobs.edit(action.cron_job_id) as cron_job:
         cron_job.considered_until_ms = action.until_ms
         cron_job.last_scheduled_at_ms = action.started_ms or cron_job.last_scheduled_at_ms
 
 
-def _edit_belonging(
-    tx: Editor,
+def _edit_other(
+    tx: Transaction,
     action: (
         AllocateBalancer
         | AllocateSubnet
@@ -246,9 +246,14 @@ def _edit_belonging(
 
 
 def _edit_service(
-    tx: Editor,
+    tx: Transaction,
     action: (
-        AllocatePorts | AllocateVirtualAddresses | SetRollout | SetReplicas | SetJob | RemoveService
+        AllocatePorts
+        | AllocateVirtualAddresses
+        | SetRollout
+        | SetReplicas
+        | SetJobStatus
+        | RemoveService
     ),
     ids: IdSource,
 ) -> None:
@@ -266,17 +271,17 @@ def _edit_service(
             case SetRollout(_, status, revision):
                 service.rollout.CopyFrom(status)
                 if revision:
-                    turn_back(tx, service, revision, f"rolled back: {status.message}", ids)
+                    revert_to_revision(tx, service, revision, f"rolled back: {status.message}", ids)
             case SetReplicas(_, replicas):
                 resize(service.spec, replicas)
-            case SetJob(_, job):
+            case SetJobStatus(_, job):
                 service.job.CopyFrom(job)
             case RemoveService():
                 service.removing = True
 
 
 def _edit_task(
-    tx: Editor,
+    tx: Transaction,
     action: (
         SetDesiredState
         | StartAt
@@ -303,10 +308,10 @@ def _edit_task(
             case AllocateTask(_, addresses, home):
                 del task.addresses[:]
                 task.addresses.extend(addresses)
-                tx.reserve(sum(one.ByteSize() for one in addresses))
-                home.ask_in(task)
+                tx.reserve(sum(address.ByteSize() for address in addresses))
+                home.apply_to(task)
                 task.pending_reason = ""
-                _observe(task, TASK_STATE_PENDING, now_ms)
+                _set_state(task, TASK_STATE_PENDING, now_ms)
             case SetPendingReason(_, reason):
                 task.pending_reason = reason
                 tx.reserve(len(reason))
@@ -316,23 +321,25 @@ def _edit_task(
                 task.nominated_node_id = node_id
             case EndTask(_, state, error):
                 task.status.error = error
-                _observe(task, state, now_ms)
+                _set_state(task, state, now_ms)
 
 
-def _assign(tx: Editor, task_id: str, node_id: str, ids: IdSource, now_ms: int) -> None:
+def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: int) -> None:
     """Assign a task to a node, or shut it down if one of its volumes is now bound elsewhere."""
     with tx.tasks.edit(task_id) as task:
         assert task.node_id in {"", node_id}, "a task never moves"
-        if not claim(tx, task, node_id, ids):
+        if not claim_volumes(tx, task, node_id, ids):
             task.desired_state = TASK_STATE_SHUTDOWN
             return
         task.node_id = node_id
         task.pending_reason = ""
         task.nominated_node_id = ""
-        _observe(task, TASK_STATE_ASSIGNED, now_ms)
+        _set_state(task, TASK_STATE_ASSIGNED, now_ms)
 
 
-def _observe(task: Task, state: TaskState.ValueType, now_ms: int) -> None:
+def _set_state(task: Task, state: TaskState.ValueType, now_ms: int) -> None:
     status = task.status
-    assert may_become(status.state, state), "states only advance, and a terminal state is final"
+    assert is_valid_transition(status.state, state), (
+        "states only advance, and a terminal state is final"
+    )
     status.state, status.since_ms = state, now_ms

@@ -9,16 +9,23 @@ from __future__ import annotations
 
 import structlog
 
-from swarmpy.core.model.service import size_of
-from swarmpy.core.model.task import counts_for_service
-from swarmpy.core.orchestrator.autoscale import Use, Wish, decide, is_autoscaled, window_ms, wish
-from swarmpy.manager.brokers.stats import Measuring, rates
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.apply_actions import perform
-from swarmpy.manager.controllers.base import repeat
+from swarmpy.core.model.service import desired_replicas
+from swarmpy.core.model.task import is_serving
+from swarmpy.core.orchestrator.autoscale import (
+    ResourceUsage,
+    ScaleRecommendation,
+    decide,
+    is_autoscaled,
+    recommend,
+    window_ms,
+)
+from swarmpy.manager.brokers.stats import StatsCollector, usage_rates
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.controllers.base import run_periodically
 from swarmpy.pb.dispatcher_pb2 import TaskUsage
 from swarmpy.pb.objects_pb2 import Service, Task
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 log = structlog.get_logger()
@@ -27,56 +34,60 @@ log = structlog.get_logger()
 class Autoscaler:
     """Keeps samples and recommendations only for autoscaled services."""
 
-    def __init__(self, seat: Seat, measuring: Measuring) -> None:
-        self._seat = seat
-        self._measuring = measuring
+    def __init__(self, ctx: ManagerContext, stats: StatsCollector) -> None:
+        self._ctx = ctx
+        self._stats = stats
         self._last: dict[str, TaskUsage] = {}
         """The previous sample, by task id."""
-        self._wishes: dict[str, list[Wish]] = {}
+        self._recommendations: dict[str, list[ScaleRecommendation]] = {}
 
     async def run(self) -> None:
         """Scale services periodically until cancelled."""
-        every_s = self._seat.settings.autoscale_every_s
-        await repeat(self.look, self._seat.clock, every_s, "autoscale_failed")
+        interval_s = self._ctx.settings.autoscale_interval_s
+        await run_periodically(self.run_once, self._ctx.clock, interval_s, "autoscale_failed")
 
-    async def look(self) -> None:
+    async def run_once(self) -> None:
         """Sample usage and apply the replica counts that are due."""
-        uses = await self._measured()
-        services = _autoscaled(self._seat.store.view)
-        self._wishes = {service.id: self._with_newest(service, uses) for service in services}
+        usage = await self._measure()
+        services = _autoscaled(self._ctx.store.view)
+        self._recommendations = {
+            service.id: self._updated_recommendations(service, usage) for service in services
+        }
         if not services:
             return
 
-        def write(tx: Editor) -> None:
+        def write(tx: Transaction) -> None:
             for service in _autoscaled(tx.view):
-                wishes = self._wishes.get(service.id, [])
-                decision = decide(service, wishes, self._seat.now_ms)
-                perform(tx, decision.actions, self._seat.ids, self._seat.now_ms)
+                recommendations = self._recommendations.get(service.id, [])
+                decision = decide(service, recommendations, self._ctx.now_ms)
+                apply_actions(tx, decision.actions, self._ctx.ids, self._ctx.now_ms)
 
-        await self._seat.write(write)
+        await self._ctx.write(write)
 
     def _tasks_of(self, service: Service) -> list[Task]:
-        return self._seat.store.view.tasks.by("service_id", service.id)
+        return self._ctx.store.view.tasks.by("service_id", service.id)
 
-    async def _measured(self) -> dict[str, Use]:
+    async def _measure(self) -> dict[str, ResourceUsage]:
         """Return the usage of autoscaled services' running tasks since the previous sample."""
         tasks = [
             task
-            for service in _autoscaled(self._seat.store.view)
+            for service in _autoscaled(self._ctx.store.view)
             for task in self._tasks_of(service)
-            if counts_for_service(task)
+            if is_serving(task)
         ]
-        before, self._last = self._last, await self._measuring.sample(tasks)
-        return dict(rates(before, self._last))
+        before, self._last = self._last, await self._stats.sample(tasks)
+        return dict(usage_rates(before, self._last))
 
-    def _with_newest(self, service: Service, uses: dict[str, Use]) -> list[Wish]:
+    def _updated_recommendations(
+        self, service: Service, usage: dict[str, ResourceUsage]
+    ) -> list[ScaleRecommendation]:
         """Return the recommendations within the stabilization window, plus a new one."""
-        now_ms = self._seat.now_ms
-        present = Wish(now_ms, size_of(service) or 0)
-        earlier = self._wishes.get(service.id, [present])
+        now_ms = self._ctx.now_ms
+        current = ScaleRecommendation(now_ms, desired_replicas(service) or 0)
+        earlier = self._recommendations.get(service.id, [current])
         since_ms = now_ms - window_ms(service.spec.autoscale)
-        newest = wish(service, self._tasks_of(service), uses, now_ms)
-        return [*(one for one in earlier if one.at_ms >= since_ms), newest]
+        newest = recommend(service, self._tasks_of(service), usage, now_ms)
+        return [*(previous for previous in earlier if previous.at_ms >= since_ms), newest]
 
 
 def _autoscaled(view: View) -> list[Service]:

@@ -14,13 +14,13 @@ from typing import ClassVar
 
 import structlog
 
-from swarmpy.core.model.actions import ACTIONS_AT_ONCE, Action, Decision
+from swarmpy.core.model.actions import MAX_ACTIONS_PER_DECISION, Action, Decision
 from swarmpy.errors import Conflict, OutcomeUnknown, StorageFull, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
-from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.store.store import Store
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange, Watch
 from swarmpy.task_group import TaskGroup
@@ -31,23 +31,23 @@ FULL_DISK_RETRY_S = 1.0
 """Delay before a background task retries a write that failed because the disk is full."""
 
 
-async def repeat(
-    look: Callable[[], Awaitable[None]], clock: Clock, every_s: float, hindered: str
+async def run_periodically(
+    step: Callable[[], Awaitable[None]], clock: Clock, interval_s: float, error_event: str
 ) -> None:
     """Run `step` until cancelled. A SwarmPyError is logged as `error_event` and is not fatal."""
     while True:
         try:
-            await look()
+            await step()
         except SwarmPyError as error:
-            log.warning(hindered, error=str(error))
-        await clock.sleep(every_s)
+            log.warning(error_event, error=str(error))
+        await clock.sleep(interval_s)
 
 
-ALARMS_KEPT = 1000
+MAX_STALE_REQUEUES = 1000
 """Superseded requeue entries that may stay in the heap before it is rebuilt."""
 
 
-class ControlLoop(ABC):
+class Controller(ABC):
     """A level-triggered controller. It acts on the current state rather than on events, so a missed
     event or a new leader needs no special handling.
     """
@@ -60,18 +60,20 @@ class ControlLoop(ABC):
         self._clock = clock
         self._ids = ids
         self._due: dict[str, None] = {}
-        self._alarms: list[tuple[int, str]] = []
-        self._alarm_of: dict[str, int] = {}
+        self._requeue_heap: list[tuple[int, str]] = []
+        self._requeue_at: dict[str, int] = {}
 
     @abstractmethod
     def keys(self, view: View) -> Iterable[str]:
         """Return every key that this controller reconciles."""
 
     @abstractmethod
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         """Return the keys that a change may affect. Task changes have their own method."""
 
-    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
         """Return the keys that one commit's changes to a service's tasks may affect.
 
         There are thousands of task changes per second, and most are irrelevant to most controllers.
@@ -89,16 +91,16 @@ class ControlLoop(ABC):
                 await self._wait(watch)
                 self._collect(watch)
                 if self._due:
-                    await self._pass()
+                    await self._reconcile_due()
 
     async def _wait(self, watch: Watch) -> None:
         """Wait for a commit or a requeue deadline. Return immediately if keys are still due."""
         if self._due:
             return
-        if not self._alarms:
+        if not self._requeue_heap:
             await watch.ready()
             return
-        delay_ms = self._alarms[0][0] - self._now_ms()
+        delay_ms = self._requeue_heap[0][0] - self._now_ms()
         if delay_ms > 0:
             await self._wait_for_either(watch.ready(), self._clock.sleep(delay_ms / 1000))
 
@@ -111,49 +113,49 @@ class ControlLoop(ABC):
 
     def _collect(self, watch: Watch) -> None:
         now_ms = self._now_ms()
-        while self._alarms and self._alarms[0][0] <= now_ms:
-            at_ms, key = heapq.heappop(self._alarms)
-            if self._alarm_of.get(key) == at_ms:
-                del self._alarm_of[key]
+        while self._requeue_heap and self._requeue_heap[0][0] <= now_ms:
+            at_ms, key = heapq.heappop(self._requeue_heap)
+            if self._requeue_at.get(key) == at_ms:
+                del self._requeue_at[key]
                 self._due[key] = None
         for commit in watch.take():
             if commit.resync:
                 self._due.update(dict.fromkeys(self.keys(self.store.view)))
             for change in commit.others:
-                self._due.update(dict.fromkeys(self.touched(change)))
+                self._due.update(dict.fromkeys(self.affected_keys(change)))
             for service_id, changes in commit.tasks_of.items():
-                self._due.update(dict.fromkeys(self.touched_by_tasks(service_id, changes)))
+                self._due.update(dict.fromkeys(self.affected_keys_for_tasks(service_id, changes)))
 
-    async def _pass(self) -> None:
+    async def _reconcile_due(self) -> None:
         """Reconcile due keys until the transaction is full, then commit it."""
         now_ms = self._now_ms()
         decided: list[str] = []
         actions = 0
         try:
             async with self.store.update() as tx:
-                while self._due and actions < ACTIONS_AT_ONCE and not tx.is_full:
+                while self._due and actions < MAX_ACTIONS_PER_DECISION and not tx.is_full:
                     key = next(iter(self._due))
                     del self._due[key]
                     decided.append(key)
                     decision = self.decide(self.store.view, key, now_ms)
-                    perform(tx, self._fitting(tx, key, decision), self._ids, now_ms)
+                    apply_actions(tx, self._actions_that_fit(tx, key, decision), self._ids, now_ms)
                     actions += len(decision.actions)
-                    self._set_alarm(key, decision.look_again_ms, now_ms)
+                    self._requeue(key, decision.requeue_at_ms, now_ms)
         except (Conflict, OutcomeUnknown):
             self._due.update(dict.fromkeys(decided))
         except StorageFull:
             self._due.update(dict.fromkeys(decided))
             await self._clock.sleep(FULL_DISK_RETRY_S)
 
-    def _fitting(self, tx: Editor, key: str, decision: Decision) -> Iterator[Action]:
+    def _actions_that_fit(self, tx: Transaction, key: str, decision: Decision) -> Iterator[Action]:
         """Yield actions until the transaction is full. If any are left, the key stays due."""
         for done, action in enumerate(decision.actions):
-            if tx.is_full and done in decision.cuts:
+            if tx.is_full and done in decision.split_points:
                 self._due[key] = None
                 return
             yield action
 
-    def _set_alarm(self, key: str, at_ms: int | None, now_ms: int) -> None:
+    def _requeue(self, key: str, at_ms: int | None, now_ms: int) -> None:
         """Requeue `key` at `at_ms`, replacing any earlier requeue time.
 
         The minimum delay is one millisecond, so that a key that always requeues immediately cannot
@@ -161,15 +163,15 @@ class ControlLoop(ABC):
         """
         if at_ms is not None:
             at_ms = max(at_ms, now_ms + 1)
-        if at_ms == self._alarm_of.get(key):
+        if at_ms == self._requeue_at.get(key):
             return
-        self._alarm_of.pop(key, None)
+        self._requeue_at.pop(key, None)
         if at_ms is not None:
-            self._alarm_of[key] = at_ms
-            heapq.heappush(self._alarms, (at_ms, key))
-        if len(self._alarms) > len(self._alarm_of) + ALARMS_KEPT:
-            self._alarms = [(at_ms, key) for key, at_ms in self._alarm_of.items()]
-            heapq.heapify(self._alarms)
+            self._requeue_at[key] = at_ms
+            heapq.heappush(self._requeue_heap, (at_ms, key))
+        if len(self._requeue_heap) > len(self._requeue_at) + MAX_STALE_REQUEUES:
+            self._requeue_heap = [(at_ms, key) for key, at_ms in self._requeue_at.items()]
+            heapq.heapify(self._requeue_heap)
 
     def _now_ms(self) -> int:
         return round(self._clock.now() * 1000)

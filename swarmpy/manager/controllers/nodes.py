@@ -8,19 +8,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
-from swarmpy.core.model.actions import IN_ORDER, Decision, Evict, take
+from swarmpy.core.model.actions import NO_ACTION, Decision, Evict, batch_steps
 from swarmpy.core.orchestrator.maintenance import reconcile as reconcile_maintenance
-from swarmpy.core.orchestrator.preempt import may_displace, reconcile
-from swarmpy.core.orchestrator.rebalance import REASON, first, plan
+from swarmpy.core.orchestrator.preempt import may_preempt, reconcile
+from swarmpy.core.orchestrator.rebalance import REBALANCE_REASON, first_moves, plan_rebalance
 from swarmpy.core.scheduler.place import is_pending
-from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.queries.selectors import around, settings
+from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.queries.selectors import cluster_settings, scheduling_context
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
 
-class MaintenanceLoop(ControlLoop):
+class MaintenanceController(Controller):
     """Drains nodes during their maintenance windows. One key per node."""
 
     tables: ClassVar[tuple[str, ...]] = ("nodes",)
@@ -28,24 +28,24 @@ class MaintenanceLoop(ControlLoop):
     def keys(self, view: View) -> Iterable[str]:
         return [node.id for node in view.nodes]
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         return [change.id]
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         node = view.nodes.find(key)
         if node is None:
-            return IN_ORDER
+            return NO_ACTION
         volumes, tasks = view.volumes.by("node_id", key), view.tasks.by("node_id", key)
         return reconcile_maintenance(node, now_ms, volumes, tasks)
 
 
-BALANCE = "balance"
+REBALANCE_KEY = "balance"
 """The only key: each move changes the best placement of the other tasks."""
 MOVES_AT_ONCE = 1
 INTERVAL_S = 60.0
 
 
-class RebalanceLoop(ControlLoop):
+class RebalanceController(Controller):
     """Evens out the task spread if automatic rebalancing is enabled.
 
     It runs at an interval rather than on every change, because rebalancing is never urgent.
@@ -54,31 +54,31 @@ class RebalanceLoop(ControlLoop):
     tables: ClassVar[tuple[str, ...]] = ("clusters",)
 
     def keys(self, view: View) -> Iterable[str]:
-        return (BALANCE,)
+        return (REBALANCE_KEY,)
 
-    def touched(self, change: RowChange) -> Iterable[str]:
-        return (BALANCE,)
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
+        return (REBALANCE_KEY,)
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
-        assert key == BALANCE
-        policy = settings(view).rebalance
+        assert key == REBALANCE_KEY
+        policy = cluster_settings(view).rebalance
         if not policy.automatic:
-            return IN_ORDER
-        moves = first(
-            plan(view.nodes, view.tasks, around(view), now_ms),
+            return NO_ACTION
+        moves = first_moves(
+            plan_rebalance(view.nodes, view.tasks, scheduling_context(view), now_ms),
             policy.moves_at_once or MOVES_AT_ONCE,
         )
-        return take(
-            ((Evict(move.task.id, REASON),) for move in moves),
-            look_again_ms=now_ms + int((policy.interval_s or INTERVAL_S) * 1000),
+        return batch_steps(
+            ((Evict(move.task.id, REBALANCE_REASON),) for move in moves),
+            requeue_at_ms=now_ms + int((policy.interval_s or INTERVAL_S) * 1000),
         )
 
 
-ROOM = "room"
+PREEMPTION_KEY = "room"
 """The only key: a task that is preempted for one pending task may also free room for another."""
 
 
-class PreemptLoop(ControlLoop):
+class PreemptionController(Controller):
     """Preempts tasks for pending tasks of higher priority.
 
     It runs when a task becomes unschedulable or a node changes.
@@ -87,21 +87,25 @@ class PreemptLoop(ControlLoop):
     tables: ClassVar[tuple[str, ...]] = ("tasks", "nodes")
 
     def keys(self, view: View) -> Iterable[str]:
-        return (ROOM,)
+        return (PREEMPTION_KEY,)
 
-    def touched(self, change: RowChange) -> Iterable[str]:
-        return (ROOM,)
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
+        return (PREEMPTION_KEY,)
 
-    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
-        matters = any(_has_no_node(new) and not _has_no_node(old) for _, _, old, new in changes)
-        return (ROOM,) if matters else ()
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
+        is_relevant = any(
+            _is_unschedulable(new) and not _is_unschedulable(old) for _, _, old, new in changes
+        )
+        return (PREEMPTION_KEY,) if is_relevant else ()
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
-        assert key == ROOM
-        if not may_displace(view.services):
-            return IN_ORDER
+        assert key == PREEMPTION_KEY
+        if not may_preempt(view.services):
+            return NO_ACTION
         return reconcile(view.nodes, view.services.by_id(), view.tasks, now_ms)
 
 
-def _has_no_node(task: Task | None) -> bool:
+def _is_unschedulable(task: Task | None) -> bool:
     return task is not None and bool(task.pending_reason) and is_pending(task)

@@ -8,30 +8,47 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
-from swarmpy.core.model.actions import IN_ORDER, Decision
-from swarmpy.core.model.service import BARE, GLOBAL, JOBS, LASTING, REPLICATED, STATEFUL
-from swarmpy.core.model.task import awaits_restart, ends, is_being_stopped, is_given_up
+from swarmpy.core.model.actions import NO_ACTION, Decision
+from swarmpy.core.model.service import (
+    BARE,
+    GLOBAL,
+    JOB_MODES,
+    LONG_RUNNING_MODES,
+    REPLICATED,
+    STATEFUL,
+)
+from swarmpy.core.model.task import (
+    awaits_restart,
+    has_released_slot,
+    is_being_stopped,
+    just_terminated,
+)
 from swarmpy.core.model.volumes import is_bound
 from swarmpy.core.orchestrator.cron import reconcile as reconcile_cron
-from swarmpy.core.orchestrator.eviction import orphans
+from swarmpy.core.orchestrator.eviction import orphan_tasks
 from swarmpy.core.orchestrator.global_mode import reconcile as reconcile_global_mode
 from swarmpy.core.orchestrator.jobs import reconcile as reconcile_jobs
 from swarmpy.core.orchestrator.replicated import reconcile as reconcile_replicated
 from swarmpy.core.orchestrator.restart import restart
 from swarmpy.core.orchestrator.standalone import reconcile as reconcile_bare
 from swarmpy.core.orchestrator.stateful import reconcile as reconcile_stateful
-from swarmpy.core.update.rollout import is_at_rest, roll_out
+from swarmpy.core.update.rollout import is_rollout_idle, roll_out
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
-from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.controllers.service_base import FillingLoop, ServiceLoop, nodes_of, tasks_of
+from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.controllers.service_base import (
+    ServiceController,
+    SlotController,
+    nodes_of,
+    tasks_of,
+)
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
 
-class BareLoop(FillingLoop):
+class BareController(SlotController):
     """Creates the tasks of bare services. One key per service."""
 
     modes = frozenset({BARE})
@@ -42,27 +59,27 @@ class BareLoop(FillingLoop):
         return reconcile_bare(service, tasks, nodes_of(view, tasks), now_ms, may_start=may_start)
 
 
-class RestartLoop(ServiceLoop):
+class RestartController(ServiceController):
     """Replaces tasks that exited, according to their restart policy. One key per service."""
 
     tables: ClassVar[tuple[str, ...]] = ("services", "tasks")
-    modes = LASTING | JOBS
+    modes = LONG_RUNNING_MODES | JOB_MODES
 
-    def concerned(self, changes: Sequence[RowChange]) -> bool:
+    def is_affected_by(self, changes: Sequence[RowChange]) -> bool:
         return any(awaits_restart(change.new) for change in changes)
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         return restart(service, tasks_of(view, service), now_ms)
 
 
-class GlobalLoop(FillingLoop):
+class GlobalController(SlotController):
     """Keeps one task of each global service on every node. A node change affects every key."""
 
     modes = frozenset({GLOBAL})
 
-    def touched(self, change: RowChange) -> Iterable[str]:
-        touched = super().touched(change)
-        return self.mine if change.table == "nodes" else touched
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
+        affected = super().affected_keys(change)
+        return self.service_ids if change.table == "nodes" else affected
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
@@ -72,7 +89,7 @@ class GlobalLoop(FillingLoop):
         )
 
 
-class CronLoop(ControlLoop):
+class CronController(Controller):
     """Starts the runs of cron jobs. One key per cron job, woken by its schedule and its runs."""
 
     tables: ClassVar[tuple[str, ...]] = ("cron_jobs", "services")
@@ -80,7 +97,7 @@ class CronLoop(ControlLoop):
     def keys(self, view: View) -> Iterable[str]:
         return [cron_job.id for cron_job in view.cron_jobs]
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         if change.table == "cron_jobs":
             return [change.id]
         cron_job_id = (change.new or change.old).cron_job_id
@@ -89,21 +106,23 @@ class CronLoop(ControlLoop):
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         cron_job = view.cron_jobs.find(key)
         if cron_job is None:
-            return IN_ORDER
+            return NO_ACTION
         return reconcile_cron(cron_job, view.services.by("cron_job_id", key), now_ms)
 
 
-class JobLoop(FillingLoop):
+class JobController(SlotController):
     """Runs jobs to completion. One key per job; any node change may affect a global job."""
 
-    modes = JOBS
+    modes = JOB_MODES
 
-    def touched(self, change: RowChange) -> Iterable[str]:
-        touched = super().touched(change)
-        return self.mine if change.table == "nodes" else touched
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
+        affected = super().affected_keys(change)
+        return self.service_ids if change.table == "nodes" else affected
 
-    def concerned(self, changes: Sequence[RowChange]) -> bool:
-        return super().concerned(changes) or any(ends(old, new) for _, _, old, new in changes)
+    def is_affected_by(self, changes: Sequence[RowChange]) -> bool:
+        return super().is_affected_by(changes) or any(
+            just_terminated(old, new) for _, _, old, new in changes
+        )
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
@@ -111,7 +130,7 @@ class JobLoop(FillingLoop):
         return reconcile_jobs(service, tasks, view.nodes.by_id(), now_ms, may_start=may_start)
 
 
-class EnforceLoop(ControlLoop):
+class OrphanController(Controller):
     """Orphans tasks whose node cannot report that they stopped.
 
     One key per node, including deleted nodes that tasks still refer to.
@@ -123,26 +142,28 @@ class EnforceLoop(ControlLoop):
         named = {task.node_id: None for task in view.tasks if task.node_id}
         return {node.id: None for node in view.nodes} | named
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         return [change.id]
 
-    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
         tasks = (change.new for change in changes if change.new is not None)
         return [task.node_id for task in tasks if is_being_stopped(task) and task.node_id]
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         tasks = view.tasks.by("node_id", key)
-        return orphans(key, view.nodes.find(key), tasks, now_ms)
+        return orphan_tasks(key, view.nodes.find(key), tasks, now_ms)
 
 
-class ReplicatedLoop(FillingLoop):
+class ReplicatedController(SlotController):
     """Keeps replicated services at their replica count. One key per service."""
 
     modes = frozenset({REPLICATED})
 
-    def concerned(self, changes: Sequence[RowChange]) -> bool:
+    def is_affected_by(self, changes: Sequence[RowChange]) -> bool:
         """Ignore task creations unless they exceed the replica count: most come from here."""
-        if not super().concerned(changes):
+        if not super().is_affected_by(changes):
             return False
         view = self.store.view
         service = view.services.find((changes[0].new or changes[0].old).service_id)
@@ -160,16 +181,16 @@ class ReplicatedLoop(FillingLoop):
         )
 
 
-class StatefulLoop(FillingLoop):
+class StatefulController(SlotController):
     """Keeps stateful services at their replica count, slot by slot. One key per service."""
 
     tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes", "volumes")
     modes = frozenset({STATEFUL})
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         if change.table == "volumes":
             return [(change.new or change.old).service_id]
-        return super().touched(change)
+        return super().affected_keys(change)
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
@@ -182,39 +203,39 @@ class StatefulLoop(FillingLoop):
 def _is_bound(view: View, task: Task) -> bool:
     """Return whether a task has a volume that is bound to its node and not being removed."""
     used = (view.volumes.find(volume_id) for volume_id in task.volumes.values())
-    return any(one is not None and is_bound(one) and not one.removing for one in used)
+    return any(volume is not None and is_bound(volume) and not volume.removing for volume in used)
 
 
-class RolloutLoop(ServiceLoop):
+class RolloutController(ServiceController):
     """Performs rolling updates and rollbacks. One key per long-running service."""
 
-    modes = LASTING
+    modes = LONG_RUNNING_MODES
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
-        self._at_rest: set[str] = set()
+        self._converged: set[str] = set()
         """Services that match their spec, with one task in each slot."""
 
     def keys(self, view: View) -> Iterable[str]:
-        self._at_rest.clear()
+        self._converged.clear()
         return super().keys(view)
 
-    def concerned(self, changes: Sequence[RowChange]) -> bool:
+    def is_affected_by(self, changes: Sequence[RowChange]) -> bool:
         """For a converged service, only removed, outdated and stop-first tasks are relevant."""
         first = changes[0].new
         service = None if first is None else self.store.view.services.find(first.service_id)
-        if service is None or service.id not in self._at_rest:
+        if service is None or service.id not in self._converged:
             return True
         return any(
-            is_given_up(new) or new.spec_version != service.spec_version or new.stop_first
+            has_released_slot(new) or new.spec_version != service.spec_version or new.stop_first
             for _, _, _, new in changes
         )
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
         decision = roll_out(service, tasks, nodes_of(view, tasks), now_ms)
-        if decision == IN_ORDER and is_at_rest(service, tasks):
-            self._at_rest.add(service.id)
+        if decision == NO_ACTION and is_rollout_idle(service, tasks):
+            self._converged.add(service.id)
         else:
-            self._at_rest.discard(service.id)
+            self._converged.discard(service.id)
         return decision

@@ -9,19 +9,19 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import ClassVar
 
 from swarmpy.core.allocator.volume_reattach import owner_id, reconcile, stop_waiting
-from swarmpy.core.model.actions import IN_ORDER, Action, Decision
-from swarmpy.core.model.events import Tell
-from swarmpy.core.model.task import has_node, is_given_up
-from swarmpy.core.orchestrator.reaper import decide, reap, reap_stack
+from swarmpy.core.model.actions import NO_ACTION, Action, Decision
+from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.model.task import has_node, has_released_slot
+from swarmpy.core.orchestrator.reaper import reap, reap_stack, reap_volume
 from swarmpy.core.stack.objects import KINDS
-from swarmpy.manager.controllers.base import ControlLoop
+from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import nodes_of
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
 
-class TaskReapLoop(ControlLoop):
+class TaskReaper(Controller):
     """One key per service, including deleted services that still have tasks."""
 
     tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes", "clusters")
@@ -30,7 +30,7 @@ class TaskReapLoop(ControlLoop):
         left = {task.service_id: None for task in view.tasks if task.service_id}
         return {service.id: None for service in view.services} | left
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         match change.table:
             case "services":
                 yield change.id
@@ -42,19 +42,21 @@ class TaskReapLoop(ControlLoop):
             case _:
                 raise AssertionError(change.table)
 
-    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
-        return (service_id,) if any(is_given_up(change.new) for change in changes) else ()
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
+        return (service_id,) if any(has_released_slot(change.new) for change in changes) else ()
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         if not key:
-            return IN_ORDER
+            return NO_ACTION
         tasks = view.tasks.by("service_id", key)
         history = max((cluster.spec.task_history for cluster in view.clusters), default=0)
         service, revisions = view.services.find(key), view.revisions.by("service_id", key)
         return reap(key, service, tasks, nodes_of(view, tasks), history, revisions)
 
 
-class StackReapLoop(ControlLoop):
+class StackReaper(Controller):
     """One key per stack that is being removed."""
 
     tables: ClassVar[tuple[str, ...]] = ("stacks", "services", "cron_jobs")
@@ -62,22 +64,22 @@ class StackReapLoop(ControlLoop):
     def keys(self, view: View) -> Iterable[str]:
         return [stack.id for stack in view.stacks.by("removing", "yes")]
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         """Return every key, because a stack may be waiting for another stack's services."""
         return self.keys(self.store.view)
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         stack = view.stacks.find(key)
         if stack is None:
-            return IN_ORDER
-        belongings = {
+            return NO_ACTION
+        owned = {
             table: view.table(table).by("stack_id", key)
             for table in ("networks", "configs", "secrets", "stack_revisions", *KINDS)
         }
-        return reap_stack(stack, belongings, (*view.services, *view.cron_jobs))
+        return reap_stack(stack, owned, (*view.services, *view.cron_jobs))
 
 
-class VolumeLoop(ControlLoop):
+class VolumeController(Controller):
     """One key per volume."""
 
     tables: ClassVar[tuple[str, ...]] = ("volumes", "services", "tasks", "nodes")
@@ -85,7 +87,7 @@ class VolumeLoop(ControlLoop):
     def keys(self, view: View) -> Iterable[str]:
         return [volume.id for volume in view.volumes]
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         view = self.store.view
         match change.table:
             case "volumes":
@@ -98,7 +100,9 @@ class VolumeLoop(ControlLoop):
             case _:
                 return []
 
-    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
         volumes = self.store.view.volumes
         waited_for = {
             name: None
@@ -114,11 +118,11 @@ class VolumeLoop(ControlLoop):
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         volume = view.volumes.find(key)
         if volume is None:
-            return IN_ORDER
+            return NO_ACTION
         nodes = {node_id for node_id in volume.node_ids if node_id in view.nodes}
         service = view.services.find(volume.service_id)
         tasks = view.tasks.by("service_id", volume.service_id) if volume.service_id else []
-        removal = decide(volume, nodes, service, tasks)
+        removal = reap_volume(volume, nodes, service, tasks)
         if removal.actions or volume.removing:
             return removal
         return Decision(tuple(_reattachment(view, volume, now_ms)))
@@ -132,9 +136,9 @@ def _reattachment(view: View, volume: Volume, now_ms: int) -> Iterator[Action]:
     if not volume.candidate_node_ids:
         return
     ids = (owner, *volume.candidate_node_ids)
-    nodes = {one: node for one in ids if (node := view.nodes.find(one)) is not None}
+    nodes = {node_id: node for node_id in ids if (node := view.nodes.find(node_id)) is not None}
     tasks = view.tasks.by("node_id", owner) if owner else []
     recorded = {event.message for event in view.events.by("object_id", volume.id)}
     for action in reconcile(volume, nodes, tasks, now_ms):
-        if not (isinstance(action, Tell) and action.event.message in recorded):
+        if not (isinstance(action, RecordEvent) and action.event.message in recorded):
             yield action

@@ -7,43 +7,47 @@ controllers keep services in their desired state.
 from __future__ import annotations
 
 from swarmpy.manager.controllers.allocator import Allocator
-from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.controllers.nodes import MaintenanceLoop, PreemptLoop, RebalanceLoop
-from swarmpy.manager.controllers.orchestrators import (
-    BareLoop,
-    CronLoop,
-    EnforceLoop,
-    GlobalLoop,
-    JobLoop,
-    ReplicatedLoop,
-    RestartLoop,
-    RolloutLoop,
-    StatefulLoop,
+from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.controllers.nodes import (
+    MaintenanceController,
+    PreemptionController,
+    RebalanceController,
 )
-from swarmpy.manager.controllers.reaper import StackReapLoop, TaskReapLoop, VolumeLoop
-from swarmpy.manager.controllers.routes import RouteLoop
+from swarmpy.manager.controllers.orchestrators import (
+    BareController,
+    CronController,
+    GlobalController,
+    JobController,
+    OrphanController,
+    ReplicatedController,
+    RestartController,
+    RolloutController,
+    StatefulController,
+)
+from swarmpy.manager.controllers.reaper import StackReaper, TaskReaper, VolumeController
+from swarmpy.manager.controllers.routes import RouteController
 from swarmpy.manager.controllers.scheduler import Scheduler
-from swarmpy.manager.controllers.stack_outcomes import StackOutcomeLoop
+from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
 
-PLACEMENT_LOOPS: tuple[type[ControlLoop], ...] = (Allocator, Scheduler, PreemptLoop)
+PLACEMENT_CONTROLLERS: tuple[type[Controller], ...] = (Allocator, Scheduler, PreemptionController)
 
 
-ORCHESTRATION_LOOPS: tuple[type[ControlLoop], ...] = (
-    ReplicatedLoop,
-    GlobalLoop,
-    StatefulLoop,
-    BareLoop,
-    JobLoop,
-    CronLoop,
-    RestartLoop,
-    RolloutLoop,
-    EnforceLoop,
-    MaintenanceLoop,
-    RebalanceLoop,
-    TaskReapLoop,
-    StackReapLoop,
-    StackOutcomeLoop,
-    VolumeLoop,
-    RouteLoop,
+ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
+    ReplicatedController,
+    GlobalController,
+    StatefulController,
+    BareController,
+    JobController,
+    CronController,
+    RestartController,
+    RolloutController,
+    OrphanController,
+    MaintenanceController,
+    RebalanceController,
+    TaskReaper,
+    StackReaper,
+    StackOutcomeController,
+    VolumeController,
+    RouteController,
 )
 """core/README.md lists which controller owns which field."""

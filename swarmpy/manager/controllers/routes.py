@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import ClassVar
 
-from swarmpy.core.model.actions import IN_ORDER, Decision
-from swarmpy.core.model.events import of_route
-from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.queries.route_status import troubles_of
+from swarmpy.core.model.actions import NO_ACTION, Decision
+from swarmpy.core.model.events import route_event
+from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.queries.route_status import problems_of_route
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
 
-class RouteLoop(ControlLoop):
+class RouteController(Controller):
     """One key per route."""
 
     tables: ClassVar[tuple[str, ...]] = (
@@ -23,7 +23,7 @@ class RouteLoop(ControlLoop):
     def keys(self, view: View) -> Iterable[str]:
         return [route.id for route in view.routes]
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         view = self.store.view
         if change.table not in {"services", "load_balancers"}:
             return self.keys(view)
@@ -37,12 +37,12 @@ class RouteLoop(ControlLoop):
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         route = view.routes.find(key)
         if route is None:
-            return IN_ORDER
-        told = {event.message for event in view.events.by("object_id", route.id)}
+            return NO_ACTION
+        recorded = {event.message for event in view.events.by("object_id", route.id)}
         return Decision(
             tuple(
-                of_route(route, "RouteInTrouble", trouble, warning=True)
-                for trouble in troubles_of(view, route, now_ms / 1000)
-                if trouble not in told
+                route_event(route, "RouteInTrouble", problem, warning=True)
+                for problem in problems_of_route(view, route, now_ms / 1000)
+                if problem not in recorded
             )
         )

@@ -6,21 +6,27 @@ from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from typing import ClassVar
 
-from swarmpy.core.model.actions import IN_ORDER, Decision
+from swarmpy.core.model.actions import NO_ACTION, Decision
 from swarmpy.core.model.node import is_down, is_drained
 from swarmpy.core.model.service import mode_of
-from swarmpy.core.model.task import ends, is_placed, keeps_slot, serves_otherwise, slot_is_otherwise
-from swarmpy.core.orchestrator.depends_on import is_news, unmet
+from swarmpy.core.model.task import (
+    just_assigned,
+    just_terminated,
+    occupies_slot,
+    readiness_changed,
+    slot_occupancy_changed,
+)
+from swarmpy.core.orchestrator.depends_on import may_satisfy_dependency, unmet_dependencies
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
-from swarmpy.manager.controllers.base import ControlLoop
+from swarmpy.manager.controllers.base import Controller
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
 
-class ServiceLoop(ControlLoop):
+class ServiceController(Controller):
     """Reconciles one service at a time, for the service modes in `modes`."""
 
     tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes")
@@ -28,7 +34,7 @@ class ServiceLoop(ControlLoop):
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
-        self.mine: dict[str, None] = {}
+        self.service_ids: dict[str, None] = {}
         """Ids of the services with these modes, as an ordered set."""
 
     @abstractmethod
@@ -36,56 +42,65 @@ class ServiceLoop(ControlLoop):
         """Return the actions that reconcile a service. Pure."""
 
     def keys(self, view: View) -> Iterable[str]:
-        self.mine = {row.id: None for row in view.services if mode_of(row) in self.modes}
-        return self.mine
+        self.service_ids = {row.id: None for row in view.services if mode_of(row) in self.modes}
+        return self.service_ids
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         match change.table:
             case "services":
                 if change.new is None:
-                    self.mine.pop(change.id, None)
+                    self.service_ids.pop(change.id, None)
                 elif mode_of(change.new) in self.modes:
-                    self.mine[change.id] = None
+                    self.service_ids[change.id] = None
                 return (change.id,)
             case "nodes":
-                on_it = self.store.view.tasks.by("node_id", change.id)
-                return [task.service_id for task in on_it]
+                node_tasks = self.store.view.tasks.by("node_id", change.id)
+                return [task.service_id for task in node_tasks]
             case _:
                 raise AssertionError(change.table)
 
-    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
-        return (service_id,) if service_id in self.mine and self.concerned(changes) else ()
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
+        return (
+            (service_id,) if service_id in self.service_ids and self.is_affected_by(changes) else ()
+        )
 
     @abstractmethod
-    def concerned(self, changes: Sequence[RowChange]) -> bool:
+    def is_affected_by(self, changes: Sequence[RowChange]) -> bool:
         """Return whether these changes to a service's tasks could change the decision."""
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         service = view.services.find(key)
         if service is None or mode_of(service) not in self.modes:
-            return IN_ORDER
+            return NO_ACTION
         return self.decide_for(view, service, now_ms)
 
 
-class StartingLoop(ServiceLoop):
+class DependencyAwareController(ServiceController):
     """Creates a service's first tasks, so it also runs when a dependency becomes ready."""
 
-    def touched(self, change: RowChange) -> Iterable[str]:
-        touched = super().touched(change)
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
+        affected = super().affected_keys(change)
         if change.table == "services":
-            return (*touched, *self._waiting_for((change.new or change.old).spec.name))
+            return (*affected, *self._dependents_of((change.new or change.old).spec.name))
         if is_down(change.old) and change.new is not None and not is_down(change.new):
-            on_it = self.store.view.tasks.by("node_id", change.id)
-            names = {task.service_name for task in on_it}
-            return (*touched, *(one for name in names for one in self._waiting_for(name)))
-        return touched
+            node_tasks = self.store.view.tasks.by("node_id", change.id)
+            names = {task.service_name for task in node_tasks}
+            return (
+                *affected,
+                *(dependent_id for name in names for dependent_id in self._dependents_of(name)),
+            )
+        return affected
 
-    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
-        touched = super().touched_by_tasks(service_id, changes)
-        waiting = self._waiting_for((changes[0].new or changes[0].old).service_name)
-        if waiting and any(is_news(old, new) for _, _, old, new in changes):
-            return (*touched, *waiting)
-        return touched
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
+        affected = super().affected_keys_for_tasks(service_id, changes)
+        dependents = self._dependents_of((changes[0].new or changes[0].old).service_name)
+        if dependents and any(may_satisfy_dependency(old, new) for _, _, old, new in changes):
+            return (*affected, *dependents)
+        return affected
 
     def may_start(self, view: View, service: Service, tasks: list[Task]) -> bool:
         """Return whether the service has already started, or all of its dependencies are ready."""
@@ -93,15 +108,15 @@ class StartingLoop(ServiceLoop):
         def find(name: str) -> Service | None:
             return next(iter(view.services.by("name", name)), None)
 
-        return bool(tasks) or not unmet(
+        return bool(tasks) or not unmet_dependencies(
             service, find, lambda other: tasks_of(view, other), view.nodes.find
         )
 
-    def _waiting_for(self, name: str) -> Iterable[str]:
+    def _dependents_of(self, name: str) -> Iterable[str]:
         return [service.id for service in self.store.view.services.by("depends_on", name)]
 
 
-class FillingLoop(StartingLoop):
+class SlotController(DependencyAwareController):
     """Keeps slots filled. It runs when a slot is taken or released, or a task is to be evicted.
 
     Evictions wait for the service's disruption budget, so while one is pending the controller also
@@ -120,29 +135,29 @@ class FillingLoop(StartingLoop):
         self._evicted = {task.id for task in view.tasks if _is_evicted(task)}
         return super().keys(view)
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         if change.table == "nodes":
             self._drained.discard(change.id)
             if change.new is not None and is_drained(change.new):
                 self._drained.add(change.id)
-        return super().touched(change)
+        return super().affected_keys(change)
 
-    def concerned(self, changes: Sequence[RowChange]) -> bool:
+    def is_affected_by(self, changes: Sequence[RowChange]) -> bool:
         evicted = {new.id for _, _, _, new in changes if new is not None and _is_evicted(new)}
         self._evicted.difference_update(change.id for change in changes)
         self._evicted |= evicted
-        return bool(evicted) or any(self._matters(old, new) for _, _, old, new in changes)
+        return bool(evicted) or any(self._is_relevant(old, new) for _, _, old, new in changes)
 
-    def _matters(self, old: Task | None, new: Task | None) -> bool:
-        if slot_is_otherwise(old, new):
+    def _is_relevant(self, old: Task | None, new: Task | None) -> bool:
+        if slot_occupancy_changed(old, new):
             return True
-        if _is_of_a_row(old, new) and (serves_otherwise(old, new) or ends(old, new)):
+        if _is_stateful(old, new) and (readiness_changed(old, new) or just_terminated(old, new)):
             return True
-        if old is not None and new is not None and is_placed(old, new):
-            return self._may_leave(old, new)
-        return bool(self._drained or self._evicted) and serves_otherwise(old, new)
+        if old is not None and new is not None and just_assigned(old, new):
+            return self._may_need_eviction(old, new)
+        return bool(self._drained or self._evicted) and readiness_changed(old, new)
 
-    def _may_leave(self, old: Task, new: Task) -> bool:
+    def _may_need_eviction(self, old: Task, new: Task) -> bool:
         """Return whether a task's newly assigned node may have become unsuitable.
 
         The scheduler has seen only the node changes from before the task became pending.
@@ -151,14 +166,14 @@ class FillingLoop(StartingLoop):
         return node is None or node.version > old.version or bool(node.spec.taints)
 
 
-def _is_of_a_row(old: Task | None, new: Task | None) -> bool:
+def _is_stateful(old: Task | None, new: Task | None) -> bool:
     """Return whether this is a stateful task, which other tasks of its service may wait for."""
     task = new or old
     return task is not None and bool(task.name)
 
 
 def _is_evicted(task: Task) -> bool:
-    return task.HasField("eviction") and keeps_slot(task)
+    return task.HasField("eviction") and occupies_slot(task)
 
 
 def tasks_of(view: View, service: Service) -> list[Task]:

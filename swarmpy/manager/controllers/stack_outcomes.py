@@ -6,10 +6,10 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from swarmpy.core.model.actions import Decision, SetRevisionOutcome
-from swarmpy.core.stack.outcome import is_open, judge
+from swarmpy.core.stack.outcome import evaluate_outcome, is_open
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
-from swarmpy.manager.controllers.base import ControlLoop
+from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.stack_revisions import revisions_of, state_of
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_SUPERSEDED
 from swarmpy.store.store import Store
@@ -20,7 +20,7 @@ TASKS_PER_MS = 5
 """Rate limit: a stack with 5,000 tasks is evaluated at most once per second."""
 
 
-class StackOutcomeLoop(ControlLoop):
+class StackOutcomeController(Controller):
     """One key per stack."""
 
     tables: ClassVar[tuple[str, ...]] = ("stack_revisions", "services", "tasks", "nodes")
@@ -36,20 +36,22 @@ class StackOutcomeLoop(ControlLoop):
         self._open.clear()
         return [stack.id for stack in view.stacks]
 
-    def touched(self, change: RowChange) -> Iterable[str]:
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
         if change.table == "nodes":
             return list(self._open)
         stack_id = (change.new or change.old).stack_id
         return [stack_id] if change.table == "stack_revisions" or stack_id in self._open else []
 
-    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
         service = self.store.view.services.find(service_id)
         return [service.stack_id] if service is not None and service.stack_id in self._open else []
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         pause = self._open.get(key, range(0))
         if now_ms in pause:
-            return Decision(look_again_ms=pause.stop)
+            return Decision(requeue_at_ms=pause.stop)
         self._open.pop(key, None)
         revisions = revisions_of(view, key)
         # A leader of an older release adds revisions without closing the previous one.
@@ -64,7 +66,7 @@ class StackOutcomeLoop(ControlLoop):
         self._open[key] = range(
             now_ms, now_ms + sum(map(len, state.tasks.values())) // TASKS_PER_MS
         )
-        verdict = judge(newest, state, now_ms)
+        verdict = evaluate_outcome(newest, state, now_ms)
         if verdict.outcome != newest.outcome:
             actions.append(SetRevisionOutcome(newest.id, verdict.outcome, verdict.message))
-        return Decision(tuple(actions), verdict.look_again_ms)
+        return Decision(tuple(actions), verdict.requeue_at_ms)

@@ -9,18 +9,18 @@ import structlog
 
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.model.events import port_name
-from swarmpy.core.network.host_subnets import ANOTHER_SUBNET, clashes
+from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY, subnet_conflicts
 from swarmpy.errors import InvalidInput, TimedOut
 from swarmpy.manager.auth.credential_check import require_valid
 from swarmpy.manager.auth.permission import require_node
-from swarmpy.manager.cancel_scope import until_first_ends
-from swarmpy.manager.context import Seat
-from swarmpy.manager.dispatcher.liveness import store_state
+from swarmpy.manager.cancel_scope import run_until_first_done
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.liveness import set_node_state
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.dispatcher.version_check import VersionCheck
 from swarmpy.manager.dispatcher.volume_inventory import record_inventory
-from swarmpy.manager.events import name_of, tell_of_node
-from swarmpy.manager.leader import Lead
+from swarmpy.manager.events import node_display_name, record_node_event
+from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
@@ -32,53 +32,53 @@ from swarmpy.pb.dispatcher_pb2 import (
 from swarmpy.pb.objects_pb2 import ClosedPort, Node, NodeDescription
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 
 log = structlog.get_logger()
 
 
-class Agents:
+class SessionHandler:
     """Serves agent sessions."""
 
-    def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
-        self._seat = seat
-        self._lead = lead
-        self._versions = VersionCheck(seat)
+    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
+        self._ctx = ctx
+        self._leader_state = leader_state
+        self._versions = VersionCheck(ctx)
 
     async def session(self, peer: Peer, messages: AsyncIterator[AgentMessage], send: Send) -> None:
         """Serve one agent until it disconnects or is removed, or leadership is lost."""
-        lead = self._lead()
-        require_node(self._seat.store.view, peer)
-        require_valid(self._seat.store.view, peer.certificate)
-        hello = await self._first(messages)
+        leader_state = self._leader_state()
+        require_node(self._ctx.store.view, peer)
+        require_valid(self._ctx.store.view, peer.certificate)
+        hello = await self._read_hello(messages)
         async with self._versions.admitted(peer, hello):
-            await self._serve(lead, peer, hello, messages, send)
+            await self._serve(leader_state, peer, hello, messages, send)
         log.info("session_ended", node=peer.node_id)
 
     async def _serve(
         self,
-        lead: Lead,
+        leader_state: LeaderState,
         peer: Peer,
         hello: Hello,
         messages: AsyncIterator[AgentMessage],
         send: Send,
     ) -> None:
-        store = self._seat.store
-        with lead.roster.opened(peer) as session:
-            async with session.leash.held():
-                await self._enlist(peer, hello)
-                lead.liveness.heard(peer.node_id)
+        store = self._ctx.store
+        with leader_state.sessions.opened(peer) as session:
+            async with session.scope.enter():
+                await self._register(peer, hello)
+                leader_state.liveness.record_message(peer.node_id)
                 log.info("session_opened", node=peer.node_id)
                 await send(self._welcome(peer))
-                await until_first_ends(
+                await run_until_first_done(
                     session.write(
-                        store.view, lead.roster.balancers, self._seat.api_addresses, send
+                        store.view, leader_state.sessions.balancers, self._ctx.api_addresses, send
                     ),
-                    self._listen(lead, session, messages),
+                    self._receive(leader_state, session, messages),
                 )
 
-    async def _first(self, messages: AsyncIterator[AgentMessage]) -> Hello:
-        timeout_s = self._seat.settings.hello_timeout_s
+    async def _read_hello(self, messages: AsyncIterator[AgentMessage]) -> Hello:
+        timeout_s = self._ctx.settings.hello_timeout_s
         try:
             async with asyncio.timeout(timeout_s):
                 async for message in messages:
@@ -89,154 +89,164 @@ class Agents:
             raise TimedOut(f"the agent did not send a Hello within {timeout_s} s") from None
         raise InvalidInput("the first message of a session must be a Hello")
 
-    async def _enlist(self, peer: Peer, hello: Hello) -> None:
+    async def _register(self, peer: Peer, hello: Hello) -> None:
         """Store the node's description and addresses, and mark it ready if its engine responds."""
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             require_node(tx.view, peer)
             with tx.nodes.edit(peer.node_id) as node:
-                self._take(tx, node, hello.description)
+                self._store_description(tx, node, hello.description)
                 node.status.address = hello.address
                 node.status.gossip_address = hello.gossip_address
                 node.status.incompatibility = ""
                 node.role = peer.role
-                if hello.HasField("manager") and peer.node_id in self._seat.consensus.members():
+                if hello.HasField("manager") and peer.node_id in self._ctx.consensus.members():
                     node.manager.CopyFrom(hello.manager)
                 has_engine = not node.status.engine_silence
             if has_engine:
-                store_state(self._seat, tx, peer.node_id, NODE_STATE_READY)
+                set_node_state(self._ctx, tx, peer.node_id, NODE_STATE_READY)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
 
     def _welcome(self, peer: Peer) -> ManagerMessage:
         return ManagerMessage(
             welcome=Welcome(
-                heartbeat_s=self._seat.heartbeat_s,
+                heartbeat_s=self._ctx.heartbeat_s,
                 node_id=peer.node_id,
-                now_ms=self._seat.now_ms,
+                now_ms=self._ctx.now_ms,
                 protocols=to_wire(SUPPORTED),
             )
         )
 
-    async def _listen(
-        self, lead: Lead, session: Session, messages: AsyncIterator[AgentMessage]
+    async def _receive(
+        self, leader_state: LeaderState, session: Session, messages: AsyncIterator[AgentMessage]
     ) -> None:
         async for message in messages:
-            lead.liveness.heard(session.node_id)
+            leader_state.liveness.record_message(session.node_id)
             match message.WhichOneof("message"):
                 case "statuses":
-                    lead.statuses.report(session, message.statuses.reports)
+                    leader_state.statuses.report(session, message.statuses.reports)
                 case "heartbeat":
-                    lead.liveness.table_hashes[session.node_id] = message.heartbeat.table_hash
-                    await lead.liveness.clock_of(session.node_id, message.heartbeat.sent_at_ms)
+                    leader_state.liveness.table_hashes[session.node_id] = (
+                        message.heartbeat.table_hash
+                    )
+                    await leader_state.liveness.check_clock_skew(
+                        session.node_id, message.heartbeat.sent_at_ms
+                    )
                 case "description":
-                    await self._describe(session.node_id, message.description)
+                    await self._update_description(session.node_id, message.description)
                 case "volumes_removed":
                     await self._volumes_removed(session.node_id, message.volumes_removed)
                 case "closed_ports":
-                    await self._close_ports(session.node_id, message.closed_ports.ports)
+                    await self._update_closed_ports(session.node_id, message.closed_ports.ports)
                 case "routes_index":
-                    lead.roster.routes_follow(session.node_id, message.routes_index)
+                    leader_state.sessions.acknowledge_routes(session.node_id, message.routes_index)
                 case "disk":
-                    await self._note_disk(session.node_id, message.disk.pressure)
+                    await self._update_disk_pressure(session.node_id, message.disk.pressure)
                 case "engine":
-                    await self._note_engine(session.node_id, message.engine.silence)
+                    await self._update_engine_state(session.node_id, message.engine.silence)
                 case _:
-                    await self._take_other(lead, session.node_id, message)
+                    await self._handle_other(leader_state, session.node_id, message)
 
-    async def _take_other(self, lead: Lead, node_id: str, message: AgentMessage) -> None:
+    async def _handle_other(
+        self, leader_state: LeaderState, node_id: str, message: AgentMessage
+    ) -> None:
         if message.HasField("volume_inventory"):
-            await record_inventory(self._seat, lead.roster, node_id, message.volume_inventory)
+            await record_inventory(
+                self._ctx, leader_state.sessions, node_id, message.volume_inventory
+            )
         else:
-            _take_answer(lead, node_id, message)
+            _route_response(leader_state, node_id, message)
 
-    async def _describe(self, node_id: str, description: NodeDescription) -> None:
-        def decide(tx: Editor) -> None:
+    async def _update_description(self, node_id: str, description: NodeDescription) -> None:
+        def decide(tx: Transaction) -> None:
             with tx.nodes.edit(node_id) as node:
-                self._take(tx, node, description)
+                self._store_description(tx, node, description)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
 
-    def _take(self, tx: Editor, node: Node, description: NodeDescription) -> None:
+    def _store_description(self, tx: Transaction, node: Node, description: NodeDescription) -> None:
         """Store a node's description, and warn if a network overlaps one of its new subnets."""
-        new = [way for way in description.subnets if way not in node.description.subnets]
+        new = [subnet for subnet in description.subnets if subnet not in node.description.subnets]
         node.description.CopyFrom(description)
-        changed = Node(description=NodeDescription(hostname=name_of(node), subnets=new))
-        for clash in clashes(tx.view.networks, [changed]):
-            said = f"{clash}; {ANOTHER_SUBNET}"
-            tell_of_node(self._seat, tx, node, "SubnetHidden", said, warning=True)
+        changed = Node(description=NodeDescription(hostname=node_display_name(node), subnets=new))
+        for overlap in subnet_conflicts(tx.view.networks, [changed]):
+            message = f"{overlap}; {SUBNET_OVERLAP_REMEDY}"
+            record_node_event(self._ctx, tx, node, "SubnetHidden", message, warning=True)
 
     async def _volumes_removed(self, node_id: str, removed: VolumesRemoved) -> None:
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             for volume_id in removed.volume_ids:
                 row = tx.view.volumes.find(volume_id)
                 if row is not None and row.removing and node_id in row.node_ids:
                     with tx.volumes.edit(volume_id) as volume:
                         volume.node_ids.remove(node_id)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
 
-    async def _note_disk(self, node_id: str, pressure: str) -> None:
+    async def _update_disk_pressure(self, node_id: str, pressure: str) -> None:
         """Store a node's disk pressure, and record an event when it changes."""
-        if self._seat.store.view.nodes.get(node_id).status.disk_pressure == pressure:
+        if self._ctx.store.view.nodes.get(node_id).status.disk_pressure == pressure:
             return
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             with tx.nodes.edit(node_id) as node:
                 node.status.disk_pressure = pressure
                 reason = "DiskPressure" if pressure else "DiskRoom"
-                said = (
+                message = (
                     f"not accepting new tasks: {pressure}"
                     if pressure
                     else "disk pressure has ended"
                 )
-                tell_of_node(self._seat, tx, node, reason, said, warning=bool(pressure))
+                record_node_event(self._ctx, tx, node, reason, message, warning=bool(pressure))
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
 
-    async def _note_engine(self, node_id: str, silence: str) -> None:
+    async def _update_engine_state(self, node_id: str, engine_error: str) -> None:
         """Store whether a node's engine responds, and record an event when that changes."""
-        if self._seat.store.view.nodes.get(node_id).status.engine_silence == silence:
+        if self._ctx.store.view.nodes.get(node_id).status.engine_silence == engine_error:
             return
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             with tx.nodes.edit(node_id) as node:
-                node.status.engine_silence = silence
-                node.status.engine_silent_since_ms = self._seat.now_ms if silence else 0
-                reason = "EngineSilent" if silence else "EngineAnswers"
-                said = (
-                    f"not accepting new tasks: {silence}"
-                    if silence
+                node.status.engine_silence = engine_error
+                node.status.engine_silent_since_ms = self._ctx.now_ms if engine_error else 0
+                reason = "EngineSilent" if engine_error else "EngineAnswers"
+                message = (
+                    f"not accepting new tasks: {engine_error}"
+                    if engine_error
                     else "the engine is responding again"
                 )
-                tell_of_node(self._seat, tx, node, reason, said, warning=bool(silence))
+                record_node_event(self._ctx, tx, node, reason, message, warning=bool(engine_error))
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
 
-    async def _close_ports(self, node_id: str, ports: Sequence[ClosedPort]) -> None:
+    async def _update_closed_ports(self, node_id: str, ports: Sequence[ClosedPort]) -> None:
         """Store the published ports that a node failed to open, and record events for new ones."""
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             with tx.nodes.edit(node_id) as node:
                 for port in ports:
                     if port not in node.status.closed_ports:
                         name = port_name(port.protocol, port.port)
-                        said = f"cannot open port {name} on this node: {port.reason}"
-                        tell_of_node(self._seat, tx, node, "PortNotOpened", said, warning=True)
+                        message = f"cannot open port {name} on this node: {port.reason}"
+                        record_node_event(
+                            self._ctx, tx, node, "PortNotOpened", message, warning=True
+                        )
                 del node.status.closed_ports[:]
                 node.status.closed_ports.extend(ports)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
 
 
-def _take_answer(lead: Lead, node_id: str, message: AgentMessage) -> None:
+def _route_response(leader_state: LeaderState, node_id: str, message: AgentMessage) -> None:
     """Pass a node's response to the broker that requested it."""
     match message.WhichOneof("message"):
         case "probes":
-            lead.probes.reported(node_id, message.probes)
+            leader_state.connectivity.on_report(node_id, message.probes)
         case "ingress":
-            lead.ingress.reported(node_id, message.ingress)
+            leader_state.ingress.on_report(node_id, message.ingress)
         case "usage":
-            lead.measuring.reported(node_id, message.usage)
+            leader_state.stats.on_report(node_id, message.usage)
         case _:
             raise InvalidInput("unexpected agent message: a second Hello or an unknown type")

@@ -17,7 +17,7 @@ from swarmpy.core.model.file_versions import (
     newest_of,
     secret_references,
 )
-from swarmpy.core.routes.role import routes_http
+from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.pb.dispatcher_pb2 import (
@@ -50,7 +50,7 @@ Item: TypeAlias = (
     | Route | ServerCertificate | Guard
 )  # fmt: skip
 R = TypeVar("R", Config, Secret)
-Held: TypeAlias = dict[tuple[str, str], Item]
+Assignments: TypeAlias = dict[tuple[str, str], Item]
 """(table, id) -> the store's object, which is read-only and is replaced when it changes."""
 
 _FIELD_OF = {
@@ -68,38 +68,44 @@ _FIELD_OF = {
 }
 
 
-def held_by(node_id: str, view: View, balancers: Balancers) -> Held:
+def assignments_for(node_id: str, view: View, balancers: Balancers) -> Assignments:
     """Return the complete current assignments of a node.
 
     A task is included from ASSIGNED until it is deleted, so that finished tasks keep their logs. A
     secret is included only while a task on the node may need it. A volume is included while a task
     needs it, and afterwards only to have the node remove it.
     """
-    held: Held = {}
+    assignments: Assignments = {}
     for task in view.tasks.by("node_id", node_id):
         if task.status.state < TASK_STATE_ASSIGNED:
             continue
-        held["tasks", task.id] = task
+        assignments["tasks", task.id] = task
         if task.status.state <= TASK_STATE_RUNNING:
-            held.update(_needed_by(task, view))
+            assignments.update(_dependencies_of(task, view))
     for volume in view.volumes.by("node_id", node_id):
         if volume.removing:
-            held["volumes", volume.id] = volume
-    held.update(_reached_on(held, balancers))
-    held.update(_guarding(held, balancers))
+            assignments["volumes", volume.id] = volume
+    assignments.update(_reachable_endpoints(assignments, balancers))
+    assignments.update(_policies_for(assignments, balancers))
     node = view.nodes.find(node_id)
-    if node is not None and routes_http(node):
-        held.update((("routes", route.id), route) for route in view.routes)
-        shown = server_certificates(view)
-        held.update((("server_certificates", one.id), one) for one in shown)
-    return held
+    if node is not None and is_ingress_node(node):
+        assignments.update((("routes", route.id), route) for route in view.routes)
+        certificates = server_certificates(view)
+        assignments.update(
+            (("server_certificates", certificate.id), certificate) for certificate in certificates
+        )
+    return assignments
 
 
-def _guarding(held: Held, balancers: Balancers) -> Iterator[tuple[tuple[str, str], Item]]:
+def _policies_for(
+    assignments: Assignments, balancers: Balancers
+) -> Iterator[tuple[tuple[str, str], Item]]:
     """Yield the compiled network policies that select the assigned tasks."""
-    tasks = [item for item in held.values() if isinstance(item, Task)]
-    addresses = {one.address.partition("/")[0] for task in tasks for one in task.addresses[:]}
-    return ((("guards", guard.id), guard) for guard in balancers.guards.about(addresses))
+    tasks = [item for item in assignments.values() if isinstance(item, Task)]
+    addresses = {
+        address.address.partition("/")[0] for task in tasks for address in task.addresses[:]
+    }
+    return ((("guards", guard.id), guard) for guard in balancers.policies.selecting(addresses))
 
 
 def only_adds(node_id: str, tasks: Sequence[Task | None]) -> bool:
@@ -112,8 +118,8 @@ def only_adds(node_id: str, tasks: Sequence[Task | None]) -> bool:
     )
 
 
-def addition(
-    held: Held,
+def add_tasks(
+    assignments: Assignments,
     tasks: Iterable[Task | None],
     view: View,
     balancers: Balancers,
@@ -123,29 +129,29 @@ def addition(
 
     This is much cheaper than `assignments_for` when a node with many tasks gets one more.
     """
-    added: Held = {}
+    added: Assignments = {}
     for task in tasks:
         if task is not None:
             added["tasks", task.id] = task
-            added.update(_needed_by(task, view))
-    if any(key[0] == "networks" and key not in held for key in added):
-        added.update(_reached_on(added, balancers))
-    added.update(_guarding(added, balancers))
+            added.update(_dependencies_of(task, view))
+    if any(key[0] == "networks" and key not in assignments for key in added):
+        added.update(_reachable_endpoints(added, balancers))
+    added.update(_policies_for(added, balancers))
     message = ManagerMessage(diff=AssignmentDiff(applies_to=version, results_in=version + 1))
-    _put(message.diff.changed.add, _news(held, added))
-    held.update(added)
+    _put(message.diff.changed.add, _changed_items(assignments, added))
+    assignments.update(added)
     return message if message.diff.changed else None
 
 
-def _reached_on(
-    held: Held, balancers: Balancers
+def _reachable_endpoints(
+    assignments: Assignments, balancers: Balancers
 ) -> Iterator[tuple[tuple[str, str], ServiceEndpoints]]:
-    networks = [row_id for table, row_id in held if table == "networks"]
-    for balancer in balancers.told_on(networks):
+    networks = [row_id for table, row_id in assignments if table == "networks"]
+    for balancer in balancers.endpoints_on(networks):
         yield ("service_endpoints", balancer.id), balancer
 
 
-class Named(NamedTuple):
+class SpecReferences(NamedTuple):
     """The objects that a task spec references."""
 
     configs: tuple[FileReference, ...]
@@ -155,30 +161,30 @@ class Named(NamedTuple):
 
 
 @lru_cache(maxsize=1024)
-def _named_in(spec: bytes) -> Named:
+def _references_in(spec: bytes) -> SpecReferences:
     """Cached because the tasks of one service have equal specs."""
-    read = TaskSpec.FromString(spec)
-    return Named(
-        tuple(config_references(read)),
-        tuple(secret_references(read)),
-        tuple(dict.fromkeys(map(registry_of, images_of(read)))),
-        tuple(attachment.network for attachment in read.networks),
+    parsed = TaskSpec.FromString(spec)
+    return SpecReferences(
+        tuple(config_references(parsed)),
+        tuple(secret_references(parsed)),
+        tuple(dict.fromkeys(map(registry_of, images_of(parsed)))),
+        tuple(attachment.network for attachment in parsed.networks),
     )
 
 
-def _needed_by(task: Task, view: View) -> Iterator[tuple[tuple[str, str], Item]]:
-    named = _named_in(task.spec.SerializeToString())
-    for reference in named.configs:
+def _dependencies_of(task: Task, view: View) -> Iterator[tuple[tuple[str, str], Item]]:
+    references = _references_in(task.spec.SerializeToString())
+    for reference in references.configs:
         yield from _file(reference, view.configs)
-    for reference in named.secrets:
+    for reference in references.secrets:
         yield from _file(reference, view.secrets)
-    for registry in named.registries:
+    for registry in references.registries:
         for credential in view.registry_credentials.by("registry", registry):
             yield ("registry_credentials", credential.id), credential
     for address in task.addresses[:]:
         if (network := view.networks.find(address.network_id)) is not None:
             yield ("networks", network.id), network
-    for name in named.networks:
+    for name in references.networks:
         for network in view.networks.by("name", name):
             yield ("networks", network.id), network
     if task.volumes:
@@ -202,23 +208,25 @@ def _file(reference: FileReference, table: Table[R]) -> Iterator[tuple[tuple[str
         yield (name, row.id), row
 
 
-def held_as(ids: Iterable[str], families: Iterable[str]) -> list[tuple[str, str]]:
+def config_assignment_keys(ids: Iterable[str], families: Iterable[str]) -> list[tuple[str, str]]:
     """Return the assignment keys for configs, both by id and as the newest version of a name."""
-    themselves = [("configs", row_id) for row_id in ids]
-    return themselves + [("newest", f"configs/{family}") for family in families]
+    by_id = [("configs", row_id) for row_id in ids]
+    return by_id + [("newest", f"configs/{family}") for family in families]
 
 
-def whole_set(held: Held, version: int) -> AssignmentSet:
+def full_set(assignments: Assignments, version: int) -> AssignmentSet:
     """Return a full assignment set, which replaces everything that the agent has."""
-    whole = AssignmentSet(version=version)
-    _put(whole.items.add, held.items())
-    return whole
+    full = AssignmentSet(version=version)
+    _put(full.items.add, assignments.items())
+    return full
 
 
-def difference(before: Held, after: Held, version: int) -> AssignmentDiff | None:
+def diff_assignments(
+    before: Assignments, after: Assignments, version: int
+) -> AssignmentDiff | None:
     """Return the diff from `before` to `after`, or None if it is empty."""
     diff = AssignmentDiff(applies_to=version, results_in=version + 1)
-    _put(diff.changed.add, _news(before, after))
+    _put(diff.changed.add, _changed_items(before, after))
     diff.removed.extend(
         AssignmentRemoval(table=table, id=row_id)
         for table, row_id in before
@@ -227,7 +235,9 @@ def difference(before: Held, after: Held, version: int) -> AssignmentDiff | None
     return diff if diff.changed or diff.removed else None
 
 
-def _news(before: Held, after: Held) -> Iterator[tuple[tuple[str, str], Item]]:
+def _changed_items(
+    before: Assignments, after: Assignments
+) -> Iterator[tuple[tuple[str, str], Item]]:
     """Yield the assignments that are new or changed."""
     return (
         (key, item)
@@ -247,11 +257,11 @@ def _same(before: Item, after: Item) -> bool:
     if before is after:
         return True
     if isinstance(before, Task) and isinstance(after, Task):
-        return _as_managers_wrote(before) == _as_managers_wrote(after)
+        return _without_status(before) == _without_status(after)
     return before == after
 
 
-def _as_managers_wrote(task: Task) -> Task:
+def _without_status(task: Task) -> Task:
     copy = Task()
     copy.CopyFrom(task)
     for observed in ("version", "updated_at_ms", "status", "pending_reason"):

@@ -10,14 +10,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.core.model.labels import label_texts
+from swarmpy.core.model.labels import label_strings
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.task import is_running
-from swarmpy.core.network.balancer import balancer_endpoints, is_asked
-from swarmpy.core.network.endpoints import is_told_everywhere, service_endpoints
+from swarmpy.core.network.balancer import balancer_endpoints, receives_traffic
+from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
 from swarmpy.core.network.task_ports import any_encrypted
-from swarmpy.manager.dispatcher.guards import Guards
-from swarmpy.manager.queries.selectors import selected
+from swarmpy.manager.dispatcher.guards import NetworkPolicyCache
+from swarmpy.manager.queries.selectors import selected_tasks
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Task
 from swarmpy.store.view import View
@@ -25,16 +25,16 @@ from swarmpy.store.watch import Commit, RowChange, changes_of
 
 
 @dataclass(slots=True)
-class Concerned:
+class AffectedNodes:
     """The nodes whose assignments must be recomputed."""
 
-    everybody: bool = False
+    all_nodes: bool = False
     networks: set[str] = field(default_factory=set)
     """The nodes that are attached to one of these networks."""
 
     def add(self, balancer: ServiceEndpoints | None) -> None:
         if balancer is not None:
-            self.everybody |= bool(balancer.frontends)
+            self.all_nodes |= bool(balancer.frontends)
             self.networks.update(network.network_id for network in balancer.networks)
 
 
@@ -42,71 +42,75 @@ class Balancers:
     """Recomputes only the endpoints that a commit affects. Unchanged ones stay the same object."""
 
     def __init__(self) -> None:
-        self.guards = Guards()
+        self.policies = NetworkPolicyCache()
         self.index = 0
         """The cached endpoints are at least as new as this store index."""
-        self._told: dict[str, ServiceEndpoints] = {}
+        self._endpoints: dict[str, ServiceEndpoints] = {}
         """The endpoints of services and standalone load balancers, by id."""
         self._everywhere: set[str] = set()
         """Ids of the entries that every node receives."""
         self._on_network: dict[str, set[str]] = {}
         """Network id -> ids of the entries that have an address or a name on that network."""
 
-    def told_on(self, networks: Collection[str]) -> Iterator[ServiceEndpoints]:
+    def endpoints_on(self, networks: Collection[str]) -> Iterator[ServiceEndpoints]:
         """Yield the endpoints for a node that is attached to these networks."""
-        ids = self._everywhere.union(*(self._on_network.get(one, ()) for one in networks))
-        return (self._told[service_id] for service_id in sorted(ids))
+        ids = self._everywhere.union(
+            *(self._on_network.get(network_id, ()) for network_id in networks)
+        )
+        return (self._endpoints[service_id] for service_id in sorted(ids))
 
-    def follow(self, view: View, commits: Iterable[Commit]) -> Concerned:
+    def update(self, view: View, commits: Iterable[Commit]) -> AffectedNodes:
         """Update the cache from commits, and return the affected nodes."""
         commits = list(commits)
         self.index = max((commit.index for commit in commits), default=self.index)
-        touched = self._touched(view, commits)
-        nodes = view.nodes.by_id() if touched else {}
-        concerned = Concerned(networks=self.guards.follow(view, commits))
-        for row_id in touched:
-            self._refresh(view, row_id, nodes, concerned)
-        return concerned
+        changed_ids = self._changed_ids(view, commits)
+        nodes = view.nodes.by_id() if changed_ids else {}
+        affected = AffectedNodes(networks=self.policies.update(view, commits))
+        for row_id in changed_ids:
+            self._refresh(view, row_id, nodes, affected)
+        return affected
 
-    def _touched(self, view: View, commits: Collection[Commit]) -> set[str]:
+    def _changed_ids(self, view: View, commits: Collection[Commit]) -> set[str]:
         """Return the ids of the entries that may have changed."""
         nodes = changes_of(commits, "nodes")
-        if any(commit.resync for commit in commits) or any(map(_moves, nodes)):
-            return {*self._told, *(row.id for row in (*view.services, *view.load_balancers))}
+        if any(commit.resync for commit in commits) or any(map(_address_changed, nodes)):
+            return {*self._endpoints, *(row.id for row in (*view.services, *view.load_balancers))}
         tasks = [row for _, _, old, new in changes_of(commits, "tasks") for row in (old, new)]
         for _, node_id, old, new in nodes:
             if is_down(old) != is_down(new):
                 tasks += view.tasks.by("node_id", node_id)
         named = (change.id for change in changes_of(commits, "services", "load_balancers"))
-        return {*named, *_reached_by(view, filter(None, tasks))}
+        return {*named, *_routing_to(view, filter(None, tasks))}
 
     def _refresh(
-        self, view: View, row_id: str, nodes: Mapping[str, Node], concerned: Concerned
+        self, view: View, row_id: str, nodes: Mapping[str, Node], affected: AffectedNodes
     ) -> None:
-        before, after = self._told.get(row_id), told_of(view, row_id, nodes)
+        before, after = self._endpoints.get(row_id), compute_endpoints(view, row_id, nodes)
         if after == before:
             return
-        concerned.add(before)
-        concerned.add(after)
-        self._forget(row_id)
+        affected.add(before)
+        affected.add(after)
+        self._remove(row_id)
         if after is not None:
-            self._told[row_id] = after
+            self._endpoints[row_id] = after
             if after.frontends:
                 self._everywhere.add(row_id)
             for network in after.networks:
                 self._on_network.setdefault(network.network_id, set()).add(row_id)
 
-    def _forget(self, row_id: str) -> None:
-        balancer = self._told.pop(row_id, None)
+    def _remove(self, row_id: str) -> None:
+        balancer = self._endpoints.pop(row_id, None)
         self._everywhere.discard(row_id)
         for network in () if balancer is None else balancer.networks:
-            there = self._on_network[network.network_id]
-            there.discard(row_id)
-            if not there:
+            ids_on_network = self._on_network[network.network_id]
+            ids_on_network.discard(row_id)
+            if not ids_on_network:
                 del self._on_network[network.network_id]
 
 
-def told_of(view: View, row_id: str, nodes: Mapping[str, Node]) -> ServiceEndpoints | None:
+def compute_endpoints(
+    view: View, row_id: str, nodes: Mapping[str, Node]
+) -> ServiceEndpoints | None:
     """Return the endpoints of a service or load balancer, or None if no node needs them."""
     row = view.services.find(row_id) or view.load_balancers.find(row_id)
     if row is None:
@@ -119,9 +123,9 @@ def told_of(view: View, row_id: str, nodes: Mapping[str, Node]) -> ServiceEndpoi
     stack = view.stacks.find(row.stack_id) if row.stack_id else None
     name = "" if stack is None else stack.name
     if isinstance(row, LoadBalancer):
-        tasks = [task for task in selected(view, row) if is_asked(row.spec, task)]
+        tasks = [task for task in selected_tasks(view, row) if receives_traffic(row.spec, task)]
         balancer = balancer_endpoints(row, tasks, nodes, find_network, name)
-    elif row.spec.task.networks or is_told_everywhere(row):
+    elif row.spec.task.networks or is_sent_to_all_nodes(row):
         tasks = list(view.tasks.by("service_id", row_id))
         balancer = service_endpoints(row, tasks, nodes, find_network, name)
     else:
@@ -129,21 +133,21 @@ def told_of(view: View, row_id: str, nodes: Mapping[str, Node]) -> ServiceEndpoi
     if balancer.frontends:
         # A service's own networks count too: nodes may learn of its new tasks by gossip first.
         used = {held.network_id for task in tasks for held in task.addresses}
-        used.update(one.network_id for one in balancer.networks)
+        used.update(network.network_id for network in balancer.networks)
         balancer.plaintext = not any_encrypted(map(view.networks.find, used))
     return balancer if balancer.frontends or balancer.networks else None
 
 
-def _reached_by(view: View, rows: Iterable[Task]) -> Iterator[str]:
+def _routing_to(view: View, rows: Iterable[Task]) -> Iterator[str]:
     """Yield the ids of the services and load balancers that may route to these tasks."""
     for task in rows:
         if is_running(task):
             yield task.service_id
-            for label in label_texts(task.spec):
+            for label in label_strings(task.spec):
                 yield from (row.id for row in view.load_balancers.by("selects", label))
 
 
-def _moves(change: RowChange) -> bool:
+def _address_changed(change: RowChange) -> bool:
     """Return whether a node was added or removed, or changed its address."""
     old, new = change.old, change.new
     return old is None or new is None or old.status.address != new.status.address

@@ -9,15 +9,15 @@ from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.objects_pb2 import Route
 from swarmpy.store.view import View
 
-CHAIN_KEY, KEY_KEY = "tls.crt", "tls.key"
+CHAIN_KEY, PRIVATE_KEY_KEY = "tls.crt", "tls.key"
 """The keys of a TLS secret, as in Kubernetes."""
 
 
 def server_certificates(view: View) -> Iterator[ServerCertificate]:
     """Yield the certificates that routers serve. Only nodes with a router get the private keys."""
     for route in view.routes:
-        if route.spec.tls.secret and (shown := _in_secret(view, route)) is not None:
-            yield shown
+        if route.spec.tls.secret and (certificate := _in_secret(view, route)) is not None:
+            yield certificate
     for row in view.certificates:
         if row.chain_pem:
             yield ServerCertificate(
@@ -29,11 +29,11 @@ def server_certificates(view: View) -> Iterator[ServerCertificate]:
 
 def _in_secret(view: View, route: Route) -> ServerCertificate | None:
     secret = newest_of(view.secrets.by("family", route.spec.tls.secret))
-    if secret is None or not {CHAIN_KEY, KEY_KEY} <= secret.spec.entries.keys():
+    if secret is None or not {CHAIN_KEY, PRIVATE_KEY_KEY} <= secret.spec.entries.keys():
         return None
     return ServerCertificate(
         id=route.id,
         hosts=sorted({host for match in route.spec.matches for host in match.hosts}),
         chain_pem=secret.spec.entries[CHAIN_KEY],
-        key_pem=secret.spec.entries[KEY_KEY],
+        key_pem=secret.spec.entries[PRIVATE_KEY_KEY],
     )

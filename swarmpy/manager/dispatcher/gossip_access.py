@@ -11,7 +11,7 @@ ADDRESSES_MAX = 8
 """Seed addresses sent to one node. One reachable seed is enough to discover the rest."""
 
 
-def access_of(view: View) -> GossipAccess | None:
+def gossip_access_of(view: View) -> GossipAccess | None:
     """Return the keys, timing profile and recently removed nodes, or None if there are no keys."""
     for cluster in view.clusters:
         if cluster.gossip_keys.keys:
@@ -23,7 +23,7 @@ def access_of(view: View) -> GossipAccess | None:
     return None
 
 
-def addresses_for(node_id: str, view: View) -> list[str]:
+def seed_addresses(node_id: str, view: View) -> list[str]:
     """Return the seed addresses for a node, managers first."""
     workers = (node for node in view.nodes if not node.HasField("manager"))
     others = (

@@ -9,12 +9,12 @@ import structlog
 from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.auth.credential_check import require_valid
-from swarmpy.manager.auth.join import Enrollment, sign
+from swarmpy.manager.auth.join import Enrollment, sign_node_certificate
 from swarmpy.manager.auth.permission import require_manager, require_node
-from swarmpy.manager.context import Seat
-from swarmpy.manager.dispatcher.session import role_due
-from swarmpy.manager.events import tell_of_node
-from swarmpy.manager.leader import Lead
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.session import effective_role
+from swarmpy.manager.events import record_node_event
+from swarmpy.manager.leader import LeaderState
 from swarmpy.pb.dispatcher_pb2 import (
     JoinQuorumRequest,
     JoinQuorumResponse,
@@ -26,7 +26,7 @@ from swarmpy.pb.dispatcher_pb2 import (
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
 from swarmpy.pb.objects_pb2 import NodeCa
 from swarmpy.rpc.peer import Peer
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 
 log = structlog.get_logger()
 
@@ -37,19 +37,21 @@ NAME_MAX = 64
 class Membership:
     """The dispatcher's unary RPCs."""
 
-    def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
-        self._seat = seat
-        self._lead = lead
+    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
+        self._ctx = ctx
+        self._leader_state = leader_state
 
     async def renew_certificate(
         self, peer: Peer, request: RenewCertificateRequest
     ) -> RenewCertificateResponse:
         """Issue a certificate to the calling node, with the role that it should have now."""
-        self._lead()
-        view = await self._seat.read()
+        self._leader_state()
+        view = await self._ctx.read()
         node = require_node(view, peer)
         require_valid(view, peer.certificate)
-        certificate_pem = sign(self._seat, request.csr_pem, node.id, role_due(node))
+        certificate_pem = sign_node_certificate(
+            self._ctx, request.csr_pem, node.id, effective_role(node)
+        )
         log.info("certificate_renewed", node=node.id)
         return RenewCertificateResponse(
             certificate_pem=certificate_pem, ca_certificate_pem=trusted_roots(view.cluster)
@@ -57,47 +59,47 @@ class Membership:
 
     async def report_ca(self, peer: Peer, request: ReportCaRequest) -> ReportCaResponse:
         """Record which roots a node trusts, and which CA issued the certificate of this call."""
-        self._lead()
+        self._leader_state()
         if len(request.trusted) > 2 or any(len(name) > NAME_MAX for name in request.trusted):
             raise InvalidInput("trusted: expected the names of one or two CAs")
         reported = NodeCa(issuer=peer.certificate.issuer, trusted=sorted(request.trusted))
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             require_valid(tx.view, peer.certificate)
             if require_node(tx.view, peer).status.ca != reported:
                 with tx.nodes.edit(peer.node_id) as node:
                     node.status.ca.CopyFrom(reported)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return ReportCaResponse()
 
     async def join_quorum(self, peer: Peer, request: JoinQuorumRequest) -> JoinQuorumResponse:
         """Add a manager to Raft as a voter. Idempotent."""
-        self._lead()
+        self._leader_state()
         manager = request.manager
-        node = require_manager(await self._seat.read(), peer)
-        require_valid(self._seat.store.view, peer.certificate)
+        node = require_manager(await self._ctx.read(), peer)
+        require_valid(self._ctx.store.view, peer.certificate)
         if not manager.raft_address or not manager.api_address:
             raise InvalidInput("joining the quorum requires a Raft address and an API address")
-        consensus = self._seat.consensus
+        consensus = self._ctx.consensus
         if consensus.members().get(node.id) != manager.raft_address:
             await consensus.add_member(node.id, manager.raft_address)
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             with tx.nodes.edit(peer.node_id) as joined:
                 if not joined.HasField("manager"):
-                    tell_of_node(
-                        self._seat, tx, joined, "ManagerJoined", "joined the quorum as a voter"
+                    record_node_event(
+                        self._ctx, tx, joined, "ManagerJoined", "joined the quorum as a voter"
                     )
                 joined.manager.CopyFrom(manager)
                 joined.role = peer.role
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         return JoinQuorumResponse()
 
     async def join(self, peer: Peer, request: JoinRequest) -> JoinResponse:
         """Admit a node whose join request another manager forwarded."""
-        self._lead()
-        require_manager(self._seat.store.view, peer)
-        require_valid(self._seat.store.view, peer.certificate)
-        return await Enrollment(self._seat).admit(request)
+        self._leader_state()
+        require_manager(self._ctx.store.view, peer)
+        require_valid(self._ctx.store.view, peer.certificate)
+        return await Enrollment(self._ctx).admit(request)

@@ -13,17 +13,17 @@ from collections.abc import Callable, Collection, Iterator
 
 from swarmpy.core.auth.ca_rotation import update_for_nodes
 from swarmpy.errors import Unavailable
-from swarmpy.manager.cancel_scope import Leash
+from swarmpy.manager.cancel_scope import CancelScope
 from swarmpy.manager.dispatcher.assignments import (
-    Held,
-    addition,
-    difference,
-    held_by,
+    Assignments,
+    add_tasks,
+    assignments_for,
+    diff_assignments,
+    full_set,
     only_adds,
-    whole_set,
 )
 from swarmpy.manager.dispatcher.balancers import Balancers
-from swarmpy.manager.dispatcher.gossip_access import access_of, addresses_for
+from swarmpy.manager.dispatcher.gossip_access import gossip_access_of, seed_addresses
 from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import (
     AssignmentDiff,
@@ -43,7 +43,7 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.store.view import View
 
-REQUESTS_WAITING = 64
+MAX_QUEUED_REQUESTS = 64
 """Log and exec requests that may be queued for one agent."""
 DIFF_ENTRIES = 32
 """A diff of up to this many entries is sent as a diff, even if the full set is shorter."""
@@ -54,20 +54,20 @@ class Session:
 
     def __init__(self, node_id: str, role: NodeRole.ValueType) -> None:
         self.node_id = node_id
-        self.leash = Leash()
-        self._told_role = role
-        self._told_managers = Managers()
-        self._told_gossip = GossipAccess()
-        self._told_ca = CaUpdate()
-        self._told: Held | None = None
+        self.scope = CancelScope()
+        self._sent_role = role
+        self._sent_managers = Managers()
+        self._sent_gossip = GossipAccess()
+        self._sent_ca = CaUpdate()
+        self._sent: Assignments | None = None
         self._version = 0
         self._acknowledged = 0
-        self._told_acknowledged = 0
+        self._sent_acknowledged = 0
         self._requests: deque[ManagerMessage] = deque()
         self._refresh = True
         self._awaited = True
         """Whether the agent must acknowledge when its routes reflect the next update."""
-        self._left: list[str] = []
+        self._drained: list[str] = []
         """Drained tasks that the agent has not been notified of."""
         self._changed: dict[str, None] = {}
         """Changed tasks of the node, for the incremental path when nothing else has changed."""
@@ -82,18 +82,18 @@ class Session:
         self._awaited |= awaited
         self._wake.set()
 
-    def changed(self, task_id: str) -> None:
+    def task_changed(self, task_id: str) -> None:
         """Schedule an update of one task for when the stream is writable."""
         self._changed[task_id] = None
         self._wake.set()
 
     def holds(self, keys: Collection[tuple[str, str]]) -> bool:
         """Return whether the agent may hold one of these (table, id) keys."""
-        return self._told is None or not self._told.keys().isdisjoint(keys)
+        return self._sent is None or not self._sent.keys().isdisjoint(keys)
 
-    def has_left(self, task_id: str) -> None:
+    def notify_drained(self, task_id: str) -> None:
         """Notify the agent that one of its stopping tasks no longer receives new requests."""
-        self._left.append(task_id)
+        self._drained.append(task_id)
         self._wake.set()
 
     def acknowledge(self, sequence: int) -> None:
@@ -101,15 +101,15 @@ class Session:
         self._acknowledged = max(self._acknowledged, sequence)
         self._wake.set()
 
-    def ask(self, request: ManagerMessage) -> None:
+    def send_request(self, request: ManagerMessage) -> None:
         """Queue a request, such as for logs or exec.
 
         Raises:
             Unavailable: the queue is full.
         """
-        if len(self._requests) >= REQUESTS_WAITING:
+        if len(self._requests) >= MAX_QUEUED_REQUESTS:
             raise Unavailable(
-                f"node {self.node_id} is overloaded: {REQUESTS_WAITING} requests are queued for it",
+                f"node {self.node_id} is overloaded: {MAX_QUEUED_REQUESTS} requests are queued for it",
                 remedy="try again when fewer logs are followed",
             )
         self._requests.append(request)
@@ -127,12 +127,12 @@ class Session:
         `view` and `balancers` are live: each message is built from their state at that moment.
         """
         while True:
-            for message in self.due(view, balancers, managers):
+            for message in self.pending_messages(view, balancers, managers):
                 await send(message)
             await self._wake.wait()
             self._wake.clear()
 
-    def due(
+    def pending_messages(
         self, view: View, balancers: Balancers, managers: Callable[[], list[str]]
     ) -> Iterator[ManagerMessage]:
         """Yield the pending messages. Each counts as sent once it is yielded."""
@@ -146,30 +146,30 @@ class Session:
             yield from self._role(view.nodes.find(self.node_id))
             yield from self._gossip(view)
             yield from self._ca(view)
-        if self._left:
-            left, self._left = self._left, []
-            yield ManagerMessage(left=LeftTasks(ids=left))
-        if self._acknowledged > self._told_acknowledged:
-            self._told_acknowledged = self._acknowledged
+        if self._drained:
+            drained, self._drained = self._drained, []
+            yield ManagerMessage(left=LeftTasks(ids=drained))
+        if self._acknowledged > self._sent_acknowledged:
+            self._sent_acknowledged = self._acknowledged
             yield ManagerMessage(acknowledged=StatusAck(sequence=self._acknowledged))
         while self._requests:
             yield self._requests.popleft()
 
     def _assignments(self, view: View, balancers: Balancers) -> Iterator[ManagerMessage]:
-        before, held = self._told, held_by(self.node_id, view, balancers)
-        self._told = held
+        before, current = self._sent, assignments_for(self.node_id, view, balancers)
+        self._sent = current
         index = balancers.index if self._awaited else 0
         self._awaited = False
-        diff = None if before is None else difference(before, held, self._version)
+        diff = None if before is None else diff_assignments(before, current, self._version)
         if before is not None and diff is None:
             if not index:
                 return
             diff = AssignmentDiff(applies_to=self._version, results_in=self._version + 1)
         self._version += 1
-        if diff is None or len(diff.changed) + len(diff.removed) > max(len(held), DIFF_ENTRIES):
-            whole = whole_set(held, self._version)
-            whole.routes_index = index
-            yield ManagerMessage(assignments=whole)
+        if diff is None or len(diff.changed) + len(diff.removed) > max(len(current), DIFF_ENTRIES):
+            full = full_set(current, self._version)
+            full.routes_index = index
+            yield ManagerMessage(assignments=full)
         else:
             diff.routes_index = index
             yield ManagerMessage(diff=diff)
@@ -177,48 +177,48 @@ class Session:
     def _additions(self, view: View, balancers: Balancers) -> Iterator[ManagerMessage]:
         """Yield a diff for new or changed tasks. Any other change triggers a full recomputation."""
         tasks = [view.tasks.find(task_id) for task_id in self._changed]
-        if self._told is None or not only_adds(self.node_id, tasks):
+        if self._sent is None or not only_adds(self.node_id, tasks):
             self._refresh = True
             return
         self._changed.clear()
-        message = addition(self._told, tasks, view, balancers, self._version)
+        message = add_tasks(self._sent, tasks, view, balancers, self._version)
         if message is not None:
             self._version += 1
             yield message
 
     def _managers(self, addresses: list[str]) -> Iterator[ManagerMessage]:
         managers = Managers(api_addresses=addresses)
-        if managers != self._told_managers:
-            self._told_managers = managers
+        if managers != self._sent_managers:
+            self._sent_managers = managers
             yield ManagerMessage(managers=managers)
 
     def _gossip(self, view: View) -> Iterator[ManagerMessage]:
         """Yield changed gossip settings. Address changes are not sent: gossip spreads them."""
-        access = access_of(view)
-        if access is None or access == self._told_gossip:
+        access = gossip_access_of(view)
+        if access is None or access == self._sent_gossip:
             return
-        self._told_gossip = access
+        self._sent_gossip = access
         message = ManagerMessage(gossip=access)
-        message.gossip.addresses.extend(addresses_for(self.node_id, view))
+        message.gossip.addresses.extend(seed_addresses(self.node_id, view))
         yield message
 
     def _ca(self, view: View) -> Iterator[ManagerMessage]:
         for update in map(update_for_nodes, view.clusters):
-            if update is not None and update != self._told_ca:
-                self._told_ca = update
+            if update is not None and update != self._sent_ca:
+                self._sent_ca = update
                 yield ManagerMessage(ca=update)
 
     def _role(self, node: Node | None) -> Iterator[ManagerMessage]:
-        role = NODE_ROLE_UNSPECIFIED if node is None else role_due(node)
-        if role not in {NODE_ROLE_UNSPECIFIED, self._told_role}:
-            self._told_role = role
+        role = NODE_ROLE_UNSPECIFIED if node is None else effective_role(node)
+        if role not in {NODE_ROLE_UNSPECIFIED, self._sent_role}:
+            self._sent_role = role
             yield ManagerMessage(role=role)
 
 
-def role_due(node: Node) -> NodeRole.ValueType:
+def effective_role(node: Node) -> NodeRole.ValueType:
     """Return the role that a node's certificate should have now.
 
     A demoted manager keeps the manager role until it has left the quorum.
     """
-    leaves = node.spec.role == NODE_ROLE_WORKER and node.HasField("manager")
-    return NODE_ROLE_MANAGER if leaves else node.spec.role
+    is_demoted = node.spec.role == NODE_ROLE_WORKER and node.HasField("manager")
+    return NODE_ROLE_MANAGER if is_demoted else node.spec.role

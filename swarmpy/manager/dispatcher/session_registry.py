@@ -7,10 +7,10 @@ from contextlib import contextmanager
 
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.errors import PermissionDenied, Unavailable, WrongState
-from swarmpy.manager.context import Seat
-from swarmpy.manager.dispatcher.assignments import held_as
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.assignments import config_assignment_keys
 from swarmpy.manager.dispatcher.balancers import Balancers
-from swarmpy.manager.dispatcher.endpoint_drain import Leaving, stopped
+from swarmpy.manager.dispatcher.endpoint_drain import EndpointDrainTracker, newly_stopping
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.objects_pb2 import Node
@@ -23,28 +23,28 @@ TABLES = (
     "tasks", "services", "load_balancers", "nodes", "configs", "secrets", "networks", "clusters",
     "volumes", "routes", "network_policies", "stacks", "certificates",
 )  # fmt: skip
-FOR_ALL = frozenset({"secrets", "networks", "clusters", "routes", "certificates"})
+BROADCAST_TABLES = frozenset({"secrets", "networks", "clusters", "routes", "certificates"})
 """Tables that rarely change, and whose changes wake every session. Secrets are included because
 routers serve certificates from secrets that none of their tasks references.
 """
-QUIET = 0.05
+QUIET_FRACTION = 0.05
 """A burst of commits ends after this fraction of the batching window passes without a write.
 Higher: agents are updated later after the last commit. Lower: many agents are updated repeatedly
 while status reports trickle in.
 """
 
 
-class Roster:
+class SessionRegistry:
     """Holds at most one session per node."""
 
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
         self._sessions: dict[str, Session] = {}
         self.balancers = Balancers()
-        self._leaving = Leaving()
+        self._drains = EndpointDrainTracker()
         # The first assignment set must include the routes. Without them, a node would close every
         # published port until the next diff.
-        self.balancers.follow(seat.store.view, [Commit(seat.store.index, resync=True)])
+        self.balancers.update(ctx.store.view, [Commit(ctx.store.index, resync=True)])
 
     def __contains__(self, node_id: str) -> bool:
         return node_id in self._sessions
@@ -55,7 +55,7 @@ class Roster:
         session = Session(peer.node_id, peer.role)
         older = self._sessions.get(peer.node_id)
         if older is not None:
-            older.leash.pull(WrongState(f"node {peer.node_id} opened another session"))
+            older.scope.cancel(WrongState(f"node {peer.node_id} opened another session"))
         self._sessions[peer.node_id] = session
         try:
             yield session
@@ -63,7 +63,7 @@ class Roster:
             if self._sessions.get(peer.node_id) is session:
                 del self._sessions[peer.node_id]
 
-    def ask(self, node_id: str, request: ManagerMessage) -> None:
+    def send_request(self, node_id: str, request: ManagerMessage) -> None:
         """Send a request, such as for logs or exec, to a node's agent.
 
         Raises:
@@ -75,7 +75,7 @@ class Roster:
                 f"node {node_id} is not connected",
                 remedy="see swarmpy node ls; the node reconnects once its daemon is running",
             )
-        session.ask(request)
+        session.send_request(request)
 
     async def run(self) -> None:
         """Watch the store until cancelled, and process commits in batches.
@@ -84,85 +84,89 @@ class Roster:
         that each agent gets several tasks in one diff.
         """
         woken = 0
-        with self._seat.store.watching(TABLES) as watch:
+        with self._ctx.store.watching(TABLES) as watch:
             while True:
                 await watch.ready()
-                woken = self.follow(await self._burst(watch, woken))
+                woken = self.notify(await self._collect_batch(watch, woken))
 
-    async def _burst(self, watch: Watch, woken: int) -> list[Commit]:
+    async def _collect_batch(self, watch: Watch, woken: int) -> list[Commit]:
         """Collect commits until they stop or the window ends. `woken` is from the last batch."""
-        clock, settings = self._seat.clock, self._seat.settings
-        each_s = settings.diff_delay_per_session_s
-        began_s, quiet_s, commits = clock.monotonic(), 0.0, watch.take()
+        clock, settings = self._ctx.clock, self._ctx.settings
+        per_session_s = settings.diff_delay_per_session_s
+        started_s, quiet_s, commits = clock.monotonic(), 0.0, watch.take()
         while True:
             await clock.sleep(settings.diff_delay_s)
-            goes_on = len(watch) or self._seat.store.is_writing
-            quiet_s = 0.0 if goes_on else quiet_s + settings.diff_delay_s
+            is_busy = len(watch) or self._ctx.store.is_writing
+            quiet_s = 0.0 if is_busy else quiet_s + settings.diff_delay_s
             commits += watch.take()
             due = min(len(self._sessions), sum(len(commit.changes) for commit in commits))
-            is_time = clock.monotonic() - began_s >= max(woken, due) * each_s
-            if is_time or quiet_s > QUIET * woken * each_s:
+            is_window_over = clock.monotonic() - started_s >= max(woken, due) * per_session_s
+            if is_window_over or quiet_s > QUIET_FRACTION * woken * per_session_s:
                 return commits
 
-    def follow(self, commits: Iterable[Commit]) -> int:
+    def notify(self, commits: Iterable[Commit]) -> int:
         """Wake the sessions that these commits may affect, and return their number."""
         commits = list(commits)
         if any(commit.resync or "nodes" in commit.by_table for commit in commits):
-            self._end_removed()
+            self._close_removed()
         tasks, configs = changes_of(commits, "tasks"), changes_of(commits, "configs")
         families = {family_of(new or old) for _, _, old, new in configs}
-        view = self._seat.store.view
-        concerned = self.balancers.follow(view, commits)
-        everybody = (
-            concerned.everybody or any(map(_concerns_all, commits)) or _are_awaited(view, families)
+        view = self._ctx.store.view
+        affected = self.balancers.update(view, commits)
+        wake_all = (
+            affected.all_nodes
+            or any(map(_affects_all, commits))
+            or _has_new_referenced_config(view, families)
         )
-        stopping = stopped(tasks)
-        keys = {("networks", network_id) for network_id in concerned.networks}
-        keys.update(held_as((change.id for change in configs if change.old), families))
+        stopping = newly_stopping(tasks)
+        keys = {("networks", network_id) for network_id in affected.networks}
+        keys.update(
+            config_assignment_keys((change.id for change in configs if change.old), families)
+        )
         woken: set[str] = set()
         for change in tasks:
             node_id = (change.new or change.old).node_id
             if node_id in self._sessions:
                 woken.add(node_id)
-                self._sessions[node_id].changed(change.id)
+                self._sessions[node_id].task_changed(change.id)
         for change in changes_of(commits, "nodes", "volumes"):
             for node_id in _nodes_of(change) & self._sessions.keys():
                 woken.add(node_id)
                 self._sessions[node_id].refresh()
         routers = set[str]()
         for session in self._sessions.values():
-            if everybody or session.holds(keys):
+            if wake_all or session.holds(keys):
                 session.refresh(awaited=bool(stopping))
                 routers.add(session.node_id)
         if stopping:
-            routers |= self._out_of_touch()
-            now_s = self._seat.clock.monotonic()
-            self._leaving.begin(self.balancers.index, stopping, routers, now_s)
-            self._tell_left()
+            routers |= self._ready_without_session()
+            now_s = self._ctx.clock.monotonic()
+            self._drains.begin(self.balancers.index, stopping, routers, now_s)
+            self._notify_drained()
         return len(woken | routers)
 
-    def routes_follow(self, node_id: str, index: int) -> None:
+    def acknowledge_routes(self, node_id: str, index: int) -> None:
         """Record the store index that a node's routes have reached."""
-        self._leaving.follows(node_id, index)
-        self._tell_left()
+        self._drains.acknowledge(node_id, index)
+        self._notify_drained()
 
-    def _tell_left(self) -> None:
-        for task in self._leaving.taken():
+    def _notify_drained(self) -> None:
+        for task in self._drains.pop_drained():
             if (session := self._sessions.get(task.node_id)) is not None:
-                session.has_left(task.id)
+                session.notify_drained(task.id)
 
-    def _out_of_touch(self) -> set[str]:
+    def _ready_without_session(self) -> set[str]:
         """Return ready nodes without a session, which may still use another leader's routes."""
         return {
             node.id
-            for node in self._seat.store.view.nodes
+            for node in self._ctx.store.view.nodes
             if node.id not in self._sessions and node.status.state == NODE_STATE_READY
         }
 
-    def _end_removed(self) -> None:
+    def _close_removed(self) -> None:
         for session in self._sessions.values():
-            if session.node_id not in self._seat.store.view.nodes:
-                session.leash.pull(
+            if session.node_id not in self._ctx.store.view.nodes:
+                session.scope.cancel(
                     PermissionDenied(
                         f"node {session.node_id} was removed from this swarm",
                         remedy="on that node: swarmpy leave",
@@ -170,15 +174,15 @@ class Roster:
                 )
 
 
-def _concerns_all(commit: Commit) -> bool:
+def _affects_all(commit: Commit) -> bool:
     return (
         commit.resync
-        or not FOR_ALL.isdisjoint(commit.by_table)
-        or any(_manages_otherwise(old, new) for _, _, old, new in commit.of({"nodes"}))
+        or not BROADCAST_TABLES.isdisjoint(commit.by_table)
+        or any(_managers_changed(old, new) for _, _, old, new in commit.of({"nodes"}))
     )
 
 
-def _are_awaited(view: View, families: Collection[str]) -> bool:
+def _has_new_referenced_config(view: View, families: Collection[str]) -> bool:
     """Return whether tasks may have started without one of these configs: a service references it,
     and it has only its first version.
     """
@@ -193,7 +197,7 @@ def _nodes_of(change: RowChange) -> set[str]:
     return {node_id for row in filter(None, (change.old, change.new)) for node_id in row.node_ids}
 
 
-def _manages_otherwise(old: Node | None, new: Node | None) -> bool:
+def _managers_changed(old: Node | None, new: Node | None) -> bool:
     """Return whether a node change alters the list of managers that agents receive."""
     managers = [
         node.manager if node is not None and node.HasField("manager") else None

@@ -13,18 +13,18 @@ from collections.abc import Iterable
 
 import structlog
 
-from swarmpy.core.model.task import may_become
+from swarmpy.core.model.task import is_valid_transition
 from swarmpy.core.orchestrator.pod_events import pod_events
 from swarmpy.errors import Conflict, StorageFull
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.base import FULL_DISK_RETRY_S
 from swarmpy.manager.dispatcher.session import Session
-from swarmpy.manager.queries.image_pins import pin
+from swarmpy.manager.queries.image_pins import pin_reported_digests
 from swarmpy.pb.dispatcher_pb2 import TaskReport
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_REJECTED
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 
 log = structlog.get_logger()
 
@@ -33,11 +33,11 @@ STATUSES_PER_TRANSACTION = 500
 STATUS_MAX_BYTES = 64 << 10
 
 
-class Statuses:
+class StatusBatcher:
     """Collects reports from all sessions and commits them. Buffers at most one status per task."""
 
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
         self._newest: dict[str, TaskStatus] = {}
         self._unacknowledged: dict[Session, int] = {}
         self._wake = asyncio.Event()
@@ -49,7 +49,7 @@ class Statuses:
         deleted, belongs to another node, or already has a later state.
         """
         for report in reports:
-            if self._is_its_own(session, report):
+            if self._is_valid(session, report):
                 known = self._newest.get(report.task_id)
                 if known is None or report.status.state >= known.state:
                     self._newest[report.task_id] = report.status
@@ -62,22 +62,22 @@ class Statuses:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            await self._store()
-            await self._seat.clock.sleep(self._seat.settings.status_delay_s)
+            await self._flush()
+            await self._ctx.clock.sleep(self._ctx.settings.status_delay_s)
 
-    async def _store(self) -> None:
+    async def _flush(self) -> None:
         """Commit the buffered statuses. On failure they stay buffered for the next attempt."""
         waiting, unacknowledged = dict(self._newest), dict(self._unacknowledged)
         try:
             rest = deque(waiting.items())
             while rest:
-                async with self._seat.store.update() as tx:
+                async with self._ctx.store.update() as tx:
                     for _ in range(min(len(rest), STATUSES_PER_TRANSACTION)):
-                        write_status(self._seat, tx, *rest.popleft())
+                        write_status(self._ctx, tx, *rest.popleft())
                         if tx.is_full:
                             break
         except StorageFull:
-            await self._seat.clock.sleep(FULL_DISK_RETRY_S)
+            await self._ctx.clock.sleep(FULL_DISK_RETRY_S)
             self._wake.set()
             return
         except Conflict:
@@ -91,9 +91,9 @@ class Statuses:
             if self._unacknowledged[session] == sequence:
                 del self._unacknowledged[session]
 
-    def _is_its_own(self, session: Session, report: TaskReport) -> bool:
+    def _is_valid(self, session: Session, report: TaskReport) -> bool:
         """Validate a report before buffering it. This is safe because tasks never change nodes."""
-        task = self._seat.store.view.tasks.find(report.task_id)
+        task = self._ctx.store.view.tasks.find(report.task_id)
         if task is None:
             return False
         state = report.status.state
@@ -109,13 +109,13 @@ class Statuses:
         return True
 
 
-def write_status(seat: Seat, tx: Editor, task_id: str, status: TaskStatus) -> None:
+def write_status(ctx: ManagerContext, tx: Transaction, task_id: str, status: TaskStatus) -> None:
     """Write a status if the state transition is valid, and record the resulting events."""
     task = tx.view.tasks.find(task_id)
-    if task is not None and may_become(task.status.state, status.state):
+    if task is not None and is_valid_transition(task.status.state, status.state):
         with tx.tasks.edit(task_id) as edited:
             edited.status.CopyFrom(status)
         tx.reserve(status.ByteSize())
         if status.image_digests:
-            pin(tx, edited)
-        perform(tx, pod_events(task, status), seat.ids, seat.now_ms)
+            pin_reported_digests(tx, edited)
+        apply_actions(tx, pod_events(task, status), ctx.ids, ctx.now_ms)

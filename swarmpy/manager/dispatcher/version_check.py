@@ -20,12 +20,12 @@ from swarmpy.core.cluster.protocol_versions import (
     require_compatible,
 )
 from swarmpy.errors import WrongState
-from swarmpy.manager.context import Seat
-from swarmpy.manager.events import tell_of_node
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import record_node_event
 from swarmpy.pb.dispatcher_pb2 import Hello
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
 from swarmpy.rpc.peer import Peer
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 
 log = structlog.get_logger()
 
@@ -36,8 +36,8 @@ BETWEEN_ALL_NODES: Final = (GOSSIP, TUNNEL)
 class VersionCheck:
     """Compares a connecting node with the leader and with every connected node."""
 
-    def __init__(self, seat: Seat) -> None:
-        self._seat = seat
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
         self._connected: dict[tuple[tuple[str, VersionRange], ...], Counter[str]] = {}
         """Open sessions by node id, grouped by versions so that a check is one step per release."""
 
@@ -75,18 +75,18 @@ class VersionCheck:
 
     async def _record(self, peer: Peer, hello: Hello, reason: str) -> None:
         """Mark the node as down. The agent retries, so only a new reason is written."""
-        stored = self._seat.store.view.nodes.get(peer.node_id).status
+        stored = self._ctx.store.view.nodes.get(peer.node_id).status
         if stored.incompatibility == reason and stored.state == NODE_STATE_DOWN:
             return
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Transaction) -> None:
             with tx.nodes.edit(peer.node_id) as node:
                 node.description.CopyFrom(hello.description)
                 node.status.address = hello.address
                 if node.status.state != NODE_STATE_DOWN:
-                    node.status.state, node.status.since_ms = NODE_STATE_DOWN, self._seat.now_ms
+                    node.status.state, node.status.since_ms = NODE_STATE_DOWN, self._ctx.now_ms
                 node.status.message = node.status.incompatibility = reason
-                tell_of_node(self._seat, tx, node, "NodeIncompatible", reason, warning=True)
+                record_node_event(self._ctx, tx, node, "NodeIncompatible", reason, warning=True)
 
-        await self._seat.write(decide)
+        await self._ctx.write(decide)
         log.warning("node_incompatible", node=peer.node_id, error=reason)

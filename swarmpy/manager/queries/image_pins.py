@@ -5,11 +5,11 @@ from __future__ import annotations
 from swarmpy.core.container.images import digests_for, pins_after
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
-def pin(tx: Editor, task: Task) -> None:
+def pin_reported_digests(tx: Transaction, task: Task) -> None:
     """Pin the image digests that a task reports, so that its replacements run the same images.
 
     `task` must be an object that this transaction writes.

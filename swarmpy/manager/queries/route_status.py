@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from swarmpy.core.model.file_versions import newest_of
-from swarmpy.core.routes.status import asked_of, ports_of, troubles
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.routes.status import match_keys, routable_ports, route_problems
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.errors import InvalidInput
-from swarmpy.manager.dispatcher.certificates import CHAIN_KEY, KEY_KEY
+from swarmpy.manager.dispatcher.certificates import CHAIN_KEY, PRIVATE_KEY_KEY
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service
 from swarmpy.pb.specs_pb2 import SecretSpec, StackSpec
@@ -16,7 +16,7 @@ from swarmpy.security.host_certificate import read_host_certificate
 from swarmpy.store.view import View
 
 
-def troubles_of(view: View, route: Route, now_s: float) -> list[str]:
+def problems_of_route(view: View, route: Route, now_s: float) -> list[str]:
     """Return one message for each current problem of a route."""
 
     def ports(name: str) -> Collection[int | str] | None:
@@ -24,58 +24,65 @@ def troubles_of(view: View, route: Route, now_s: float) -> list[str]:
             *view.load_balancers.by("name", name),
             *view.services.by("name", name),
         ]
-        return ports_of(found[0]) if found else None
+        return routable_ports(found[0]) if found else None
 
-    rivals = {one.id: one for asked in asked_of(route) for one in view.routes.by("asked", asked)}
-    return [*troubles(route, rivals.values(), ports), *_of_certificate(view, route.spec, now_s)]
+    competing = {
+        other.id: other for key in match_keys(route) for other in view.routes.by("asked", key)
+    }
+    return [
+        *route_problems(route, competing.values(), ports),
+        *_certificate_problems(view, route.spec, now_s),
+    ]
 
 
-def refuse_bad_certificates(view: View, spec: StackSpec, now_s: float) -> None:
+def validate_route_certificates(view: View, spec: StackSpec, now_s: float) -> None:
     """Raise InvalidInput, with one line per invalid TLS secret. Missing secrets are allowed."""
-    faults = Faults()
-    coming = {secret.name: secret for secret in spec.secrets}
+    errors = ErrorList()
+    deployed = {secret.name: secret for secret in spec.secrets}
     for route in spec.routes:
-        secret = coming.get(route.tls.secret) or _stored(view, route.tls.secret)
-        if secret is not None and (trouble := _of_secret(route, secret, now_s)) is not None:
-            what, remedy = trouble
-            faults.add(
+        secret = deployed.get(route.tls.secret) or _stored_secret(view, route.tls.secret)
+        if secret is not None and (problem := _secret_problem(route, secret, now_s)) is not None:
+            message, remedy = problem
+            errors.add(
                 f"routes[{route.name}].tls.secret",
-                what,
+                message,
                 "a certificate for the route's hosts",
                 remedy,
             )
-    faults.raise_any()
+    errors.raise_any()
 
 
-def _of_certificate(view: View, route: RouteSpec, now_s: float) -> Iterator[str]:
+def _certificate_problems(view: View, route: RouteSpec, now_s: float) -> Iterator[str]:
     name = route.tls.secret
     if name:
-        secret = _stored(view, name)
-        trouble = None if secret is None else _of_secret(route, secret, now_s)
+        secret = _stored_secret(view, name)
+        problem = None if secret is None else _secret_problem(route, secret, now_s)
         if secret is None:
             yield f"has no certificate: secret {name} does not exist"
-        elif trouble is not None:
-            yield f"has no certificate: {trouble[0]}"
+        elif problem is not None:
+            yield f"has no certificate: {problem[0]}"
     for host in dict.fromkeys(host.lower() for match in route.matches for host in match.hosts):
         for row in view.certificates.by("host", host):
             if row.error:
                 yield f"could not get a certificate for {host}: {row.error}"
 
 
-def _stored(view: View, name: str) -> SecretSpec | None:
+def _stored_secret(view: View, name: str) -> SecretSpec | None:
     newest = newest_of(view.secrets.by("family", name)) if name else None
     return None if newest is None else newest.spec
 
 
-def _of_secret(route: RouteSpec, secret: SecretSpec, now_s: float) -> tuple[str, str] | None:
+def _secret_problem(route: RouteSpec, secret: SecretSpec, now_s: float) -> tuple[str, str] | None:
     """Return the problem with a secret's certificate and its remedy, or None."""
-    if not {CHAIN_KEY, KEY_KEY} <= secret.entries.keys():
+    if not {CHAIN_KEY, PRIVATE_KEY_KEY} <= secret.entries.keys():
         return (
-            f"{secret.name} lacks the key {CHAIN_KEY} or {KEY_KEY}",
+            f"{secret.name} lacks the key {CHAIN_KEY} or {PRIVATE_KEY_KEY}",
             "add both keys to the secret",
         )
     try:
-        found = read_host_certificate(secret.entries[CHAIN_KEY], secret.entries[KEY_KEY], now_s)
+        found = read_host_certificate(
+            secret.entries[CHAIN_KEY], secret.entries[PRIVATE_KEY_KEY], now_s
+        )
     except InvalidInput as error:
         return f"{secret.name}: {error.message}", error.remedy
     for host in sorted({host for match in route.matches for host in match.hosts}):

@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from swarmpy.core.model.labels import first_label
 from swarmpy.core.network.balancer import has_labels
-from swarmpy.core.scheduler.context import Around
+from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.pb.objects_pb2 import Cluster, LoadBalancer, Task
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.store.view import View
 
 
-def around(view: View) -> Around:
+def scheduling_context(view: View) -> SchedulingContext:
     """Return the scheduler's context: the default placement strategy and all services."""
-    return Around(settings(view).strategy, view.services.by_id())
+    return SchedulingContext(cluster_settings(view).strategy, view.services.by_id())
 
 
-def settings(view: View) -> ClusterSpec:
+def cluster_settings(view: View) -> ClusterSpec:
     """Return the cluster settings, or an empty spec before bootstrap."""
     cluster: Cluster | None = next(iter(view.clusters), None)
     return ClusterSpec() if cluster is None else cluster.spec
 
 
-def selected(view: View, row: LoadBalancer) -> list[Task]:
+def selected_tasks(view: View, row: LoadBalancer) -> list[Task]:
     """Return the tasks, in any state, that match a load balancer's selector.
 
     A stack's load balancer selects only in that stack; a cluster-wide one selects everywhere.

@@ -5,12 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarmpy.core.container.images import common_digests, images_of
-from swarmpy.core.stack.history import expired, has_same_manifest, index_of, recall, remember
-from swarmpy.core.stack.outcome import StackState, infer, is_open, judge
+from swarmpy.core.stack.history import (
+    expired,
+    has_same_manifest,
+    new_stack_revision,
+    restore_stack_spec,
+    stack_fingerprint,
+)
+from swarmpy.core.stack.outcome import StackState, evaluate_outcome, infer_outcome, is_open
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
@@ -21,7 +27,7 @@ from swarmpy.pb.objects_pb2 import (
     StackRevision,
 )
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
@@ -42,7 +48,7 @@ def history(view: View, stack_id: str) -> list[StackRevision]:
         copy = StackRevision()
         copy.CopyFrom(row)
         if row.outcome == REVISION_OUTCOME_UNKNOWN:
-            verdict = infer(row, services)
+            verdict = infer_outcome(row, services)
             copy.outcome, copy.outcome_message = verdict.outcome, verdict.message
         copies.append(copy)
     return copies
@@ -53,27 +59,34 @@ def state_of(view: View, stack_id: str) -> StackState:
     services = view.services.by("stack_id", stack_id)
     tasks = {service.id: view.tasks.by("service_id", service.id) for service in services}
     node_ids = {task.node_id for rows in tasks.values() for task in rows}
-    nodes = {one: node for one in node_ids if (node := view.nodes.find(one)) is not None}
+    nodes = {
+        node_id: node for node_id in node_ids if (node := view.nodes.find(node_id)) is not None
+    }
     return StackState({service.spec.name: service for service in services}, tasks, nodes)
 
 
 def record(
-    seat: Seat, tx: Editor, stack: Stack, spec: StackSpec, planned: StackPlan, reason: str
+    ctx: ManagerContext,
+    tx: Transaction,
+    stack: Stack,
+    spec: StackSpec,
+    planned: StackPlan,
+    reason: str,
 ) -> None:
     """Add a revision for the deployment that `tx` holds, unless it repeats the previous one.
 
     The previous revision gets its final outcome, and old revisions are deleted.
     """
-    revision = remember(spec, planned.config_ids, planned.secret_ids)
+    revision = new_stack_revision(spec, planned.config_ids, planned.secret_ids)
     services = _deployed(tx, stack.id, spec, planned)
     revision.spec_versions.update({row.spec.name: row.spec_version for row in services})
     revision.image_digests.update(common_digests(services))
     before = history(tx.view, stack.id)
     if before:
-        _close(tx.view, before[-1], seat.now_ms)
+        _close(tx.view, before[-1], ctx.now_ms)
         if _repeats(revision, before[-1], planned):
             return
-    revision.id, revision.stack_id = seat.ids.new_id(), stack.id
+    revision.id, revision.stack_id = ctx.ids.new_id(), stack.id
     revision.number, revision.reason = before[-1].number + 1 if before else 1, reason
     revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
     tx.stack_revisions.create(revision)
@@ -86,7 +99,7 @@ def record(
                 stored.CopyFrom(row)
 
 
-def _deployed(tx: Editor, stack_id: str, spec: StackSpec, planned: StackPlan) -> list[Service]:
+def _deployed(tx: Transaction, stack_id: str, spec: StackSpec, planned: StackPlan) -> list[Service]:
     """Return the services of the manifest as the transaction leaves them."""
     names = {service.name for service in spec.services}
     rows = (*tx.view.services.by("stack_id", stack_id), *planned.create_services)
@@ -98,7 +111,7 @@ def _close(view: View, revision: StackRevision, now_ms: int) -> None:
     """Complete a revision that is being replaced: its outcome, and digests that nodes reported."""
     state = state_of(view, revision.stack_id)
     if is_open(revision, now_ms):
-        verdict = judge(revision, state, now_ms, is_final=True)
+        verdict = evaluate_outcome(revision, state, now_ms, is_final=True)
         revision.outcome, revision.outcome_message = verdict.outcome, verdict.message
     if revision.outcome == REVISION_OUTCOME_FAILED:
         return  # its services may have returned to other digests
@@ -132,13 +145,13 @@ def find(view: View, stack: str, number: int) -> tuple[StackSpec, Mapping[str, s
     """
     for row in revisions_of(view, view.stacks.resolve(stack).id):
         if row.number == number:
-            return recall(row, view.configs.find, view.secrets.find), row.image_digests
+            return restore_stack_spec(row, view.configs.find, view.secrets.find), row.image_digests
     raise NotFound(
         f"stack {stack!r} has no revision {number}", remedy=f"swarmpy stack history {stack}"
     )
 
 
-def remembered(view: View, stack_id: str) -> frozenset[str]:
+def referenced_file_ids(view: View, stack_id: str) -> frozenset[str]:
     """Return the ids of the configs and secrets that a stack's revisions reference."""
     rows = view.stack_revisions.by("stack_id", stack_id)
     return frozenset(file for row in rows for file in (*row.config_ids, *row.secret_ids))
@@ -151,4 +164,4 @@ def index(view: View, stack_id: str) -> int:
     services = [row for row in view.services.by("stack_id", stack_id) if not row.cron_job_id]
     cron_jobs = view.cron_jobs.by("stack_id", stack_id)
     last = revisions_of(view, stack_id)[-1:]
-    return index_of(services, cron_jobs, last[0].number if last else 0)
+    return stack_fingerprint(services, cron_jobs, last[0].number if last else 0)

@@ -13,8 +13,8 @@ from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.text_file import system_path
-from swarmpy.manifest.traefik.routers import Elsewhere
-from swarmpy.manifest.tree import Fields, Place
+from swarmpy.manifest.traefik.routers import DeployedLabels
+from swarmpy.manifest.tree import MappingNode, SourcePosition
 
 
 def read_external(section: Reader) -> tuple[bool, str]:
@@ -23,7 +23,7 @@ def read_external(section: Reader) -> tuple[bool, str]:
     `external: {name: x}` is the legacy form of `external: true` with `name: x`.
     """
     name = section.text("name")
-    if not isinstance(section.value("external"), Fields):
+    if not isinstance(section.value("external"), MappingNode):
         return section.boolean("external"), name
     inner = section.section("external")
     assert inner is not None, "it is a mapping"
@@ -41,7 +41,7 @@ class Context:
     profiles: frozenset[str]
     """The active profiles; "*" activates all."""
     problems: Problems
-    elsewhere: Elsewhere = tuple
+    elsewhere: DeployedLabels = tuple
     builds: list[ImageBuild] = field(default_factory=list)
     """Images to build before the stack is deployed."""
     inline_secrets: list[str] = field(default_factory=list)
@@ -51,11 +51,11 @@ class Context:
         """Return the swarm-wide name of the stack's object `name`."""
         return f"{self.stack}_{name}"
 
-    def variables(self, place: Place) -> Mapping[str, str]:
+    def variables(self, place: SourcePosition) -> Mapping[str, str]:
         """Return the variables of the file that contains `place`."""
         return self.scopes[place.file].variables
 
-    def path(self, text: str, place: Place) -> Path:
+    def path(self, text: str, place: SourcePosition) -> Path:
         """Resolve a path written at `place`. It may be on another node, so it need not exist."""
         if text.startswith("~"):
             path = Path.home() / system_path(text[1:].lstrip("/"))

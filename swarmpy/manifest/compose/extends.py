@@ -12,20 +12,20 @@ from pathlib import Path
 
 from swarmpy.manifest.compose.merge import merge, remove_merge_tags
 from swarmpy.manifest.compose.sources import Scope, Sources, is_file
-from swarmpy.manifest.reader import Reader, is_nothing
+from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.text_file import name_of, system_path
-from swarmpy.manifest.tree import Fields, Scalar, Value, child
+from swarmpy.manifest.tree import MappingNode, Scalar, Value, child
 
 KEY = "extends"
 SECTIONS = ("services", "jobs")
 
 
-def resolve_extends(tree: Fields, scope: Scope, sources: Sources) -> Fields:
+def resolve_extends(tree: MappingNode, scope: Scope, sources: Sources) -> MappingNode:
     """Return the tree with every service and job merged into the one that it extends."""
     entries = dict(tree.entries)
     for section in SECTIONS:
         services = child(tree, section)
-        if not isinstance(services, Fields):
+        if not isinstance(services, MappingNode):
             continue
         resolver, file = _Resolver(section, sources), _File(services, scope)
         resolved = {
@@ -34,13 +34,13 @@ def resolve_extends(tree: Fields, scope: Scope, sources: Sources) -> Fields:
             else entry
             for name, entry in services.entries.items()
         }
-        entries[section] = replace(entries[section], value=Fields(services.place, resolved))
-    return Fields(tree.place, entries)
+        entries[section] = replace(entries[section], value=MappingNode(services.place, resolved))
+    return MappingNode(tree.place, entries)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _File:
-    services: Fields
+    services: MappingNode
     scope: Scope
 
 
@@ -61,7 +61,7 @@ class _Resolver:
             service = chain[link] = link[0].services.entries[link[1]].value
             path = f"{self._section}.{link[1]}.{KEY}"
             reference = child(service, KEY)
-            if reference is None or is_nothing(reference):
+            if reference is None or is_null_node(reference):
                 link = None
             elif (link := self._find_base(reference, link[0], path)) and link in chain:
                 names = " -> ".join(name for _, name in (*chain, link))
@@ -102,13 +102,13 @@ class _Resolver:
         if path not in self._files:
             tree = reduce(merge, self._sources.load(path, scope))
             services = child(tree, self._section)
-            if not isinstance(services, Fields):
-                services = Fields(tree.place, {})
+            if not isinstance(services, MappingNode):
+                services = MappingNode(tree.place, {})
             self._files[path] = _File(services, scope)
         return self._files[path]
 
 
 def _without_extends(service: Value) -> Value:
-    if not isinstance(service, Fields):
+    if not isinstance(service, MappingNode):
         return service
-    return Fields(service.place, {key: e for key, e in service.entries.items() if key != KEY})
+    return MappingNode(service.place, {key: e for key, e in service.entries.items() if key != KEY})

@@ -6,17 +6,17 @@ import re
 from collections.abc import Mapping
 from typing import TypeVar
 
-from swarmpy.core.validation.stack import faults_of_stack
+from swarmpy.core.validation.stack import stack_errors
 from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.compose.files import Declared, mentioned_names, read_declared
+from swarmpy.manifest.compose.files import DeclaredFile, mentioned_names, read_declared
 from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
 from swarmpy.manifest.compose.routes import read_routes
 from swarmpy.manifest.compose.service import pods
-from swarmpy.manifest.compose.service.container import Surroundings
+from swarmpy.manifest.compose.service.container import Declarations
 from swarmpy.manifest.compose.service.dependencies import (
+    apply_links,
     check_dependencies,
-    let_end,
-    link,
+    default_awaited_restart_policy,
     read_links,
 )
 from swarmpy.manifest.compose.service.jobs import read_job
@@ -61,7 +61,7 @@ def check_spec(spec: StackSpec, file: Reader, context: Context) -> None:
     owners |= {
         ("routes", route.name): route.backends[0].service for route in spec.routes if route.backends
     }
-    for line in faults_of_stack(spec).lines:
+    for line in stack_errors(spec).lines:
         _record(line, file, context, owners)
 
 
@@ -82,12 +82,12 @@ def _record(
         context.problems.add(file.place, kind or "top level", what)
         return
     key = ""
-    place, path = section.place_of(name), section.path_of(name)
+    place, path = section.position_of(name), section.path_of(name)
     item = section.section(name)
     for field in re.findall(r"[a-z_]+", fields) if item else ():
         key = COMPOSE_KEYS.get(field, field)
         if item and key in item.entries():
-            place, path = item.place_of(key), item.path_of(key)
+            place, path = item.position_of(key), item.path_of(key)
             break
     else:
         key = ""
@@ -104,14 +104,14 @@ REFUSED = {"models": "run the models as services"}
 def read_stack(file: Reader, context: Context) -> StackSpec:
     """Return the stack. Errors are recorded in `context.problems`."""
     if file.has("apiVersion"):
-        file.fault("apiVersion", "this is a Kubernetes manifest", remedy="swarmpy apply -f FILE")
+        file.error("apiVersion", "this is a Kubernetes manifest", remedy="swarmpy apply -f FILE")
         return StackSpec()
     if _is_version_1(file):
         what = "is missing: the file uses Compose format 1, with services at the top level"
-        file.fault("services", what, remedy="indent them under 'services:'")
+        file.error("services", what, remedy="indent them under 'services:'")
         return StackSpec()
     file.text("name")
-    file.pass_over({"version": "the Compose format is no longer versioned"})
+    file.warn_ignored({"version": "the Compose format is no longer versioned"})
     network_names, networks = read_networks(file, context)
     volume_names, volumes = read_volumes(file, context)
     sections = dict(file.sections("services"))
@@ -122,7 +122,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     }
     users = [item for name, item in sections.items() if name not in inactive]
     mentioned = mentioned_names([*users, *(job for _, job in file.sections("jobs"))])
-    declarations = Surroundings(
+    declarations = Declarations(
         services={name: context.stored_name(name) for name in sections},
         active_services=sections.keys() - inactive.keys(),
         networks=network_names,
@@ -138,9 +138,9 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     _connect(specs, sections, context)
     for name in inactive:
         del specs[name], sections[name]
-    let_end(specs, sections)
+    default_awaited_restart_policy(specs, sections)
     check_addresses(specs, networks, sections)
-    joined = pods.join(specs, sections, context)
+    joined = pods.merge_shared_network_services(specs, sections, context)
     cron_jobs = [job for name, (_, job) in loaded.items() if job is not None and name in specs]
     cron_names = {cron_job.name for cron_job in cron_jobs}
     for name, job in file.sections("jobs"):
@@ -148,7 +148,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         found = read_job(name, job, declarations, context)
         cron_jobs += found if not profiles or _is_active(profiles, context) else []
     if not specs and not cron_jobs and context.problems.is_clean:
-        file.fault("services", "is empty", "at least one service")
+        file.error("services", "is empty", "at least one service")
     check_dependencies(specs.values(), cron_names, inactive, sections, context)
     routes = read_routes(sections, specs | joined, declarations.secrets, context.elsewhere)
     file.done(REFUSED)
@@ -177,7 +177,7 @@ def _connect(
     specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader], context: Context
 ) -> None:
     """Apply the keys that refer to other services: `links` and `volumes_from`."""
-    link(specs, {name: read_links(item) for name, item in sections.items()})
+    apply_links(specs, {name: read_links(item) for name, item in sections.items()})
     containers = {name: spec.task.containers[0] for name, spec in specs.items()}
     apply_volumes_from(containers, sections, context)
 
@@ -186,7 +186,7 @@ def _is_active(profiles: list[str], context: Context) -> bool:
     return not context.profiles.isdisjoint((*profiles, "*"))
 
 
-def _file_specs(kind: type[S], declared: Mapping[str, Declared]) -> list[S]:
+def _file_specs(kind: type[S], declared: Mapping[str, DeclaredFile]) -> list[S]:
     """Return the specs of the configs or secrets that are not external."""
     return [
         kind(

@@ -13,7 +13,7 @@ from swarmpy.manifest.limits import CONTENT_MAX_BYTES
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
 from swarmpy.manifest.scalars import as_integer
 from swarmpy.manifest.text_file import read_bytes
-from swarmpy.manifest.tree import Fields, Scalar, Value, canonical_text, scalars_in
+from swarmpy.manifest.tree import MappingNode, Scalar, Value, canonical_text, scalars_in
 from swarmpy.pb.specs_pb2 import EnvironmentSource
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FILE_CHANGE_ROLL, FileReference
 
@@ -24,7 +24,7 @@ CHANGES = {"roll": FILE_CHANGE_ROLL, "live": FILE_CHANGE_LIVE}
 
 
 @dataclass(frozen=True, slots=True)
-class Declared:
+class DeclaredFile:
     """A top-level config or secret."""
 
     name: str
@@ -49,12 +49,12 @@ def mentioned_names(services: Iterable[Reader]) -> set[str]:
 
 def read_declared(
     file: Reader, kind: str, mentioned: Collection[str], context: Context
-) -> dict[str, Declared]:
+) -> dict[str, DeclaredFile]:
     """Return the top-level "configs" or "secrets" by their names in the file.
 
     One that is not in `mentioned` and whose file or variable is missing is skipped with a warning.
     """
-    found: dict[str, Declared] = {}
+    found: dict[str, DeclaredFile] = {}
     for name, section in file.sections(kind):
         external, explicit_name = read_external(section)
         extension = section.section(EXTENSION)
@@ -67,10 +67,10 @@ def read_declared(
         if kind == "secrets":
             _warn_if_inline(name, section, context)
         template = section.choice("template_driver", {"golang": True}, default=False)
-        labels = section.filled("labels")
+        labels = section.string_map("labels")
         section.done(dict.fromkeys(("driver", "driver_opts"), "use file, content or environment"))
         stored = explicit_name or (name if external else context.stored_name(name))
-        found[name] = Declared(stored, labels, data, entries, template)
+        found[name] = DeclaredFile(stored, labels, data, entries, template)
     return found
 
 
@@ -87,13 +87,13 @@ def _warn_if_inline(name: str, section: Reader, context: Context) -> None:
 
 def _is_inline(keys: Reader, key: str) -> bool:
     value = keys.value(key)
-    return not isinstance(value, Fields) or "content" in value.entries
+    return not isinstance(value, MappingNode) or "content" in value.entries
 
 
 def _refuse_content(section: Reader) -> None:
     for key in SOURCES:
         if section.has(key):
-            section.fault(key, "cannot be combined with external", remedy="remove one of them")
+            section.error(key, "cannot be combined with external", remedy="remove one of them")
 
 
 def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes | None:
@@ -104,7 +104,7 @@ def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes |
         section.problems.add(section.place, section.path, what, "file, content or environment")
         return None
     key = sources[0]
-    text, place = section.text(key), section.place_of(key)
+    text, place = section.text(key), section.position_of(key)
     if key == "content":
         data = text.encode()
     elif key == "environment" and text in context.variables(place):
@@ -116,10 +116,10 @@ def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes |
             data = read_bytes(context.path(text, place), CONTENT_MAX_BYTES, text)
         except InvalidManifest as error:
             with section.problems.tolerate("" if is_used else "no service uses it"):
-                section.fault(key, error.message, remedy=error.remedy or "")
+                section.error(key, error.message, remedy=error.remedy or "")
             return None
     if len(data) > CONTENT_MAX_BYTES:
-        section.fault(key, f"is larger than {CONTENT_MAX_BYTES >> 20} MiB", remedy="split it")
+        section.error(key, f"is larger than {CONTENT_MAX_BYTES >> 20} MiB", remedy="split it")
         return None
     if key != "content":
         context.budget.charge(place, characters=len(data))
@@ -132,7 +132,7 @@ def _entries(extension: Reader, context: Context) -> dict[str, bytes]:
     keys = extension.section("keys")
     for key in keys.names() if keys else ():
         value = keys.value(key) if keys else None
-        if keys and isinstance(value, Fields):
+        if keys and isinstance(value, MappingNode):
             section = Reader(value, keys.path_of(key), keys.problems)
             entries[key] = _data(section, context) or b""
             section.done()
@@ -143,7 +143,7 @@ def _entries(extension: Reader, context: Context) -> dict[str, bytes]:
 
 
 def read_sources(
-    service: Reader, configs: Mapping[str, Declared], secrets: Mapping[str, Declared]
+    service: Reader, configs: Mapping[str, DeclaredFile], secrets: Mapping[str, DeclaredFile]
 ) -> list[EnvironmentSource]:
     """Return the variables that `x-swarmpy.environment_from` takes from configs and secrets."""
     extension = service.section(EXTENSION)
@@ -151,7 +151,7 @@ def read_sources(
     for section in extension.readers("environment_from") if extension else ():
         kinds = [kind for kind in ("config", "secret") if section.has(kind)]
         if len(kinds) != 1:
-            section.fault("config", "invalid source", "exactly one of config and secret")
+            section.error("config", "invalid source", "exactly one of config and secret")
         source = EnvironmentSource(
             variable=section.text("variable"),
             prefix=section.text("prefix"),
@@ -162,7 +162,7 @@ def read_sources(
                 reference = source.config if kind == "config" else source.secret
                 name = section.text(kind)
                 if name not in declared:
-                    section.fault(kind, f"{name!r} is not declared")
+                    section.error(kind, f"{name!r} is not declared")
                     continue
                 reference.name, reference.key = declared[name].name, section.text("key")
         sources.append(source)
@@ -170,7 +170,7 @@ def read_sources(
 
 
 def read_references(
-    service: Reader, kind: str, declared: Mapping[str, Declared]
+    service: Reader, kind: str, declared: Mapping[str, DeclaredFile]
 ) -> list[FileReference]:
     """Return a service's "configs" or "secrets", keeping the last one for each target.
 
@@ -179,7 +179,7 @@ def read_references(
     root = "/run/secrets/" if kind == "secrets" else "/"
     by_target: dict[str, tuple[str, Value, FileReference]] = {}
     for path, item in service.items(kind):
-        if isinstance(item, Fields):
+        if isinstance(item, MappingNode):
             reference = _long_reference(Reader(item, path, service.problems))
         else:
             reference = FileReference(name=as_text(item, path, service.problems) or "")
@@ -230,7 +230,7 @@ def read_mode(section: Reader) -> int | None:
         octal = re.fullmatch(r"\+?(?:0o)?([0-7]{1,20})", text)
         mode = int(octal[1], 8) if octal else None
     if mode is None or not 0 <= mode <= MODE_MAX:
-        section.fault("mode", f"found {text!r}", "octal permissions such as 0440")
+        section.error("mode", f"found {text!r}", "octal permissions such as 0440")
         return None
     may_be_octal = value.plain and re.fullmatch("[1-7][0-7]{2,3}", text)
     if may_be_octal and (_is_usual_mode(int(text, 8)) or not _is_usual_mode(mode)):

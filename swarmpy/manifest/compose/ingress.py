@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.tree import Fields, Items, Scalar
+from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
     BALANCING_LEAST_CONNECTIONS,
@@ -53,10 +53,10 @@ def read_ingress(extension: Reader, service: str, port: int) -> Iterator[RouteSp
     if isinstance(value, Scalar):
         backend = RouteBackend(service=service, port=port)
         yield RouteSpec(matches=[_short_match(value.text)], backends=[backend])
-    elif isinstance(value, Items):
+    elif isinstance(value, SequenceNode):
         for path, item in extension.items("ingress"):
             yield _route(Reader(item, path, extension.problems), service, port)
-    elif isinstance(value, Fields):
+    elif isinstance(value, MappingNode):
         yield _route(Reader(value, extension.path_of("ingress"), extension.problems), service, port)
 
 
@@ -110,7 +110,7 @@ def _texts(item: Reader, key: str) -> list[str]:
     value = item.value(key)
     if value is None:
         return []
-    return item.texts(key) if isinstance(value, Items) else [item.text(key)]
+    return item.texts(key) if isinstance(value, SequenceNode) else [item.text(key)]
 
 
 def _filters(item: Reader) -> Iterator[HttpFilter]:
@@ -146,7 +146,7 @@ def _read_tls(item: Reader, route: RouteSpec) -> None:
     if value is None:
         return
     tls = RouteTls(redirect=True)
-    section = item.section("tls") if isinstance(value, Fields) else None
+    section = item.section("tls") if isinstance(value, MappingNode) else None
     source = item.text("tls") if section is None else section.text("from")
     if section is not None:
         tls.redirect = section.boolean("redirect", default=True)
@@ -160,7 +160,7 @@ def _read_tls(item: Reader, route: RouteSpec) -> None:
         tls.cluster = True
     elif source or not tls.secret:
         expected = "acme, cluster, or {secret: NAME}"
-        item.fault("tls", f"found {source!r}" if source else "has no certificate source", expected)
+        item.error("tls", f"found {source!r}" if source else "has no certificate source", expected)
     route.tls.CopyFrom(tls)
 
 

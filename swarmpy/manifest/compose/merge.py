@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
-from swarmpy.manifest.reader import is_nothing
+from swarmpy.manifest.reader import is_null_node
 from swarmpy.manifest.tree import (
     RESET,
     Entry,
-    Fields,
-    Items,
+    MappingNode,
     Scalar,
+    SequenceNode,
     Value,
     child_text,
     scalars_in,
@@ -48,42 +48,42 @@ def merge(base: Value, override: Value, key: str = "") -> Value:
     The merge tags of `override` are kept in the result, since after `extends` they still apply to
     earlier files. `remove_merge_tags` drops them.
     """
-    if key in REPLACED or is_nothing(base):
+    if key in REPLACED or is_null_node(base):
         return override
-    if is_nothing(override):
+    if is_null_node(override):
         return base
     base, override = _long_form(base, key), _long_form(override, key)
-    if isinstance(base, Fields) and isinstance(override, Fields):
+    if isinstance(base, MappingNode) and isinstance(override, MappingNode):
         drivers = {child_text(base, "driver"), child_text(override, "driver")} - {""}
         if key == "logging" and len(drivers) > 1:
             return override  # the options of one driver do not apply to another
         return _merge_mappings(base, override, key)
-    if isinstance(base, Items) and isinstance(override, Items):
+    if isinstance(base, SequenceNode) and isinstance(override, SequenceNode):
         return _merge_lists(base, override, key)
     return override
 
 
-def _merge_mappings(base: Fields, override: Fields, key: str) -> Fields:
+def _merge_mappings(base: MappingNode, override: MappingNode, key: str) -> MappingNode:
     entries = dict(base.entries)
     for name, entry in override.entries.items():
-        if name not in entries or entry.mark or key in KEY_VALUE_LISTS:
+        if name not in entries or entry.merge_tag or key in KEY_VALUE_LISTS:
             entries[name] = entry
         else:
             merged = merge(entries[name].value, entry.value, "" if key in USER_KEYED else name)
-            entries[name] = Entry(entry.key_place, merged)
-    return Fields(override.place, entries)
+            entries[name] = Entry(entry.key_position, merged)
+    return MappingNode(override.place, entries)
 
 
-def _merge_lists(base: Items, override: Items, key: str) -> Items:
+def _merge_lists(base: SequenceNode, override: SequenceNode, key: str) -> SequenceNode:
     if key in KEYED_LISTS:
-        return Items(override.place, base.items + override.items)
+        return SequenceNode(override.place, base.items + override.items)
     items: dict[Hashable, Value] = {}
     for item in (*base, *override):
         if key == "config" and (subnet := child_text(item, "subnet")):  # a pool of `ipam`
             items[subnet] = merge(items[subnet], item) if subnet in items else item
         else:
             items[content_of(item)] = item
-    return Items(override.place, tuple(items.values()))
+    return SequenceNode(override.place, tuple(items.values()))
 
 
 def content_of(value: Value) -> Hashable:
@@ -91,33 +91,33 @@ def content_of(value: Value) -> Hashable:
     match value:
         case Scalar():
             return value.text
-        case Items():
+        case SequenceNode():
             return tuple(map(content_of, value))
-        case Fields():
+        case MappingNode():
             return frozenset((key, content_of(entry.value)) for key, entry in value.entries.items())
 
 
 def _long_form(value: Value, key: str) -> Value:
     """Convert a short syntax to the form in which it is merged."""
     match value:
-        case Items() if key in KEY_VALUE_LISTS or key in NAME_LISTS:
+        case SequenceNode() if key in KEY_VALUE_LISTS or key in NAME_LISTS:
             return _list_as_mapping(value, key)
-        case Fields() if key == "extra_hosts":
+        case MappingNode() if key == "extra_hosts":
             hosts = (
                 Scalar(address.place, f"{name}={address.text}", plain=False)
                 for name, entry in value.entries.items()
-                if entry.mark != RESET
+                if entry.merge_tag != RESET
                 for address in scalars_in(entry.value)
             )
-            return Items(value.place, tuple(hosts))
+            return SequenceNode(value.place, tuple(hosts))
         case Scalar() if key in STRING_OR_LIST and value.text:
-            return Items(value.place, (value,))
+            return SequenceNode(value.place, (value,))
         case Scalar() if key == "build" and value.text:
-            return Fields(value.place, {"context": Entry(value.place, value)})
+            return MappingNode(value.place, {"context": Entry(value.place, value)})
     return value
 
 
-def _list_as_mapping(items: Items, key: str) -> Value:
+def _list_as_mapping(items: SequenceNode, key: str) -> Value:
     entries: dict[str, Entry] = {}
     for item in items:
         if not isinstance(item, Scalar):
@@ -128,26 +128,26 @@ def _list_as_mapping(items: Items, key: str) -> Value:
         if key == "depends_on":
             defaults = {"condition": "service_started", "required": "true"}
             fields = {k: Entry(place, Scalar(place, v, plain=True)) for k, v in defaults.items()}
-            value = Fields(place, fields)
+            value = MappingNode(place, fields)
         entries[name] = Entry(place, value)
-    return Fields(items.place, entries)
+    return MappingNode(items.place, entries)
 
 
 def remove_merge_tags(value: Value) -> Value:
     """Drop the entries tagged `!reset`, and the `!override` tags. Untagged subtrees are shared."""
     if isinstance(value, Scalar):
         return value
-    if isinstance(value, Items):
+    if isinstance(value, SequenceNode):
         items = tuple(map(remove_merge_tags, value))
         is_same = all(new is old for new, old in zip(items, value.items, strict=True))
-        return value if is_same else Items(value.place, items)
+        return value if is_same else SequenceNode(value.place, items)
     entries = None
     for name, entry in value.entries.items():
         inner = remove_merge_tags(entry.value)
-        if entry.mark or inner is not entry.value:
+        if entry.merge_tag or inner is not entry.value:
             entries = dict(value.entries) if entries is None else entries
-            if entry.mark == RESET:
+            if entry.merge_tag == RESET:
                 del entries[name]
             else:
-                entries[name] = Entry(entry.key_place, inner)
-    return value if entries is None else Fields(value.place, entries)
+                entries[name] = Entry(entry.key_position, inner)
+    return value if entries is None else MappingNode(value.place, entries)

@@ -8,9 +8,9 @@ from ipaddress import IPv4Address, IPv4Network
 from swarmpy.core.network.overlay import MTU_OPTION, gateway_of
 from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.compose.service.host import USE_A_POD
-from swarmpy.manifest.problems import nearest
+from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader
-from swarmpy.manifest.tree import Items, Scalar
+from swarmpy.manifest.tree import Scalar, SequenceNode
 from swarmpy.pb.specs_pb2 import NetworkAttachment, NetworkSpec, ServiceSpec
 
 DEFAULT = "default"
@@ -45,7 +45,7 @@ def read_networks(file: Reader, context: Context) -> tuple[dict[str, str], list[
         names[name] = explicit_name or (name if external else context.stored_name(name))
         spec = NetworkSpec(
             name=names[name],
-            labels=network.filled("labels"),
+            labels=network.string_map("labels"),
             driver=_read_driver(network),
             internal=network.boolean("internal"),
             attachable=network.boolean("attachable"),
@@ -54,7 +54,7 @@ def read_networks(file: Reader, context: Context) -> tuple[dict[str, str], list[
         _read_subnets(network, spec)
         _read_options(network, spec)
         if not network.boolean("enable_ipv4", default=True):
-            network.pass_over({"enable_ipv4": "IPv4 is always enabled"})
+            network.warn_ignored({"enable_ipv4": "IPv4 is always enabled"})
         network.done()
         if not external:
             specs.append(spec)
@@ -75,11 +75,11 @@ def _read_driver(network: Reader) -> str:
         is_node_scoped = extension.choice("scope", {"node": True, "swarm": False}, default=False)
         extension.done()
         if is_node_scoped and driver not in {"", BRIDGE}:
-            extension.fault("scope", f"node conflicts with driver {driver}", "no driver")
+            extension.error("scope", f"node conflicts with driver {driver}", "no driver")
         if is_node_scoped:
             return BRIDGE
     if driver == BRIDGE:
-        place, path = network.place_of("driver"), network.path_of("driver")
+        place, path = network.position_of("driver"), network.path_of("driver")
         what = "'bridge' spans all nodes here; x-swarmpy: {scope: node} limits it to one"
         network.problems.warn(place, path, what)
         return ""
@@ -94,7 +94,7 @@ def _read_options(network: Reader, spec: NetworkSpec) -> None:
         spec.encrypted = not options.text("encrypted") or options.boolean("encrypted")
     spec.mtu_bytes = options.integer(MTU_OPTION)
     others = [name for name in options.names() if name not in {"encrypted", MTU_OPTION}]
-    options.pass_over(dict.fromkeys(others, "swarm networks have no such option"))
+    options.warn_ignored(dict.fromkeys(others, "swarm networks have no such option"))
     options.done()
 
 
@@ -106,11 +106,11 @@ def _read_subnets(network: Reader, spec: NetworkSpec) -> None:
         subnet = pool.text("subnet")
         field = "ipv6_subnet" if ":" in subnet else "subnet"
         if getattr(spec, field) and subnet:
-            pool.fault("subnet", "too many subnets", "at most one IPv4 and one IPv6 subnet")
+            pool.error("subnet", "too many subnets", "at most one IPv4 and one IPv6 subnet")
         elif subnet:
             setattr(spec, field, subnet)
-        pool.pass_over(IGNORED_POOL_KEYS)
-    ipam.pass_over(IGNORED_IPAM_KEYS)
+        pool.warn_ignored(IGNORED_POOL_KEYS)
+    ipam.warn_ignored(IGNORED_IPAM_KEYS)
     ipam.done()
 
 
@@ -124,7 +124,7 @@ def read_attachments(
     if not _lists_networks(service):
         return [NetworkAttachment(network=names[DEFAULT])]
     requested: dict[str, tuple[float, NetworkAttachment]] = {}
-    if isinstance(value, Items):
+    if isinstance(value, SequenceNode):
         requested = {name: (0, NetworkAttachment()) for name in service.texts("networks")}
     else:
         for name, section in service.sections("networks"):
@@ -134,7 +134,7 @@ def read_attachments(
             )
             requested[name] = (-priority, attachment)
             section.boolean("use_service_name_alias", default=True)
-            section.pass_over(IGNORED_ATTACHMENT_KEYS)
+            section.warn_ignored(IGNORED_ATTACHMENT_KEYS)
             section.done()
     attachments = []
     for name, (_, attachment) in sorted(requested.items(), key=lambda item: item[1][0]):
@@ -143,8 +143,8 @@ def read_attachments(
             attachments.append(attachment)
         else:
             add = f"add it to the top-level networks: {name}: {{}}"
-            remedy = nearest(name, names) or add
-            service.fault("networks", f"network {name!r} is not declared", remedy=remedy)
+            remedy = suggest_name(name, names) or add
+            service.error("networks", f"network {name!r} is not declared", remedy=remedy)
     return attachments
 
 
@@ -168,12 +168,12 @@ def check_addresses(
                 continue
             section, subject = sections[name], f"ipv4_address {attachment.address}"
             if not _is_in_subnet(attachment.address, subnet):
-                section.fault(
+                section.error(
                     "networks", f"{subject} is outside the subnet", f"an address in {subnet}"
                 )
             elif attachment.address == gateway_of(subnet):
                 reason = "has no effect: it is the network's gateway; use the service's DNS name"
-                place, path = section.place_of("networks"), section.path_of("networks")
+                place, path = section.position_of("networks"), section.path_of("networks")
                 section.problems.warn(place, path, f"{subject} {reason}")
                 attachment.ClearField("address")
 
@@ -190,7 +190,7 @@ def _read_network_mode(
 ) -> list[NetworkAttachment]:
     mode = service.text("network_mode")
     if _lists_networks(service):
-        service.fault("network_mode", "cannot be combined with networks", remedy="keep one of them")
+        service.error("network_mode", "cannot be combined with networks", remedy="keep one of them")
     match mode.partition(":")[0]:
         case "host":
             return [NetworkAttachment(network=context.stored_name(HOST))]
@@ -199,7 +199,7 @@ def _read_network_mode(
         case "bridge" | "default":
             return [NetworkAttachment(network=names[DEFAULT])]
         case "container":
-            service.fault("network_mode", f"{mode!r} refers to another container", remedy=USE_A_POD)
+            service.error("network_mode", f"{mode!r} refers to another container", remedy=USE_A_POD)
         case _:
-            service.fault("network_mode", f"found {mode!r}", "host, none or bridge")
+            service.error("network_mode", f"found {mode!r}", "host, none or bridge")
     return []

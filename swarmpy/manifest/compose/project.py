@@ -13,7 +13,7 @@ from swarmpy.manifest.compose.merge import content_of, merge, remove_merge_tags
 from swarmpy.manifest.compose.sources import Scope, Sources, is_file
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.text_file import name_of, system_path
-from swarmpy.manifest.tree import Fields, Value, child
+from swarmpy.manifest.tree import MappingNode, Value, child
 
 SECTIONS = ("services", "networks", "volumes", "configs", "secrets", "jobs")
 """The top-level keys that are taken from an included file."""
@@ -31,7 +31,7 @@ def read_project(
     for path in paths:
         for document in sources.load(path, scope):
             layer = document
-            if isinstance(layer, Fields):
+            if isinstance(layer, MappingNode):
                 layer = _resolve_includes(layer, scope, sources, (*including, path.resolve()))
                 layer = resolve_extends(layer, scope, sources)
             tree = remove_merge_tags(layer if tree is None else merge(tree, layer))
@@ -40,20 +40,20 @@ def read_project(
 
 
 def _resolve_includes(
-    tree: Fields, scope: Scope, sources: Sources, including: tuple[Path, ...]
-) -> Fields:
+    tree: MappingNode, scope: Scope, sources: Sources, including: tuple[Path, ...]
+) -> MappingNode:
     """Merge the tree into what it includes. Among included files, the earlier one wins."""
     if "include" not in tree.entries:
         return tree
     own = {key: entry for key, entry in tree.entries.items() if key != "include"}
-    result: Value = Fields(tree.place, own)
+    result: Value = MappingNode(tree.place, own)
     for path, item in Reader(tree, "", sources.problems).items("include"):
         included = _read_include(item, path, scope, sources, including)
-        if isinstance(included, Fields):
+        if isinstance(included, MappingNode):
             sections = {key: entry for key, entry in included.entries.items() if key in SECTIONS}
             _warn_about_overlap(result, included, sources)
-            result = merge(Fields(included.place, sections), result)
-    assert isinstance(result, Fields), "two mappings merge into a mapping"
+            result = merge(MappingNode(included.place, sections), result)
+    assert isinstance(result, MappingNode), "two mappings merge into a mapping"
     return result
 
 
@@ -63,9 +63,9 @@ def _read_include(
     """Return the project that one `include` item names. It has its own variables and directory."""
     problems, project_directory = sources.problems, ""
     env_names: list[str] = []
-    if isinstance(item, Fields):
+    if isinstance(item, MappingNode):
         section = Reader(item, path, problems)
-        names, env_names = section.one_or_more("path"), section.one_or_more("env_file")
+        names, env_names = section.string_or_list("path"), section.string_or_list("env_file")
         project_directory = section.text("project_directory")
         section.done()
     else:
@@ -98,14 +98,14 @@ def _read_include(
     return read_project(paths, Scope(directory, variables), sources, including)
 
 
-def _warn_about_overlap(tree: Value, included: Fields, sources: Sources) -> None:
+def _warn_about_overlap(tree: Value, included: MappingNode, sources: Sources) -> None:
     """Warn about each name that both trees define differently: it may be an accident."""
     for key in SECTIONS:
         own, added = child(tree, key), child(included, key)
-        if not isinstance(own, Fields) or not isinstance(added, Fields):
+        if not isinstance(own, MappingNode) or not isinstance(added, MappingNode):
             continue
         for name, other in added.entries.items():
             entry = own.entries.get(name)
             if entry and content_of(entry.value) != content_of(other.value):
-                what = f"is merged with the included definition at {other.key_place}"
-                sources.problems.warn(entry.key_place, f"{key}.{name}", what)
+                what = f"is merged with the included definition at {other.key_position}"
+                sources.problems.warn(entry.key_position, f"{key}.{name}", what)

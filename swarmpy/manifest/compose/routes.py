@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from swarmpy.manifest.compose.files import Declared
+from swarmpy.manifest.compose.files import DeclaredFile
 from swarmpy.manifest.compose.ingress import read_ingress
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.traefik.labels import read_labels
-from swarmpy.manifest.traefik.routers import Elsewhere, Labelled, Traefik
+from swarmpy.manifest.traefik.routers import DeployedLabels, LabelledService, TraefikTranslator
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST, PUBLISH_MODE_ROUTED, PortConfig
@@ -20,8 +20,8 @@ PORT = 80
 def read_routes(
     services: Mapping[str, Reader],
     specs: Mapping[str, ServiceSpec],
-    secrets: Mapping[str, Declared],
-    elsewhere: Elsewhere,
+    secrets: Mapping[str, DeclaredFile],
+    elsewhere: DeployedLabels,
 ) -> list[RouteSpec]:
     """Return the routes, and add their target ports to the services.
 
@@ -29,8 +29,11 @@ def read_routes(
     of services that are already deployed.
     """
     pairs = [(service, specs[name]) for name, service in services.items()]
-    traefik = Traefik(
-        [Labelled(read_labels(service), spec.name, port_of(spec)) for service, spec in pairs],
+    traefik = TraefikTranslator(
+        [
+            LabelledService(read_labels(service), spec.name, port_of(spec))
+            for service, spec in pairs
+        ],
         elsewhere,
     )
     by_name = {spec.name: (service, spec) for service, spec in pairs}
@@ -50,7 +53,7 @@ def read_routes(
             continue
         if _is_mirror(route):
             what = "mirrors requests that no service in this file serves"
-            service.fault(EXTENSION, what, "the host and path of another service's route")
+            service.error(EXTENSION, what, "the host and path of another service's route")
         routes[_match_key(route)] = route
     traefik.done()
     return list(routes.values())
@@ -66,7 +69,7 @@ def _extension_routes(service: Reader, spec: ServiceSpec) -> Iterator[RouteSpec]
     extension = service.section(EXTENSION)
     if extension is not None and extension.has("ingress"):
         if extension.has("cron"):
-            extension.fault("ingress", "cannot be set on a cron job", remedy="remove it")
+            extension.error("ingress", "cannot be set on a cron job", remedy="remove it")
         yield from read_ingress(extension, spec.name, port_of(spec))
 
 
@@ -117,11 +120,11 @@ def _merge_route(service: Reader, route: RouteSpec, routes: Mapping[bytes, Route
     return True
 
 
-def _find_secret(service: Reader, route: RouteSpec, secrets: Mapping[str, Declared]) -> None:
+def _find_secret(service: Reader, route: RouteSpec, secrets: Mapping[str, DeclaredFile]) -> None:
     """Replace the name of a route's TLS secret with its swarm-wide name."""
     name = route.tls.secret
     if name and name not in secrets:
-        service.fault(EXTENSION, f"secret {name!r} is not in this file", remedy="declare it")
+        service.error(EXTENSION, f"secret {name!r} is not in this file", remedy="declare it")
     elif name:
         route.tls.secret = secrets[name].name
 
@@ -137,4 +140,4 @@ def _open_port(service: Reader, spec: ServiceSpec, target: int) -> None:
         spec.endpoint.ports.append(PortConfig(target=target, mode=PUBLISH_MODE_ROUTED))
     elif all(port.mode == PUBLISH_MODE_HOST for port in ports):
         what = f"publishes port {target} in mode host, but a route targets it"
-        service.fault("ports", what, "mode ingress", "or leave the port out")
+        service.error("ports", what, "mode ingress", "or leave the port out")

@@ -13,9 +13,9 @@ from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.limits import INPUT_MAX_BYTES, ExpansionBudget
 from swarmpy.manifest.problems import Problems, printable
-from swarmpy.manifest.reader import is_nothing
+from swarmpy.manifest.reader import is_null_node
 from swarmpy.manifest.text_file import name_of, read_text
-from swarmpy.manifest.tree import Fields, Place, TreeSizes, Value
+from swarmpy.manifest.tree import MappingNode, SourcePosition, TreeSizes, Value
 from swarmpy.manifest.yaml_tree import read_documents
 
 LOADS_MAX = 1000
@@ -58,8 +58,8 @@ class Sources:
                 what = f"the project's files together are larger than {INPUT_MAX_BYTES >> 20} MiB"
                 raise InvalidManifest(f"{name}: {what}", remedy="split the stack")
             documents = read_documents(text, name, lenient=self.problems)
-            filled = [document for document in documents if not is_nothing(document)]
-            self._parsed[name] = filled or [Fields(Place(name, 1, 1), {})]
+            filled = [document for document in documents if not is_null_node(document)]
+            self._parsed[name] = filled or [MappingNode(SourcePosition(name, 1, 1), {})]
         return self._parsed[name]
 
     def load(self, path: Path, scope: Scope) -> list[Value]:
@@ -79,7 +79,7 @@ class Sources:
             self.charge(documents[-1].place, documents[-1])
         return documents
 
-    def charge(self, place: Place, value: Value) -> None:
+    def charge(self, place: SourcePosition, value: Value) -> None:
         """Count one more use of a tree against the project's budget."""
         self.budget.charge(place, *self._sizes.measure(value))
 

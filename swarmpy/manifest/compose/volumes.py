@@ -57,8 +57,8 @@ def _read_volume(volume: Reader, stored: str) -> VolumeSpec:
     spec = VolumeSpec(
         name=stored,
         driver="" if driver == "local" else driver,
-        options=volume.filled("driver_opts"),
-        labels=volume.filled("labels"),
+        options=volume.string_map("driver_opts"),
+        labels=volume.string_map("labels"),
     )
     extension = volume.section(EXTENSION)
     if extension is not None:
@@ -72,7 +72,7 @@ def _check_templated(volume: Reader) -> None:
     """A templated name is expanded per task, so the swarm has no volume object to hold settings."""
     spec = _read_volume(volume, "")
     if spec.driver or spec.options or spec.labels or spec.scope != VolumeSpec().scope:
-        volume.fault(
+        volume.error(
             "name",
             "is a template, which is not supported with a driver, driver_opts, labels or scope",
             remedy="use a fixed name; for one volume per task, use a stateful service and "
@@ -86,11 +86,11 @@ def _read_retention(extension: Reader, spec: VolumeSpec) -> None:
         return
     if spec.scope != VOLUME_SCOPE_SLOT:
         remedy = "remove it: only volumes of scope slot are deleted with their task"
-        extension.fault("retain", f"cannot be used with scope {_scope_name(spec)}", remedy=remedy)
+        extension.error("retain", f"cannot be used with scope {_scope_name(spec)}", remedy=remedy)
     if isinstance(value, Scalar):
         retains = as_boolean(value.text)
         if retains is None:
-            extension.fault("retain", f"found {value.text!r}", "true, false or a mapping")
+            extension.error("retain", f"found {value.text!r}", "true, false or a mapping")
         elif not retains:
             spec.when_deleted = spec.when_scaled = VOLUME_RETENTION_DELETE
         return
@@ -109,4 +109,4 @@ def _refuse_settings(volume: Reader) -> None:
     """Report settings on an external volume, which the stack cannot change."""
     for key in ("driver", "driver_opts", "labels", EXTENSION):
         if volume.has(key):
-            volume.fault(key, "cannot be set on an external volume", remedy="remove it")
+            volume.error(key, "cannot be set on an external volume", remedy="remove it")

@@ -9,7 +9,15 @@ from typing import Any
 from swarmpy.manifest.compose.files import CHANGES
 from swarmpy.manifest.compose.service.container import PULL_POLICIES
 from swarmpy.manifest.compose.service.mounts import TYPES
-from swarmpy.manifest.export.words import copy_of, duration, left, said, size, take, word
+from swarmpy.manifest.export.words import (
+    copy_of,
+    duration,
+    keyword_for,
+    non_empty,
+    remaining_fields,
+    size,
+    take,
+)
 from swarmpy.pb.specs_pb2 import ContainerSpec, DeviceRequest, EnvironmentSource, HostOptions
 from swarmpy.pb.types_pb2 import (
     PULL_POLICY_IF_NOT_PRESENT,
@@ -21,16 +29,16 @@ from swarmpy.pb.types_pb2 import (
     Probe,
 )
 
-Short = Callable[[str], str]
+ShortName = Callable[[str], str]
 """Converts a swarm-wide name to the name in the file."""
 
 
-def written_container(spec: ContainerSpec, short: Short) -> tuple[dict[str, Any], list[str]]:
+def export_container(spec: ContainerSpec, short: ShortName) -> tuple[dict[str, Any], list[str]]:
     """Return a container's Compose keys, `x-swarmpy` included, and the fields that have no key."""
     rest = copy_of(spec)
     name = take(rest, "name")
     policy = take(rest, "pull_policy")
-    keys = said(
+    keys = non_empty(
         {
             "image": take(rest, "image"),
             "entrypoint": take(rest, "command"),
@@ -46,12 +54,12 @@ def written_container(spec: ContainerSpec, short: Short) -> tuple[dict[str, Any]
             "healthcheck": _health_check(take(rest, "health_check")),
             "pull_policy": ""
             if policy == PULL_POLICY_IF_NOT_PRESENT
-            else word(PULL_POLICIES, policy),
+            else keyword_for(PULL_POLICIES, policy),
             "devices": take(rest, "devices"),
             "gpus": [_request(item) for item in take(rest, "device_requests")],
             "stop_signal": take(rest, "stop_signal"),
             "stop_grace_period": duration(take(rest, "stop_grace_s")),
-            "logging": said(
+            "logging": non_empty(
                 {"driver": take(rest, "log_driver"), "options": take(rest, "log_options")}
             ),
             **{key: take(rest, key) for key in SAME_NAME},
@@ -63,7 +71,7 @@ def written_container(spec: ContainerSpec, short: Short) -> tuple[dict[str, Any]
     for flag, key, empty in EXPLICITLY_EMPTY:
         if take(rest, flag):
             keys.setdefault(key, copy(empty))
-    return keys, left(rest, name)
+    return keys, remaining_fields(rest, name)
 
 
 EXPLICITLY_EMPTY: tuple[tuple[str, str, object], ...] = (
@@ -76,36 +84,40 @@ SAME_NAME = ("read_only", "init", "tty", "stdin_open", "cap_add", "cap_drop", "e
 """Fields that have the same name as their Compose key."""
 
 
-def _mount(mount: Mount, short: Short) -> dict[str, Any]:
-    kind = word(TYPES, mount.type)
+def _mount(mount: Mount, short: ShortName) -> dict[str, Any]:
+    kind = keyword_for(TYPES, mount.type)
     return {
         "type": kind,
-        **said(
+        **non_empty(
             {
                 "source": short(mount.source) if kind == "volume" else mount.source,
                 "target": mount.target,
                 "read_only": mount.read_only,
-                "bind": said({"propagation": mount.propagation, "create_host_path": mount.create}),
-                "volume": said({"nocopy": mount.no_copy}),
-                "tmpfs": said({"size": size(mount.tmpfs_bytes), "mode": _octal(mount.tmpfs_mode)}),
+                "bind": non_empty(
+                    {"propagation": mount.propagation, "create_host_path": mount.create}
+                ),
+                "volume": non_empty({"nocopy": mount.no_copy}),
+                "tmpfs": non_empty(
+                    {"size": size(mount.tmpfs_bytes), "mode": _octal(mount.tmpfs_mode)}
+                ),
             }
         ),
     }
 
 
-def _file(file: FileReference, short: Short) -> dict[str, Any]:
-    return said(
+def _file(file: FileReference, short: ShortName) -> dict[str, Any]:
+    return non_empty(
         {
             "source": short(file.name),
             "target": file.target,
             "uid": str(file.uid or ""),
             "gid": str(file.gid or ""),
             "mode": _octal(file.mode) or ("0000" if file.no_permissions else ""),
-            "x-swarmpy": said(
+            "x-swarmpy": non_empty(
                 {
                     "key": file.key,
                     "version": file.version,
-                    "update": word(CHANGES, file.on_change) if file.on_change else "",
+                    "update": keyword_for(CHANGES, file.on_change) if file.on_change else "",
                 }
             ),
         }
@@ -123,11 +135,11 @@ def _health_check(check: HealthCheck | None) -> dict[str, Any]:
         return {"disable": True}
     names = ("interval", "timeout", "start_period", "start_interval")
     times = {name: duration(getattr(check, f"{name}_s")) for name in names}
-    return said({"test": list(check.test), "retries": check.retries, **times})
+    return non_empty({"test": list(check.test), "retries": check.retries, **times})
 
 
 def _request(request: DeviceRequest) -> dict[str, Any]:
-    return said(
+    return non_empty(
         {
             "driver": request.driver,
             "count": "all" if request.count == -1 else request.count,
@@ -169,7 +181,7 @@ def _host(host: HostOptions | None) -> dict[str, Any]:
         "annotations": dict(host.annotations),
         "domainname": host.domain,
         "network_mode": "none" if host.no_network else "",
-        "blkio_config": said(
+        "blkio_config": non_empty(
             {
                 "weight": io.weight,
                 "weight_device": [{"path": item.path, "weight": item.rate} for item in io.weights],
@@ -199,19 +211,21 @@ def _dns(dns: Any) -> dict[str, Any]:
 # --- the x-swarmpy section
 
 
-def _extension(rest: ContainerSpec, short: Short) -> dict[str, Any]:
+def _extension(rest: ContainerSpec, short: ShortName) -> dict[str, Any]:
     probes = {
         kind: _probe(take(rest, f"{kind}_probe")) for kind in ("startup", "readiness", "liveness")
     }
     hooks = {kind: _hook(take(rest, kind)) for kind in ("post_start", "pre_stop")}
     sources = [_source(item, short) for item in take(rest, "environment_from")]
-    return said({"probes": said(probes), "hooks": said(hooks), "environment_from": sources})
+    return non_empty(
+        {"probes": non_empty(probes), "hooks": non_empty(hooks), "environment_from": sources}
+    )
 
 
-def _source(source: EnvironmentSource, short: Short) -> dict[str, Any]:
+def _source(source: EnvironmentSource, short: ShortName) -> dict[str, Any]:
     kind = source.WhichOneof("source") or "config"
     reference = getattr(source, kind)
-    return said(
+    return non_empty(
         {
             "variable": source.variable,
             "prefix": source.prefix,
@@ -234,7 +248,7 @@ def _probe(probe: Probe | None) -> dict[str, Any]:
         for key in ("initial_delay", "period", "timeout", "grace")
     }
     counts = {key: getattr(probe, key) for key in ("success_threshold", "failure_threshold")}
-    return {**_action(probe), **said({**times, **counts})}
+    return {**_action(probe), **non_empty({**times, **counts})}
 
 
 def _action(owner: Probe | Hook) -> dict[str, Any]:
@@ -248,12 +262,12 @@ def _action(owner: Probe | Hook) -> dict[str, Any]:
             return {"tcp": owner.tcp_socket.port}
         case _:
             assert isinstance(owner, Probe)
-            return {"grpc": said({"port": owner.grpc.port, "service": owner.grpc.service})}
+            return {"grpc": non_empty({"port": owner.grpc.port, "service": owner.grpc.service})}
 
 
 def _http(action: HttpAction) -> dict[str, Any]:
     scheme = "https" if action.tls else ""
-    return said(
+    return non_empty(
         {
             "port": action.port,
             "path": action.path,

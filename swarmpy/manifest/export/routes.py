@@ -6,14 +6,21 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from swarmpy.manifest.compose.ingress import BALANCING, PATHS, PROTOCOLS
-from swarmpy.manifest.export.container import Short
-from swarmpy.manifest.export.words import copy_of, duration, left, said, take, word
+from swarmpy.manifest.export.container import ShortName
+from swarmpy.manifest.export.words import (
+    copy_of,
+    duration,
+    keyword_for,
+    non_empty,
+    remaining_fields,
+    take,
+)
 from swarmpy.manifest.traefik.routers import ROUTERS
 from swarmpy.pb.http_pb2 import BackendPolicy, HttpFilter, HttpMatch, RateLimit, RouteSpec, RouteTls
 from swarmpy.pb.specs_pb2 import StackSpec
 
 
-def write_routes(stack: StackSpec, services: dict[str, Any], short: Short) -> list[str]:
+def export_routes(stack: StackSpec, services: dict[str, Any], short: ShortName) -> list[str]:
     """Add a stack's routes to its exported services, and return what could not be exported."""
     missing: list[str] = []
     labelled = {short(entry.name): dict(entry.labels) for entry in stack.services}
@@ -30,7 +37,7 @@ def write_routes(stack: StackSpec, services: dict[str, Any], short: Short) -> li
         missing += [f"routes[{route.name}].{field}" for field in unsupported]
         for name, backend in zip(names, route.backends, strict=True):
             share = {"weight": backend.weight, "mirror": backend.mirror_percent}
-            own = {**item, **said({"port": backend.port, **share})}
+            own = {**item, **non_empty({"port": backend.port, **share})}
             services[name].setdefault("x-swarmpy", {}).setdefault("ingress", []).append(own)
     return missing
 
@@ -40,7 +47,7 @@ def _is_defined_by_labels(labels: Mapping[str, str], name: str) -> bool:
     return any(key.lower().startswith(f"{ROUTERS}{name}.".lower()) for key in labels)
 
 
-def _item(route: RouteSpec, short: Short) -> tuple[dict[str, Any], list[str]]:
+def _item(route: RouteSpec, short: ShortName) -> tuple[dict[str, Any], list[str]]:
     rest = copy_of(route)
     for field in ("name", "backends"):
         rest.ClearField(field)
@@ -53,14 +60,16 @@ def _item(route: RouteSpec, short: Short) -> tuple[dict[str, Any], list[str]]:
         "tls": _tls(take(rest, "tls"), short),
         **_policy(take(rest, "policy") or BackendPolicy()),
     }
-    return said(found), unsupported + [entry.removeprefix(".") for entry in left(rest, "")]
+    return non_empty(found), unsupported + [
+        entry.removeprefix(".") for entry in remaining_fields(rest, "")
+    ]
 
 
 def _match(match: HttpMatch) -> dict[str, Any]:
     return {
         "host": list(match.hosts),
         "path": match.path,
-        "path_match": word(PATHS, match.path_match) if match.path_match else "",
+        "path_match": keyword_for(PATHS, match.path_match) if match.path_match else "",
         "method": list(match.methods),
         "header": {entry.name: entry.value for entry in match.headers},
         "client": list(match.clients),
@@ -91,22 +100,22 @@ def _filters(filters: Sequence[HttpFilter]) -> tuple[dict[str, Any], list[str]]:
 
 def _rate(limit: RateLimit) -> dict[str, Any]:
     period = duration(limit.period_s)
-    return said({"average": limit.average, "period": period, "burst": limit.burst})
+    return non_empty({"average": limit.average, "period": period, "burst": limit.burst})
 
 
-def _tls(tls: RouteTls | None, short: Short) -> dict[str, Any]:
+def _tls(tls: RouteTls | None, short: ShortName) -> dict[str, Any]:
     if tls is None:
         return {}
     source = tls.WhichOneof("certificate")
     certificate = {"secret": short(tls.secret)} if source == "secret" else {"from": source}
-    return {**certificate, "redirect": tls.redirect, **said({"hsts": duration(tls.hsts_s)})}
+    return {**certificate, "redirect": tls.redirect, **non_empty({"hsts": duration(tls.hsts_s)})}
 
 
 def _policy(policy: BackendPolicy) -> dict[str, Any]:
     return {
-        "balance": word(BALANCING, policy.balancing) if policy.balancing else "",
+        "balance": keyword_for(BALANCING, policy.balancing) if policy.balancing else "",
         "sticky_cookie": policy.sticky_cookie,
-        "protocol": word(PROTOCOLS, policy.version) if policy.version else "",
+        "protocol": keyword_for(PROTOCOLS, policy.version) if policy.version else "",
         "max_in_flight": policy.max_in_flight,
         "timeout": duration(policy.timeout_s),
         "max_body": policy.max_body_bytes,

@@ -14,28 +14,28 @@ from swarmpy.manifest.compose.service.deploy import ACTIONS, CONDITIONS, ENDPOIN
 from swarmpy.manifest.compose.service.extension import OPERATORS
 from swarmpy.manifest.compose.service.pods import RESTARTS
 from swarmpy.manifest.compose.service.ports import MODES
-from swarmpy.manifest.export.container import Short, written_container
+from swarmpy.manifest.export.container import ShortName, export_container
 from swarmpy.manifest.export.words import (
     budget,
     copy_of,
     duration,
-    left,
-    said,
+    keyword_for,
+    non_empty,
+    remaining_fields,
     size,
     take,
-    word,
 )
 from swarmpy.pb.specs_pb2 import CronJobSpec, NetworkAttachment, Placement, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PortConfig, Resources, RestartPolicy, UpdateConfig
 
 
-def written_service(spec: ServiceSpec, short: Short) -> tuple[dict[str, Any], list[str]]:
+def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any], list[str]]:
     """Return a service's Compose keys, and the fields that have no key."""
     rest = copy_of(spec)
     name, task, endpoint = short(take(rest, "name")), take(rest, "task"), take(rest, "endpoint")
     task = task or TaskSpec()
     main, *others = take(task, "containers")
-    keys, missing = written_container(main, short)
+    keys, missing = export_container(main, short)
     extension = keys.pop("x-swarmpy", {})
     mode, replicas = _mode(rest, extension)
     placement = take(task, "placement") or Placement()
@@ -43,12 +43,14 @@ def written_service(spec: ServiceSpec, short: Short) -> tuple[dict[str, Any], li
         "mode": mode,
         "replicas": replicas,
         "labels": take(rest, "labels"),
-        "endpoint_mode": word(ENDPOINT_MODES, endpoint.mode) if endpoint and endpoint.mode else "",
+        "endpoint_mode": keyword_for(ENDPOINT_MODES, endpoint.mode)
+        if endpoint and endpoint.mode
+        else "",
         "resources": _resources(take(task, "limits"), take(task, "reservations"), extension),
         "restart_policy": _restart(take(task, "restart")),
         "update_config": _update(take(rest, "update"), extension),
         "rollback_config": _update(take(rest, "rollback"), {}),
-        "placement": said(
+        "placement": non_empty(
             {
                 "constraints": take(placement, "constraints"),
                 "preferences": [{"spread": key} for key in take(placement, "spread")],
@@ -60,14 +62,14 @@ def written_service(spec: ServiceSpec, short: Short) -> tuple[dict[str, Any], li
     _pod(task, others, extension, short, missing)
     _policies(rest, task, extension)
     dependencies = {
-        item.service: {"condition": word(DEPENDENCY_CONDITIONS, item.condition)}
+        item.service: {"condition": keyword_for(DEPENDENCY_CONDITIONS, item.condition)}
         for item in take(rest, "depends_on")
     }
     extension["depends_on"] = {
         name: item for name, item in dependencies.items() if short(name) == name
     }
     extension["placement"] = _placement(placement, short)
-    keys |= said(
+    keys |= non_empty(
         {
             "ports": [_port(item) for item in (endpoint.ports if endpoint else ())],
             "networks": _networks(take(task, "networks"), short),
@@ -76,20 +78,20 @@ def written_service(spec: ServiceSpec, short: Short) -> tuple[dict[str, Any], li
             },
             "platform": platforms[0] if len(platforms) == 1 else "",
             "deploy": {key: item for key, item in deploy.items() if item or key == "replicas"},
-            "x-swarmpy": said(extension),
+            "x-swarmpy": non_empty(extension),
         }
     )
-    return keys, [*missing, *left(rest, name), *left(task, f"{name}.task")]
+    return keys, [*missing, *remaining_fields(rest, name), *remaining_fields(task, f"{name}.task")]
 
 
-def written_cron_job(spec: CronJobSpec, short: Short) -> tuple[dict[str, Any], list[str]]:
+def export_cron_job(spec: CronJobSpec, short: ShortName) -> tuple[dict[str, Any], list[str]]:
     """Return a cron job as a Compose service, and the fields that have no key."""
-    keys, missing = written_service(spec.job, short)
-    cron: dict[str, Any] = said(
+    keys, missing = export_service(spec.job, short)
+    cron: dict[str, Any] = non_empty(
         {
             "schedule": spec.schedule,
             "time_zone": spec.time_zone,
-            "concurrency": word(POLICIES, spec.concurrency_policy),
+            "concurrency": keyword_for(POLICIES, spec.concurrency_policy),
             "suspend": spec.suspend,
             "starting_deadline": duration(spec.starting_deadline_s),
         }
@@ -114,7 +116,7 @@ def _mode(rest: ServiceSpec, extension: dict[str, Any]) -> tuple[str, int | None
             return "replicated-job", value.completions
         case "stateful":
             names = ("parallel", "partition", "first_ordinal")
-            kept = said({name: getattr(value, name) for name in names})
+            kept = non_empty({name: getattr(value, name) for name in names})
             extension["stateful"] = kept or True
             return "", value.replicas
         case "bare":
@@ -129,7 +131,9 @@ def _resources(
 ) -> dict[str, Any]:
     if reservations is not None:
         extension["reserve_disk"] = size(reservations.disk_bytes)
-    return said({"limits": _resource_keys(limits), "reservations": _resource_keys(reservations)})
+    return non_empty(
+        {"limits": _resource_keys(limits), "reservations": _resource_keys(reservations)}
+    )
 
 
 def _resource_keys(source: Resources | None) -> dict[str, Any]:
@@ -140,7 +144,7 @@ def _resource_keys(source: Resources | None) -> dict[str, Any]:
         for kind, value in sorted(source.generic.items())
     ]
     cpus = f"{source.nano_cpus / 1e9:.9f}".rstrip("0").rstrip(".") if source.nano_cpus else ""
-    return said(
+    return non_empty(
         {
             "cpus": cpus,
             "memory": size(source.memory_bytes),
@@ -153,9 +157,9 @@ def _resource_keys(source: Resources | None) -> dict[str, Any]:
 def _restart(policy: RestartPolicy | None) -> dict[str, Any]:
     if policy is None or not policy.ListFields():
         return {}
-    return said(
+    return non_empty(
         {
-            "condition": word(CONDITIONS, policy.condition),
+            "condition": keyword_for(CONDITIONS, policy.condition),
             "delay": duration(policy.delay_s),
             "max_attempts": policy.max_attempts,
             "window": duration(policy.window_s),
@@ -174,34 +178,35 @@ def _update(config: UpdateConfig | None, extension: dict[str, Any]) -> dict[str,
         deadline = {"progress_deadline": duration(config.progress_deadline_s)}
         extension["update"] = {**extension.get("update", {}), **deadline}
     at_once = {"parallelism": config.parallelism} if given or config.parallelism else {}
-    return at_once | said(
+    return at_once | non_empty(
         {
             "delay": duration(config.delay_s),
             "monitor": duration(config.monitor_s),
             "max_failure_ratio": config.max_failure_ratio,
-            "failure_action": word(ACTIONS, config.failure_action),
-            "order": word(ORDERS, config.order),
+            "failure_action": keyword_for(ACTIONS, config.failure_action),
+            "order": keyword_for(ORDERS, config.order),
         }
     )
 
 
 def _port(port: PortConfig) -> dict[str, Any]:
-    return said(
+    return non_empty(
         {
             "name": port.name,
             "target": port.target,
             "published": str(port.published or ""),
             "host_ip": port.address,
-            "protocol": word(PROTOCOLS, port.protocol),
-            "mode": word(MODES, port.mode),
-            "x-swarmpy": said({"proxy_protocol": port.proxy_protocol, "snat": port.snat}),
+            "protocol": keyword_for(PROTOCOLS, port.protocol),
+            "mode": keyword_for(MODES, port.mode),
+            "x-swarmpy": non_empty({"proxy_protocol": port.proxy_protocol, "snat": port.snat}),
         }
     )
 
 
-def _networks(attachments: Iterable[NetworkAttachment], short: Short) -> dict[str, Any]:
+def _networks(attachments: Iterable[NetworkAttachment], short: ShortName) -> dict[str, Any]:
     return {
-        short(item.network): said({"aliases": list(item.aliases)}) or None for item in attachments
+        short(item.network): non_empty({"aliases": list(item.aliases)}) or None
+        for item in attachments
     }
 
 
@@ -209,7 +214,7 @@ def _pod(
     task: TaskSpec,
     others: Iterable[Any],
     extension: dict[str, Any],
-    short: Short,
+    short: ShortName,
     missing: list[str],
 ) -> None:
     for key, containers in (
@@ -219,16 +224,16 @@ def _pod(
         section: dict[str, Any] = {}
         for item in containers:
             bounds = {kind: _resource_keys(take(item, kind)) for kind in ("limits", "reservations")}
-            keys, unsaid = written_container(item, short)
+            keys, unsaid = export_container(item, short)
             inner = keys.pop("x-swarmpy", {})
             sources = {"environment_from": inner.pop("environment_from", None)}
-            section[item.name] = said(
-                {**keys, **inner, "resources": said(bounds), "x-swarmpy": said(sources)}
+            section[item.name] = non_empty(
+                {**keys, **inner, "resources": non_empty(bounds), "x-swarmpy": non_empty(sources)}
             )
             missing.extend(unsaid)
         extension[key] = section
     restart = take(task, "container_restart")
-    extension["container_restart"] = word(RESTARTS, restart) if restart else ""
+    extension["container_restart"] = keyword_for(RESTARTS, restart) if restart else ""
 
 
 def _policies(rest: ServiceSpec, task: TaskSpec, extension: dict[str, Any]) -> None:
@@ -238,16 +243,16 @@ def _policies(rest: ServiceSpec, task: TaskSpec, extension: dict[str, Any]) -> N
         extension["autoscale"] = {
             "min": scale.min_replicas,
             "max": scale.max_replicas,
-            **said({"cpu": scale.cpu_ratio, "memory": scale.memory_ratio}),
+            **non_empty({"cpu": scale.cpu_ratio, "memory": scale.memory_ratio}),
             **({"tolerance": scale.tolerance} if scale.HasField("tolerance") else {}),
-            **said({"scale_up_window": duration(scale.scale_up_window_s)}),
+            **non_empty({"scale_up_window": duration(scale.scale_up_window_s)}),
             **_set(scale, {"scale_down_window": "scale_down_window_s"}),
         }
     if job is not None:
         limits = _set(
             job, {"backoff_limit": "backoff_limit", "ttl_after_finish": "ttl_after_finish_s"}
         )
-        deadline = said({"active_deadline": duration(job.active_deadline_s)})
+        deadline = non_empty({"active_deadline": duration(job.active_deadline_s)})
         extension["job"] = {**extension.get("job", {}), **limits, **deadline}
     if disruption is not None:
         which = disruption.WhichOneof("budget") or "max_unavailable"
@@ -269,21 +274,25 @@ def _set(message: Any, fields: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
-def _placement(placement: Placement, short: Short) -> dict[str, Any]:
+def _placement(placement: Placement, short: ShortName) -> dict[str, Any]:
     def near(item: Any) -> dict[str, Any]:
         name = short(item.service) if item.service else ""
         labels, key = dict(item.labels), item.topology_key
         keys = {"service": name, "labels": labels, "key": key, "weight": item.weight}
-        return said({**keys, "external": bool(name) and name == item.service})
+        return non_empty({**keys, "external": bool(name) and name == item.service})
 
     def tolerated(item: Any) -> dict[str, Any]:
-        effect = word(EFFECTS, item.effect) if item.effect else ""
-        keys = {"key": item.key, "operator": word(OPERATORS, item.operator), "value": item.value}
-        return {**said({**keys, "effect": effect}), **_set(item, {"stay": "stay_s"})}
+        effect = keyword_for(EFFECTS, item.effect) if item.effect else ""
+        keys = {
+            "key": item.key,
+            "operator": keyword_for(OPERATORS, item.operator),
+            "value": item.value,
+        }
+        return {**non_empty({**keys, "effect": effect}), **_set(item, {"stay": "stay_s"})}
 
-    return said(
+    return non_empty(
         {
-            "strategy": word(STRATEGIES, placement.strategy) if placement.strategy else "",
+            "strategy": keyword_for(STRATEGIES, placement.strategy) if placement.strategy else "",
             "prefer": [
                 {"constraint": item.constraint, "weight": item.weight}
                 for item in placement.preferences
@@ -292,7 +301,7 @@ def _placement(placement: Placement, short: Short) -> dict[str, Any]:
             "affinity": [near(item) for item in placement.affinity],
             "anti_affinity": [near(item) for item in placement.anti_affinity],
             "topology_spread": [
-                said(
+                non_empty(
                     {
                         "key": item.topology_key,
                         "max_skew": item.max_skew,

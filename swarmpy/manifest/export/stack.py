@@ -14,13 +14,13 @@ from swarmpy.core.network.overlay import MTU_OPTION
 from swarmpy.manifest.compose.networks import BRIDGE
 from swarmpy.manifest.compose.typed_scalars import canonical_form
 from swarmpy.manifest.compose.volumes import RETENTIONS, SCOPES
-from swarmpy.manifest.export.routes import write_routes
-from swarmpy.manifest.export.service import written_cron_job, written_service
-from swarmpy.manifest.export.words import said, word
+from swarmpy.manifest.export.routes import export_routes
+from swarmpy.manifest.export.service import export_cron_job, export_service
+from swarmpy.manifest.export.words import keyword_for, non_empty
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, StackSpec, VolumeSpec
 
 
-def written_stack(stack: StackSpec) -> tuple[str, list[str]]:
+def export_stack_file(stack: StackSpec) -> tuple[str, list[str]]:
     """Return the text of a Compose file, and the fields of the stack that it cannot express.
 
     Secret data is never exported: each secret refers to a file of the same name.
@@ -35,12 +35,12 @@ def written_stack(stack: StackSpec) -> tuple[str, list[str]]:
         f"{field.name}" for field, _ in stack.ListFields() if field.name in NOT_EXPORTED
     ]
     for service in stack.services:
-        services[short(service.name)], unsupported = written_service(service, short)
+        services[short(service.name)], unsupported = export_service(service, short)
         missing += unsupported
     for cron_job in stack.cron_jobs:
-        services[short(cron_job.name)], unsupported = written_cron_job(cron_job, short)
+        services[short(cron_job.name)], unsupported = export_cron_job(cron_job, short)
         missing += unsupported
-    missing += write_routes(stack, services, short)
+    missing += export_routes(stack, services, short)
     own = {
         "networks": {short(item.name): _network(item) for item in stack.networks},
         "volumes": {short(item.name): _volume(item) for item in stack.volumes},
@@ -50,7 +50,7 @@ def written_stack(stack: StackSpec) -> tuple[str, list[str]]:
     for section, names in _referenced_names(services).items():
         for name in sorted(names - own[section].keys()):
             own[section][name] = {"external": True}
-    document = {"name": stack.name, "services": services, **said(own)}
+    document = {"name": stack.name, "services": services, **non_empty(own)}
     text = yaml.dump(
         _escaped(document), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100
     )
@@ -100,7 +100,7 @@ def _network(network: NetworkSpec) -> dict[str, Any]:
         options["encrypted"] = str(network.encrypted).lower()
     subnets = [{"subnet": item} for item in (network.subnet, network.ipv6_subnet) if item]
     is_node_scoped = network.driver == BRIDGE
-    return said(
+    return non_empty(
         {
             "driver": "" if is_node_scoped else network.driver,
             "x-swarmpy": {"scope": "node"} if is_node_scoped else {},
@@ -116,14 +116,14 @@ def _network(network: NetworkSpec) -> dict[str, Any]:
 
 def _volume(volume: VolumeSpec) -> dict[str, Any]:
     retained = {key: getattr(volume, key) for key in ("when_deleted", "when_scaled")}
-    retain = {key: word(RETENTIONS, value) for key, value in retained.items() if value}
-    scope = word(SCOPES, volume.scope) if volume.scope else ""
-    return said(
+    retain = {key: keyword_for(RETENTIONS, value) for key, value in retained.items() if value}
+    scope = keyword_for(SCOPES, volume.scope) if volume.scope else ""
+    return non_empty(
         {
             "driver": volume.driver,
             "driver_opts": dict(volume.options),
             "labels": dict(volume.labels),
-            "x-swarmpy": said({"scope": scope, "retain": retain}),
+            "x-swarmpy": non_empty({"scope": scope, "retain": retain}),
         }
     )
 
@@ -142,7 +142,7 @@ def _secret(secret: SecretSpec, name: str) -> dict[str, Any]:
 
 def _labelled(file: ConfigSpec | SecretSpec) -> dict[str, Any]:
     driver = "golang" if file.template else ""
-    return said({"labels": dict(file.labels), "template_driver": driver})
+    return non_empty({"labels": dict(file.labels), "template_driver": driver})
 
 
 def _escaped(value: Any) -> Any:

@@ -41,17 +41,17 @@ def _detached(value: Any) -> Any:
     return copy_of(value) if isinstance(value, Message) else value
 
 
-def left(message: Message, path: str) -> list[str]:
+def remaining_fields(message: Message, path: str) -> list[str]:
     """Return the paths of the fields that are still set."""
     return [f"{path}.{field.name}" for field, _ in message.ListFields()]
 
 
-def said(values: Mapping[str, Any]) -> dict[str, Any]:
+def non_empty(values: Mapping[str, Any]) -> dict[str, Any]:
     """Drop the empty values: None, False, zero, and empty strings, lists and mappings."""
     return {key: value for key, value in values.items() if value}
 
 
-def word(choices: Mapping[str, Any], value: Any) -> str:
+def keyword_for(choices: Mapping[str, Any], value: Any) -> str:
     """Return the first keyword that maps to `value`, or an empty string."""
     return next((text for text, choice in choices.items() if choice == value), "")
 

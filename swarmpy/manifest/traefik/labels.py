@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.traefik.version_1 import translate_v1
-from swarmpy.manifest.tree import Fields, Items, Place, Scalar
+from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, SourcePosition
 
 PREFIX = "traefik."
 _TRUE = {"true", "t", "1"}
@@ -33,7 +33,7 @@ class Labels:
             {name: value for name, value in lowered.items() if name.startswith(PREFIX)},
             service.path.rpartition(".")[2].lower(),
         )
-        self.positions: dict[str, tuple[Place, str]] = {}
+        self.positions: dict[str, tuple[SourcePosition, str]] = {}
         """The source position and YAML path of each label, by its name in the file."""
         self._read: set[str] = set()
         self._warnings: set[str] = set()
@@ -107,10 +107,10 @@ class Labels:
 def read_labels(service: Reader) -> Labels:
     """Return the Traefik labels of a service. `deploy.labels` overrides `labels`."""
     values: dict[str, str] = {}
-    positions: dict[str, tuple[Place, str]] = {}
+    positions: dict[str, tuple[SourcePosition, str]] = {}
     for reader in (service, service.section("deploy")):
         if reader is not None:
-            values |= reader.filled("labels")
+            values |= reader.string_map("labels")
             for name, place in _label_positions(reader):
                 positions[name.lower()] = place, reader.path_of("labels")
     labels = Labels(service, values)
@@ -118,11 +118,11 @@ def read_labels(service: Reader) -> Labels:
     return labels
 
 
-def _label_positions(reader: Reader) -> Iterator[tuple[str, Place]]:
+def _label_positions(reader: Reader) -> Iterator[tuple[str, SourcePosition]]:
     value = reader.value("labels")
-    if isinstance(value, Fields):
-        yield from ((name, entry.key_place) for name, entry in value.entries.items())
-    elif isinstance(value, Items):
+    if isinstance(value, MappingNode):
+        yield from ((name, entry.key_position) for name, entry in value.entries.items())
+    elif isinstance(value, SequenceNode):
         for item in value:
             if isinstance(item, Scalar):
                 yield item.text.partition("=")[0], item.place

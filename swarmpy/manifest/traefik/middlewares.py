@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.route import check_filter
 from swarmpy.manifest.traefik.labels import Labels, UnusableLabel
 from swarmpy.manifest.units import duration_s
@@ -90,7 +90,7 @@ def read_middleware(labels: Labels, name: str) -> Middleware:
 
 def _validated(filters: Iterator[HttpFilter], group: str) -> Iterator[HttpFilter]:
     for spec in filters:
-        errors = Faults()
+        errors = ErrorList()
         check_filter(spec, errors)
         if errors.lines:
             raise UnusableLabel(group, errors.lines[0], "")

@@ -15,17 +15,17 @@ from functools import cached_property
 from itertools import product
 from typing import TypeAlias
 
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.route import MATCHES_MAX, PRIORITY_MAX, check_route
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.reader import EXTENSION
 from swarmpy.manifest.traefik.labels import Labels, UnusableLabel
 from swarmpy.manifest.traefik.middlewares import MIDDLEWARES, Middleware, read_middleware
 from swarmpy.manifest.traefik.rule import read_rule
-from swarmpy.manifest.tree import Fields, Items, Scalar
+from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode
 from swarmpy.pb.http_pb2 import HTTP_VERSION_2, HttpMatch, RouteBackend, RouteSpec
 
-Elsewhere: TypeAlias = Callable[[], Iterable[Mapping[str, str]]]
+DeployedLabels: TypeAlias = Callable[[], Iterable[Mapping[str, str]]]
 """Returns the labels of each service that is already deployed."""
 ROUTERS = "traefik.http.routers."
 SERVICES = "traefik.http.services."
@@ -46,7 +46,7 @@ IGNORED_PREFIXES = {
 
 
 @dataclass(frozen=True, slots=True)
-class Labelled:
+class LabelledService:
     """A service of the Compose file and its Traefik labels."""
 
     labels: Labels
@@ -58,7 +58,7 @@ class Labelled:
 
 @dataclass(slots=True, eq=False)
 class _Router:
-    owner: Labelled
+    owner: LabelledService
     name: str
     route: RouteSpec
     """Has no matches if the rule is unusable."""
@@ -76,10 +76,12 @@ class _Router:
         self.owner.labels.warn(label, f"prevents deploying router {self.name!r}: {reason}")
 
 
-class Traefik:
+class TraefikTranslator:
     """Translates the labels of a whole file, whose services may refer to each other's labels."""
 
-    def __init__(self, services: Sequence[Labelled], elsewhere: Elsewhere = tuple) -> None:
+    def __init__(
+        self, services: Sequence[LabelledService], elsewhere: DeployedLabels = tuple
+    ) -> None:
         """`elsewhere` is only called if a middleware is not defined in the file."""
         self._services = services
         self._deployed_labels = elsewhere
@@ -128,7 +130,7 @@ class Traefik:
                 routes[router.owner.name].append(router.route)
         return routes
 
-    def _read_router(self, owner: Labelled, name: str) -> _Router:
+    def _read_router(self, owner: LabelledService, name: str) -> _Router:
         labels = owner.labels
         router = _Router(owner, name, RouteSpec(name=f"{owner.name.partition('_')[0]}_{name}"))
         if not labels.take(f"{router.group}.rule"):
@@ -247,7 +249,7 @@ def _describe(error: UnusableLabel) -> str:
 
 
 def _validate(route: RouteSpec) -> list[str]:
-    errors = Faults()
+    errors = ErrorList()
     check_route(route, errors)
     return errors.lines
 
@@ -322,7 +324,7 @@ def _read_tls(router: _Router) -> None:
         labels.warn(f"{router.group}.entrypoints", message)
 
 
-def _read_service(target: Labelled, name: str, route: RouteSpec) -> None:
+def _read_service(target: LabelledService, name: str, route: RouteSpec) -> None:
     """Set a route's backend and policy from a Traefik service."""
     labels, prefix = target.labels, f"{SERVICES}{name}.loadbalancer."
     if labels.take(f"{prefix}server.url"):
@@ -345,15 +347,15 @@ def _read_service(target: Labelled, name: str, route: RouteSpec) -> None:
         route.policy.health_check.path = path
 
 
-def _is_host_port(service: Labelled, port: int) -> bool:
+def _is_host_port(service: LabelledService, port: int) -> bool:
     """Return whether a TCP port is only published in host mode, which routes cannot reach."""
     ports = service.labels.service.value("ports")
     modes = set()
-    for item in ports if isinstance(ports, Items) else ():
+    for item in ports if isinstance(ports, SequenceNode) else ():
         if isinstance(item, Scalar):
             if item.text.removesuffix("/tcp").rpartition(":")[2] == str(port):
                 return False
-        elif isinstance(item, Fields):
+        elif isinstance(item, MappingNode):
             texts = {
                 k: e.value.text for k, e in item.entries.items() if isinstance(e.value, Scalar)
             }
@@ -420,7 +422,7 @@ def _prevent_fallthrough(omitted: _Router, routers: Sequence[_Router]) -> None:
         return
     others = [other for other in others if _may_overlap(route.matches, other.route.matches)]
     extension = omitted.owner.labels.service.value(EXTENSION)
-    if not others and not (isinstance(extension, Fields) and "ingress" in extension.entries):
+    if not others and not (isinstance(extension, MappingNode) and "ingress" in extension.entries):
         return
     priority = min(
         route.priority + any(r.route.priority == route.priority for r in others), PRIORITY_MAX
@@ -450,7 +452,7 @@ def _may_overlap(first: Iterable[HttpMatch], second: Iterable[HttpMatch]) -> boo
     return False
 
 
-def _report_stream_routers(service: Labelled) -> bool:
+def _report_stream_routers(service: LabelledService) -> bool:
     """Warn about TCP and UDP routers, and return whether there are any.
 
     Their ports are not published automatically: the entry point's port is not in the labels, and a

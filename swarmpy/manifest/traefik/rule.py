@@ -36,7 +36,7 @@ def read_rule(text: str) -> list[HttpMatch]:
 
     Raises InvalidInput if the rule is invalid or cannot be expressed as matches.
     """
-    return _Parser(list(_tokens(text)), text).whole()
+    return _Parser(list(_tokens(text)), text).parse()
 
 
 def _tokens(text: str) -> Iterator[str]:
@@ -45,7 +45,7 @@ def _tokens(text: str) -> Iterator[str]:
     while at < len(text):
         found = _TOKEN.match(text, at)
         if found is None:
-            raise _unreadable(text, f"unexpected {text[at : at + 20]!r} at character {at + 1}")
+            raise _syntax_error(text, f"unexpected {text[at : at + 20]!r} at character {at + 1}")
         yield found[1]
         at = found.end()
 
@@ -58,22 +58,22 @@ class _Parser:
         self._text = text
         self._at = 0
 
-    def whole(self) -> list[HttpMatch]:
+    def parse(self) -> list[HttpMatch]:
         found = self._any()
         if self._at < len(self._tokens):
-            raise _unreadable(self._text, f"unexpected {self._tokens[self._at]!r}")
+            raise _syntax_error(self._text, f"unexpected {self._tokens[self._at]!r}")
         return found
 
     def _any(self) -> list[HttpMatch]:
         found = self._all()
-        while self._took("||"):
+        while self._accept("||"):
             found += self._all()
         return found
 
     def _all(self) -> list[HttpMatch]:
         found = self._one()
-        while self._took("&&"):
-            found = [both(a, b) for a, b in product(found, self._one())]
+        while self._accept("&&"):
+            found = [intersect(a, b) for a, b in product(found, self._one())]
             if len(found) > ALTERNATIVES_MAX:
                 raise InvalidInput(
                     f"the rule has more than {ALTERNATIVES_MAX} alternatives",
@@ -82,40 +82,40 @@ class _Parser:
         return found
 
     def _one(self) -> list[HttpMatch]:
-        if self._took("!"):
-            return [_opposite(self._one())]
-        if self._took("("):
+        if self._accept("!"):
+            return [_negate(self._one())]
+        if self._accept("("):
             found = self._any()
             self._expect(")")
             return found
         name = self._next()
         if not name.isalpha():
-            raise _unreadable(self._text, f"found {name!r} instead of a matcher")
+            raise _syntax_error(self._text, f"found {name!r} instead of a matcher")
         self._expect("(")
         texts = [_unquoted(self._next())]
-        while self._took(","):
+        while self._accept(","):
             texts.append(_unquoted(self._next()))
         self._expect(")")
         return matches_of(name, texts)
 
-    def _took(self, token: str) -> bool:
-        is_there = self._tokens[self._at : self._at + 1] == [token]
-        self._at += is_there
-        return is_there
+    def _accept(self, token: str) -> bool:
+        is_next = self._tokens[self._at : self._at + 1] == [token]
+        self._at += is_next
+        return is_next
 
     def _next(self) -> str:
         if self._at == len(self._tokens):
-            raise _unreadable(self._text, "unexpected end")
+            raise _syntax_error(self._text, "unexpected end")
         self._at += 1
         return self._tokens[self._at - 1]
 
     def _expect(self, token: str) -> None:
         found = self._next()
         if found != token:
-            raise _unreadable(self._text, f"found {found!r} instead of {token!r}")
+            raise _syntax_error(self._text, f"found {found!r} instead of {token!r}")
 
 
-def _unreadable(text: str, found: str) -> InvalidInput:
+def _syntax_error(text: str, found: str) -> InvalidInput:
     return InvalidInput(
         f"invalid rule {text!r}: {found}",
         remedy="write a rule such as Host(`shop.example`) && PathPrefix(`/cart`)",
@@ -145,7 +145,7 @@ def matches_of(name: str, texts: Sequence[str]) -> list[HttpMatch]:
         case "header" | "headers" if len(texts) == 2:
             found = HttpMatch(headers=[HeaderMatch(name=texts[0], value=texts[1])])
         case "headerregexp" | "headersregexp" if len(texts) == 2:
-            header = HeaderMatch(name=texts[0], value=_anywhere(texts[1]), regex=True)
+            header = HeaderMatch(name=texts[0], value=_unanchored(texts[1]), regex=True)
             found = HttpMatch(headers=[header])
         case _:
             raise InvalidInput(
@@ -156,7 +156,7 @@ def matches_of(name: str, texts: Sequence[str]) -> list[HttpMatch]:
     return [found]
 
 
-def _anywhere(pattern: str) -> str:
+def _unanchored(pattern: str) -> str:
     """Convert Traefik's unanchored pattern to one that matches the whole value."""
     return f".*({pattern}).*"
 
@@ -179,7 +179,7 @@ def _hosts(pattern: str) -> str:
 def _path(text: str, kind: PathMatch.ValueType) -> HttpMatch:
     """Return a path match. A path with v2's {name} or {name:pattern} becomes a regex."""
     if kind == PATH_MATCH_REGEX:
-        return HttpMatch(path=_anywhere(text), path_match=kind)
+        return HttpMatch(path=_unanchored(text), path_match=kind)
     if "{" not in text:
         return HttpMatch(path=text, path_match=kind)
     parts = re.split(r"\{[^:{}]+(?::((?:[^{}]|\{[^{}]*\})*))?\}", text)
@@ -191,7 +191,7 @@ def _path(text: str, kind: PathMatch.ValueType) -> HttpMatch:
     return HttpMatch(path=pattern, path_match=PATH_MATCH_REGEX)
 
 
-def _opposite(matches: list[HttpMatch]) -> HttpMatch:
+def _negate(matches: list[HttpMatch]) -> HttpMatch:
     if any(one.hosts or one.unless for one in matches):
         raise InvalidInput(
             "! before Host or before another ! is not supported",
@@ -208,14 +208,14 @@ def _with_pattern(match: HttpMatch) -> HttpMatch:
     return match
 
 
-def both(a: HttpMatch, b: HttpMatch) -> HttpMatch:
+def intersect(a: HttpMatch, b: HttpMatch) -> HttpMatch:
     """Return the intersection of two matches. Raises InvalidInput if it cannot be expressed."""
     match = HttpMatch(headers=[*a.headers, *b.headers], unless=[*a.unless, *b.unless])
     match.hosts.extend(_common("Host", a.hosts, b.hosts))
     match.methods.extend(_common("Method", a.methods, b.methods))
     match.clients.extend(_common("ClientIP", a.clients, b.clients))
     longer, other = (a, b) if len(a.path) >= len(b.path) else (b, a)
-    if other.path and not _holds(other, longer):
+    if other.path and not _covers(other, longer):
         raise InvalidInput(
             f"paths {a.path} and {b.path} cannot be combined with &&",
             remedy="use a single path",
@@ -224,7 +224,7 @@ def both(a: HttpMatch, b: HttpMatch) -> HttpMatch:
     return match
 
 
-def _holds(prefix: HttpMatch, path: HttpMatch) -> bool:
+def _covers(prefix: HttpMatch, path: HttpMatch) -> bool:
     """Return whether `prefix` matches every path that `path` matches."""
     is_text: Callable[[HttpMatch], bool] = lambda one: one.path_match != PATH_MATCH_REGEX  # noqa: E731
     begins = path.path.startswith(prefix.path) and is_text(prefix) and is_text(path)

@@ -34,7 +34,7 @@ MEMBERSHIP: Final = 2
 NO_OP_COMMAND: Final = bytes([NO_OP])
 
 
-def numbered(commands: Iterable[bytes], first_index: int, term: int) -> list[Entry]:
+def as_entries(commands: Iterable[bytes], first_index: int, term: int) -> list[Entry]:
     """Return consecutive entries for the commands."""
     return list(zip(commands, count(first_index), repeat(term)))
 

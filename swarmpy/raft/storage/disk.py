@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 from swarmpy.interfaces import Disk
 from swarmpy.raft.storage.kernel_sync import KernelSync
 
-_NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
+_NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 
 class LocalDisk:
@@ -96,7 +96,7 @@ class LocalAppendFile:
         self._end = self._file_end = os.fstat(self._descriptor).st_size
         """The end of the appended data, and the end of the preallocated zeros."""
         self._zeros = bytes(ahead_bytes)
-        self._use = threading.Lock()
+        self._sync_lock = threading.Lock()
         """Held during a sync in a thread, so that `close` waits for it."""
 
     def append(self, data: bytes) -> None:
@@ -104,9 +104,9 @@ class LocalAppendFile:
         try:
             _write_all(self._descriptor, data, self._end)
             if end > self._file_end:
-                self._write_ahead(end)
+                self._preallocate(end)
         except OSError:
-            self._cut(self._end)
+            self._truncate(self._end)
             raise
         self._end = end
 
@@ -122,31 +122,31 @@ class LocalAppendFile:
 
     def trim(self) -> None:
         self._zeros = b""
-        self._cut(self._end)
+        self._truncate(self._end)
         os.fsync(self._descriptor)
 
     def close(self) -> None:
-        with self._use:
+        with self._sync_lock:
             os.close(self._descriptor)
 
-    def _write_ahead(self, end: int) -> None:
+    def _preallocate(self, end: int) -> None:
         """Preallocate zeros from `end`. If there is no space, disable preallocation."""
         self._file_end = end
         try:
             _write_all(self._descriptor, self._zeros, end)
         except OSError as error:
-            if error.errno not in _NO_ROOM:
+            if error.errno not in _NO_SPACE:
                 raise
             self._zeros = b""
-            self._cut(end)
+            self._truncate(end)
         self._file_end += len(self._zeros)
 
-    def _cut(self, end: int) -> None:
+    def _truncate(self, end: int) -> None:
         os.ftruncate(self._descriptor, end)
         self._file_end = end
 
     def _sync_in_thread(self) -> None:
-        with self._use:
+        with self._sync_lock:
             os.fdatasync(self._descriptor)
 
 

@@ -92,9 +92,9 @@ def out_of_order(path: Path, index: int, last_index: int) -> StorageCorrupt:
     )
 
 
-def does_not_reach(first_index: int, directory: Path, why: str) -> StorageCorrupt:
+def gap_before_log(first_index: int, directory: Path, detail: str) -> StorageCorrupt:
     return StorageCorrupt(
         f"the Raft log begins at entry {first_index}, and no complete snapshot in {directory} "
-        f"covers the earlier entries{why}",
+        f"covers the earlier entries{detail}",
         remedy=_REJOIN,
     )

@@ -18,11 +18,11 @@ import google_crc32c
 
 from swarmpy.pb.raft_pb2 import RaftFileHeader
 from swarmpy.raft.storage import errors
-from swarmpy.raft.storage.sealing import SALT_BYTES, TAG_BYTES, FileSeal, Sealing
+from swarmpy.raft.storage.sealing import SALT_BYTES, TAG_BYTES, Encryption, FileCipher
 
 MAGIC: Final = b"\xa5SwPyR2\n"
 VERSION: Final = 3
-_READ: Final = (2, VERSION)
+_READABLE_VERSIONS: Final = (2, VERSION)
 """Version 2 differs in that each log entry is a separate `RaftRecord`."""
 _FIXED: Final = struct.Struct("<8sHH")
 _CRC: Final = struct.Struct("<I")
@@ -36,30 +36,30 @@ class FileHeader:
     content: RaftFileHeader
     data: bytes
     """The complete header as it is stored in the file."""
-    seal: FileSeal
+    cipher: FileCipher
 
 
 def make_header(
-    sealing: Sealing, name: str, *, previous_bytes: int = 0, log_number: int = 0
+    encryption: Encryption, name: str, *, previous_bytes: int = 0, log_number: int = 0
 ) -> FileHeader:
     """Return the header of a new file, with a new salt and the newest data key."""
-    key_id = sealing.keys.newest_id
+    key_id = encryption.keys.newest_id
     content = RaftFileHeader(
-        cluster_id=sealing.cluster_id,
+        cluster_id=encryption.cluster_id,
         name=name,
         data_key_id=key_id,
-        salt=sealing.rng.randbytes(SALT_BYTES),
+        salt=encryption.rng.randbytes(SALT_BYTES),
         previous_bytes=previous_bytes,
         log_number=log_number,
     )
     body = content.SerializeToString(deterministic=True)
     fixed = _FIXED.pack(MAGIC, VERSION, len(body) + TAG_BYTES)
-    seal = FileSeal(sealing.keys.key(key_id), content.salt)
-    rest = body + seal.mark(fixed + body)
-    return FileHeader(content, fixed + _checksum(fixed, rest) + rest, seal)
+    cipher = FileCipher(encryption.keys.key(key_id), content.salt)
+    rest = body + cipher.authenticate_header(fixed + body)
+    return FileHeader(content, fixed + _checksum(fixed, rest) + rest, cipher)
 
 
-def read_header(data: bytes, path: Path, sealing: Sealing) -> FileHeader | None:
+def read_header(data: bytes, path: Path, encryption: Encryption) -> FileHeader | None:
     """Return a file's header, or None if it is incomplete or damaged.
 
     Raises:
@@ -72,23 +72,23 @@ def read_header(data: bytes, path: Path, sealing: Sealing) -> FileHeader | None:
     crc = data[_FIXED.size : _BODY_AT]
     if magic != MAGIC or len(rest) < length or crc != _checksum(fixed, rest):
         return None
-    if version not in _READ:
+    if version not in _READABLE_VERSIONS:
         raise errors.newer_version(path, version)
     body, tag = rest[:-TAG_BYTES], rest[-TAG_BYTES:]
     content = RaftFileHeader.FromString(body)
-    _check_owner(content, path, sealing)
-    seal = FileSeal(sealing.keys.key(content.data_key_id), content.salt)
-    if seal.mark(fixed + body) != tag:
+    _check_owner(content, path, encryption)
+    cipher = FileCipher(encryption.keys.key(content.data_key_id), content.salt)
+    if cipher.authenticate_header(fixed + body) != tag:
         raise errors.wrong_key(path, content.data_key_id)
-    return FileHeader(content, data[: _BODY_AT + length], seal)
+    return FileHeader(content, data[: _BODY_AT + length], cipher)
 
 
-def _check_owner(content: RaftFileHeader, path: Path, sealing: Sealing) -> None:
-    if content.cluster_id != sealing.cluster_id:
-        raise errors.foreign(path, content.cluster_id, sealing.cluster_id)
+def _check_owner(content: RaftFileHeader, path: Path, encryption: Encryption) -> None:
+    if content.cluster_id != encryption.cluster_id:
+        raise errors.foreign(path, content.cluster_id, encryption.cluster_id)
     if content.name != path.name:
         raise errors.renamed(path, content.name)
-    if content.data_key_id not in sealing.keys.keys:
+    if content.data_key_id not in encryption.keys.keys:
         raise errors.no_key(path, content.data_key_id)
 
 

@@ -26,17 +26,17 @@ class GroupCommit:
         self._on_durable = on_durable
         self._failures = failures
         self._sync: asyncio.Future[None] | None = None
-        self._has_ended = False
+        self._stopped = False
 
     def sync(self) -> None:
         """Start syncing the written data, now or after the running sync."""
-        if self._sync is None and self._log.needs_sync and not self._has_ended:
+        if self._sync is None and self._log.needs_sync and not self._stopped:
             self._sync = self._log.begin_sync()
             self._sync.add_done_callback(self._synced)
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Start no more syncs and stop waiting for the running one."""
-        self._has_ended = True
+        self._stopped = True
         if self._sync is not None:
             self._sync.cancel()
 
@@ -46,16 +46,16 @@ class GroupCommit:
             return
         with self._failures:
             sync.result()
-            if self._has_ended:
+            if self._stopped:
                 return
             self._log.synced()
-            self._tidy()
+            self._rotate_and_prune()
             self._on_durable()
             self.sync()
 
-    def _tidy(self) -> None:
+    def _rotate_and_prune(self) -> None:
         try:
-            self._log.tidy()
+            self._log.rotate_and_prune()
         except OSError as error:
             if not is_out_of_space(error):
                 raise

@@ -19,8 +19,8 @@ from swarmpy.linux import syscall
 _IOCB: Final = struct.Struct("=QIIHhIQQqQII")
 _EVENT: Final = struct.Struct("=QQqq")
 _FDSYNC: Final = 3
-_TELL_EVENTFD: Final = 1
-_PLACES: Final = 16
+_IOCB_FLAG_RESFD: Final = 1
+_QUEUE_DEPTH: Final = 16
 """Maximum concurrent syncs. The log needs one and a snapshot another."""
 
 
@@ -34,18 +34,18 @@ class KernelSync:
         self._iocb = ctypes.create_string_buffer(_IOCB.size)
         self._pointers = (ctypes.c_void_p * 1)(ctypes.addressof(self._iocb))
         """The request and a pointer to it. The kernel copies them before io_submit returns."""
-        self._events = ctypes.create_string_buffer(_EVENT.size * _PLACES)
+        self._events = ctypes.create_string_buffer(_EVENT.size * _QUEUE_DEPTH)
         self._waiting: dict[int, asyncio.Future[None]] = {}
         self._number = 0
-        self._loop.add_reader(self._eventfd, self._done)
-        weakref.finalize(self, _give_back, self._eventfd, context)
+        self._loop.add_reader(self._eventfd, self._on_completion)
+        weakref.finalize(self, _release, self._eventfd, context)
 
     @classmethod
     def open(cls) -> Self | None:
         """Return a queue for the running loop, or None if AIO is unavailable."""
         context = ctypes.c_ulong(0)
         try:
-            syscall("io_setup", _PLACES, ctypes.byref(context))
+            syscall("io_setup", _QUEUE_DEPTH, ctypes.byref(context))
         except OSError:
             return None
         return cls(context)
@@ -57,11 +57,11 @@ class KernelSync:
         full. The descriptor may be closed while the sync runs.
         """
         self._number += 1
-        flags, eventfd = _TELL_EVENTFD, self._eventfd
+        flags, eventfd = _IOCB_FLAG_RESFD, self._eventfd
         _IOCB.pack_into(
             self._iocb, 0, self._number, 0, 0, _FDSYNC, 0, descriptor, 0, 0, 0, 0, flags, eventfd
         )
-        if len(self._waiting) == _PLACES:
+        if len(self._waiting) == _QUEUE_DEPTH:
             return None
         try:
             syscall("io_submit", self._context, 1, self._pointers)
@@ -71,13 +71,13 @@ class KernelSync:
         self._waiting[self._number] = durable
         return durable
 
-    def _done(self) -> None:
+    def _on_completion(self) -> None:
         """Resolve the futures of completed syncs. Called by the event loop."""
         try:
             os.read(self._eventfd, 8)
         except BlockingIOError:
             return
-        count = syscall("io_getevents", self._context, 0, _PLACES, self._events, None)
+        count = syscall("io_getevents", self._context, 0, _QUEUE_DEPTH, self._events, None)
         for position in range(count):
             number, _, result, _ = _EVENT.unpack_from(self._events, position * _EVENT.size)
             durable = self._waiting.pop(number)
@@ -89,6 +89,6 @@ class KernelSync:
                 durable.set_result(None)
 
 
-def _give_back(eventfd: int, context: ctypes.c_ulong) -> None:
+def _release(eventfd: int, context: ctypes.c_ulong) -> None:
     syscall("io_destroy", context)
     os.close(eventfd)

@@ -12,12 +12,12 @@ from swarmpy.raft.storage.commands import (
     NO_OP_COMMAND,
     Entry,
     Members,
+    as_entries,
     members_in,
-    numbered,
 )
 from swarmpy.raft.storage.segments import Segments
 
-FIRST: Entry = (NO_OP_COMMAND, 1, 0)
+FIRST_ENTRY: Entry = (NO_OP_COMMAND, 1, 0)
 """The implicit first entry of every log. It is never written to disk."""
 
 
@@ -30,7 +30,7 @@ class RaftLog:
     """
 
     def __init__(self, segments: Segments) -> None:
-        self.entries: list[Entry] = [FIRST]
+        self.entries: list[Entry] = [FIRST_ENTRY]
         self.term = 0
         self.voted_for: str | None = None
         self.log_id = 0
@@ -43,13 +43,13 @@ class RaftLog:
         self._segments = segments
         self._written_index = 1
         self._syncing_index = 1
-        self._floor: tuple[int, Members] = (1, {})
+        self._snapshot_base: tuple[int, Members] = (1, {})
         self._configurations: list[tuple[int, Members]] = []
-        self._take_stock()
+        self._update_cached()
 
     # --- recovery
 
-    def recover(self, reaches: int = 0) -> None:
+    def recover(self, min_segment: int = 0) -> None:
         """Replay the log from disk. `min_segment` is a segment number that must have existed.
 
         Raises:
@@ -57,20 +57,20 @@ class RaftLog:
         """
         for record in self._segments.recover():
             self._replay(record)
-        if self._segments.newest_number < reaches:
-            raise errors.missing_newest(self._segments.directory, reaches)
+        if self._segments.newest_number < min_segment:
+            raise errors.missing_newest(self._segments.directory, min_segment)
         self.term = max(self.term, self.last_term)
         if not self.log_id:  # a new log, or one from a version without log ids
             self.log_id = self._segments.new_log_id()
         if not self._segments.newest_number:
-            self._segments.begin(self._ballot())
+            self._segments.start_segment(self._hard_state())
         self.durable_index = self._written_index = self.last_index
 
     def _replay(self, record: RaftRecord) -> None:
         match record.WhichOneof("record"):
             case "run":
                 run = record.run
-                self._replay_entries(numbered(run.commands[:], run.first_index, run.term))
+                self._replay_entries(as_entries(run.commands[:], run.first_index, run.term))
             case "entry":
                 entry = record.entry
                 self._replay_entries([(entry.command, entry.index, entry.term)])
@@ -80,9 +80,9 @@ class RaftLog:
                 self.log_id = record.ballot.log_id
             case "cut_from":
                 if self.first_index < record.cut_from <= self.last_index:
-                    self._cut(record.cut_from)
+                    self._truncate(record.cut_from)
                 elif record.cut_from <= self.first_index:
-                    self._restart(FIRST)
+                    self._restart(FIRST_ENTRY)
             case "base":
                 self._restart((NO_OP_COMMAND, record.base.index, record.base.term))
             case None:
@@ -93,7 +93,7 @@ class RaftLog:
 
     def _replay_entries(self, entries: list[Entry]) -> None:
         index = entries[0][1]
-        if self.entries == [FIRST] and index > 2:
+        if self.entries == [FIRST_ENTRY] and index > 2:
             self.entries = []
         elif index != self.last_index + 1:
             raise errors.out_of_order(self._segments.directory, index, self.last_index)
@@ -112,11 +112,11 @@ class RaftLog:
 
     def members_at(self, index: int) -> Members:
         """Return the membership that was in effect at an entry."""
-        held = self._floor[1]
+        current = self._snapshot_base[1]
         for at, members in self._configurations:
             if at <= index:
-                held = members
-        return held
+                current = members
+        return current
 
     def term_at(self, index: int) -> int | None:
         """Return an entry's term, or None if the entry is not in the log."""
@@ -147,55 +147,55 @@ class RaftLog:
         self._add(entries)
         self._segments.put(*entries)
 
-    def cut_from(self, index: int) -> None:
+    def truncate_from(self, index: int) -> None:
         """Remove this entry and all later ones."""
         assert self.first_index < index <= self.last_index
-        self._cut(index)
+        self._truncate(index)
         self._segments.put(RaftRecord(cut_from=index))
 
     def restart_at(self, index: int, term: int, members: Members) -> None:
         """Discard the log and restart it after a durable snapshot at `index`."""
-        self._floor = (index, members)
+        self._snapshot_base = (index, members)
         self._restart((NO_OP_COMMAND, index, term))
         self.durable_index = self._written_index = self._syncing_index = index
         self._segments.put(RaftRecord(base=RaftBase(index=index, term=term)))
 
-    def set_ballot(self, term: int, voted_for: str | None) -> None:
+    def set_hard_state(self, term: int, voted_for: str | None) -> None:
         """Write the term and vote, and sync before returning. Raises OSError."""
         self.term, self.voted_for = term, voted_for
-        self._segments.put(RaftRecord(ballot=self._ballot()))
+        self._segments.put(RaftRecord(ballot=self._hard_state()))
         self.sync_now()
 
-    def take_back_from(self, index: int) -> None:
+    def discard_unwritten_from(self, index: int) -> None:
         """Remove the newest entries, which must not have been written yet."""
         assert self._written_index < index <= self.last_index
-        self._segments.take_back(self.last_index - index + 1)
-        self._cut(index)
+        self._segments.discard_last(self.last_index - index + 1)
+        self._truncate(index)
 
-    def rest_on(self, snapshot_index: int, members: Members) -> None:
+    def set_snapshot_base(self, snapshot_index: int, members: Members) -> None:
         """Use a durable snapshot's membership instead of the membership entries that it covers."""
-        self._floor = (snapshot_index, members)
+        self._snapshot_base = (snapshot_index, members)
         self._configurations = [c for c in self._configurations if c[0] > snapshot_index]
-        self._take_stock()
+        self._update_cached()
 
-    def forget_below(self, index: int) -> None:
+    def compact(self, index: int) -> None:
         """Drop entries below `index` from memory. A snapshot must cover them."""
-        assert self.first_index <= index <= self._floor[0]
+        assert self.first_index <= index <= self._snapshot_base[0]
         del self.entries[: index - self.first_index]
-        self._take_stock()
+        self._update_cached()
 
     # --- disk
 
     @property
     def has_unwritten(self) -> bool:
         """Whether records are queued for `write_out`."""
-        return self._segments.has_waiting
+        return self._segments.has_queued
 
     def write_out(self) -> bool:
         """Write the queued records. Returns False if there were none. Raises OSError."""
-        if not self._segments.has_waiting:
+        if not self._segments.has_queued:
             return False
-        self._segments.write_out(self._ballot())
+        self._segments.write_out(self._hard_state())
         self._written_index = self.last_index
         self.needs_sync = True
         return True
@@ -218,10 +218,10 @@ class RaftLog:
         self._segments.synced()
         self.durable_index = max(self.durable_index, self._syncing_index)
 
-    def tidy(self) -> None:
+    def rotate_and_prune(self) -> None:
         """Start a new segment if due and remove obsolete ones. No sync may be in progress."""
         if self._segments.is_full:
-            self._segments.begin(self._ballot())
+            self._segments.start_segment(self._hard_state())
         self._segments.remove_below(self.first_index)
 
     def close(self) -> None:
@@ -229,14 +229,14 @@ class RaftLog:
 
     # --- internals
 
-    def _ballot(self) -> RaftBallot:
+    def _hard_state(self) -> RaftBallot:
         return RaftBallot(term=self.term, voted_for=self.voted_for or "", log_id=self.log_id)
 
-    def _take_stock(self) -> None:
+    def _update_cached(self) -> None:
         """Cache values that are read many times per change."""
         self.first_index: int = self.entries[0][1]
         self.last_index: int = self.entries[-1][1]
-        newest = self._configurations[-1] if self._configurations else self._floor
+        newest = self._configurations[-1] if self._configurations else self._snapshot_base
         self.members_index: int = newest[0]
         self.members: Members = newest[1]
 
@@ -248,17 +248,17 @@ class RaftLog:
                 members = members_in(command)
                 assert members is not None
                 self._configurations.append((index, members))
-        self._take_stock()
+        self._update_cached()
 
-    def _cut(self, index: int) -> None:
+    def _truncate(self, index: int) -> None:
         del self.entries[index - self.first_index :]
         self._configurations = [c for c in self._configurations if c[0] < index]
         self.durable_index = min(self.durable_index, index - 1)
         self._written_index = min(self._written_index, index - 1)
         self._syncing_index = min(self._syncing_index, index - 1)
-        self._take_stock()
+        self._update_cached()
 
     def _restart(self, base: Entry) -> None:
         self.entries = [base]
         self._configurations = []
-        self._take_stock()
+        self._update_cached()

@@ -8,8 +8,8 @@ from pathlib import Path
 from swarmpy.pb.raft_pb2 import RaftBatch, RaftRecord
 from swarmpy.raft.storage import errors, old_format
 from swarmpy.raft.storage.file_header import FileHeader, read_header
-from swarmpy.raft.storage.records import Kind, is_torn, opened, whole_records
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.records import RecordKind, decrypt_record, intact_records, is_torn
+from swarmpy.raft.storage.sealing import Encryption
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,14 +24,14 @@ class LogFile:
 
 
 def read_log_file(
-    data: bytes, path: Path, sealing: Sealing, before: LogFile | None, *, is_last: bool
+    data: bytes, path: Path, encryption: Encryption, before: LogFile | None, *, is_last: bool
 ) -> LogFile:
     """Parse a segment. `before` is the previous segment.
 
     Raises:
         StorageCorrupt: synced data is damaged, or the file does not belong at this position.
     """
-    header = read_header(data, path, sealing)
+    header = read_header(data, path, encryption)
     if header is not None:
         return _read(data, path, header, is_last=is_last)
     if not data.startswith(old_format.MAGIC):
@@ -47,9 +47,9 @@ def read_log_file(
 def _read(data: bytes, path: Path, header: FileHeader, *, is_last: bool) -> LogFile:
     records: list[RaftRecord] = []
     offset, number = len(header.data), -1
-    for record in whole_records(data, offset):
-        batch = opened(data, record, header.seal)
-        if batch is None or record.kind != Kind.BATCH or record.number <= number:
+    for record in intact_records(data, offset):
+        batch = decrypt_record(data, record, header.cipher)
+        if batch is None or record.kind != RecordKind.BATCH or record.number <= number:
             raise errors.altered(path, offset)
         records.extend(RaftBatch.FromString(batch).records)
         offset, number = record.end, record.number

@@ -10,21 +10,21 @@ from swarmpy.interfaces import AppendFile, Clock, Disk, StateMachine
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.commands import TRANSACTION, Members
 from swarmpy.raft.storage.log import RaftLog
-from swarmpy.raft.storage.recovery import go_on_alone, recover
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.recovery import force_new_cluster, recover
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore
 
 
 @dataclass(frozen=True, slots=True)
-class Offline:
+class OfflineStorage:
     """One Raft directory. Every call reads the files again."""
 
     disk: Disk
     directory: Path
     clock: Clock
-    sealing: Sealing
+    encryption: Encryption
 
     def read_into(self, machine: StateMachine) -> tuple[int, Members]:
         """Apply everything on disk, including uncommitted entries, without modifying any file.
@@ -34,27 +34,27 @@ class Offline:
         Raises:
             StorageCorrupt: the data on disk is corrupt.
         """
-        log, snapshot = self._open(_ReadOnly(self.disk))
-        held_index = 1
+        log, snapshot = self._open(_ReadOnlyDisk(self.disk))
+        snapshot_index = 1
         if snapshot is not None:
             machine.restore(snapshot.state)
-            held_index = snapshot.index
+            snapshot_index = snapshot.index
         for command, index, _ in log.entries:
-            if index > held_index and command[0] == TRANSACTION:
+            if index > snapshot_index and command[0] == TRANSACTION:
                 machine.apply(index, command[1:])
         term, members = log.term, log.members
         log.close()
         return term, members
 
-    def go_on_alone(self, node_id: str, address: str, entry: bytes) -> None:
+    def force_new_cluster(self, node_id: str, address: str, entry: bytes) -> None:
         """See `recovery.force_new_cluster`. Raises StorageCorrupt or OSError."""
         log, _ = self._open(self.disk)
         try:
-            go_on_alone(log, node_id, address, entry)
+            force_new_cluster(log, node_id, address, entry)
         finally:
             log.close()
 
-    async def begin_with(self, snapshot: Snapshot) -> None:
+    async def init_from_snapshot(self, snapshot: Snapshot) -> None:
         """Initialize the directory with a snapshot, after which the log starts. Raises OSError."""
         store = self._snapshots(self.disk)
         self.disk.make_dir(store.directory)
@@ -63,16 +63,16 @@ class Offline:
     def _open(self, disk: Disk) -> tuple[RaftLog, Snapshot | None]:
         settings = RaftSettings()
         directory = self.directory / "log"
-        log = RaftLog(Segments(disk, directory, settings.segment_bytes, self.sealing))
+        log = RaftLog(Segments(disk, directory, settings.segment_bytes, self.encryption))
         return log, recover(log, self._snapshots(disk), settings.snapshot_keep)
 
     def _snapshots(self, disk: Disk) -> SnapshotStore:
         chunk_bytes = RaftSettings().snapshot_chunk_bytes
         directory = self.directory / "snapshots"
-        return SnapshotStore(disk, directory, self.clock, chunk_bytes, self.sealing)
+        return SnapshotStore(disk, directory, self.clock, chunk_bytes, self.encryption)
 
 
-class _ReadOnly:
+class _ReadOnlyDisk:
     """A disk that ignores writes, because recovery would otherwise truncate a torn tail."""
 
     def __init__(self, disk: Disk) -> None:
@@ -89,7 +89,7 @@ class _ReadOnly:
 
     def append_to(self, path: Path, ahead_bytes: int = 0) -> AppendFile:
         del path, ahead_bytes
-        return _Nowhere()
+        return _NullFile()
 
     def replace(self, path: Path, data: bytes) -> None:
         pass
@@ -101,7 +101,7 @@ class _ReadOnly:
         pass
 
 
-class _Nowhere:
+class _NullFile:
     def append(self, data: bytes) -> None:
         pass
 

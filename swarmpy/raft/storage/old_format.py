@@ -70,7 +70,7 @@ def _record_at(data: bytes, offset: int) -> _Record | None:
     if magic != MAGIC or length > _PAYLOAD_MAX_BYTES or end > len(data):
         return None
     payload = data[offset + _HEAD.size : end]
-    place = struct.pack("<QQI", offset, durable_bytes, length)
-    if checksum != zlib.crc32(payload, zlib.crc32(place)):
+    location = struct.pack("<QQI", offset, durable_bytes, length)
+    if checksum != zlib.crc32(payload, zlib.crc32(location)):
         return None
     return _Record(payload, durable_bytes, end)

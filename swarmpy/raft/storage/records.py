@@ -27,7 +27,7 @@ import google_crc32c
 
 from swarmpy.pb.raft_pb2 import RaftBatch, RaftRecord
 from swarmpy.raft.storage.commands import Entry, write_runs
-from swarmpy.raft.storage.sealing import TAG_BYTES, FileSeal
+from swarmpy.raft.storage.sealing import TAG_BYTES, FileCipher
 
 PAYLOAD_MAX_BYTES: Final = 64 << 20
 MAGIC: Final = b"\xa5Rr"
@@ -55,7 +55,7 @@ def padding_bytes(end: int) -> int:
     return 0
 
 
-class Kind(IntEnum):
+class RecordKind(IntEnum):
     BATCH = 1
     """A batch of log records."""
     CHUNK = 2
@@ -81,15 +81,20 @@ class Record:
         return self.end - self.start - TAG_BYTES
 
 
-def frame(
-    seal: FileSeal, kind: Kind, number: int, payload: bytes, offset: int, durable_bytes: int = 0
+def encode_record(
+    cipher: FileCipher,
+    kind: RecordKind,
+    number: int,
+    payload: bytes,
+    offset: int,
+    durable_bytes: int = 0,
 ) -> bytes:
     """Encrypt and encode a record that will be written at `offset`."""
     assert len(payload) <= PAYLOAD_MAX_BYTES, len(payload)
     head = _HEAD.pack(MAGIC, kind, len(payload) + TAG_BYTES, durable_bytes, number)
-    place = head + _OFFSET.pack(offset)
-    body = seal.seal(number, place, payload)
-    crcs = _CRC.pack(google_crc32c.value(place)) + _CRC.pack(google_crc32c.value(body))
+    associated_data = head + _OFFSET.pack(offset)
+    body = cipher.encrypt(number, associated_data, payload)
+    crcs = _CRC.pack(google_crc32c.value(associated_data)) + _CRC.pack(google_crc32c.value(body))
     return head + crcs + body
 
 
@@ -97,9 +102,9 @@ def record_at(data: bytes, offset: int) -> Record | None:
     """Return the record at `offset`, or None if there is no complete and valid head."""
     if offset + HEAD_BYTES > len(data) or not data.startswith(MAGIC, offset):
         return None
-    place = data[offset : offset + _HEAD.size] + _OFFSET.pack(offset)
+    associated_data = data[offset : offset + _HEAD.size] + _OFFSET.pack(offset)
     (head_crc,) = _CRC.unpack_from(data, offset + _HEAD.size)
-    if head_crc != google_crc32c.value(place):
+    if head_crc != google_crc32c.value(associated_data):
         return None
     _, kind, length, durable_bytes, number = _HEAD.unpack_from(data, offset)
     (body_crc,) = _CRC.unpack_from(data, offset + _HEAD.size + _CRC.size)
@@ -107,24 +112,24 @@ def record_at(data: bytes, offset: int) -> Record | None:
     return Record(kind, number, durable_bytes, body_crc, offset, start, start + length)
 
 
-def is_whole(data: bytes, record: Record) -> bool:
+def is_intact(data: bytes, record: Record) -> bool:
     """Return whether the record's body is complete and matches its checksum."""
     if record.end > len(data):
         return False
     return bool(record.body_crc == google_crc32c.value(data[record.start : record.end]))
 
 
-def opened(data: bytes, record: Record, seal: FileSeal) -> bytes | None:
+def decrypt_record(data: bytes, record: Record, cipher: FileCipher) -> bytes | None:
     """Decrypt an intact record's payload. Returns None if authentication fails."""
     head = data[record.offset : record.offset + _HEAD.size]
-    place = head + _OFFSET.pack(record.offset)
-    return seal.open(record.number, place, data[record.start : record.end])
+    associated_data = head + _OFFSET.pack(record.offset)
+    return cipher.decrypt(record.number, associated_data, data[record.start : record.end])
 
 
-def whole_records(data: bytes, offset: int) -> Iterator[Record]:
+def intact_records(data: bytes, offset: int) -> Iterator[Record]:
     """Yield the records from `offset` up to the first one that is not intact."""
     record = record_at(data, offset)
-    while record is not None and is_whole(data, record):
+    while record is not None and is_intact(data, record):
         yield record
         record = record_at(data, record.end)
 
@@ -159,7 +164,7 @@ def _has_unwritten_sector(data: bytes, start: int, end: int) -> bool:
     return False
 
 
-Written: TypeAlias = Entry | RaftRecord
+QueuedItem: TypeAlias = Entry | RaftRecord
 """An item queued for the log. Most are entries; consecutive ones are encoded as one run."""
 
 _BATCH_BYTES: Final = 1 << 20
@@ -168,11 +173,11 @@ _FIELD_BYTES: Final = 2
 """The protobuf overhead of a short field."""
 
 
-def batches(written: list[Written]) -> Iterator[RaftBatch]:
+def batches(written: list[QueuedItem]) -> Iterator[RaftBatch]:
     """Split queued items into batches that each fit into one record."""
     start = size = 0
-    for end, one in enumerate(written, 1):
-        if isinstance(one, tuple) and (size := size + len(one[0])) >= _BATCH_BYTES:
+    for end, item in enumerate(written, 1):
+        if isinstance(item, tuple) and (size := size + len(item[0])) >= _BATCH_BYTES:
             yield _batch(written[start:end])
             start, size = end, 0
     if start < len(written):
@@ -181,15 +186,15 @@ def batches(written: list[Written]) -> Iterator[RaftBatch]:
 
 def _batch(written: Iterable[Any]) -> RaftBatch:
     batch = RaftBatch()
-    for kind, alike in groupby(written, type):
+    for kind, group in groupby(written, type):
         if kind is RaftRecord:
-            batch.records.extend(alike)
+            batch.records.extend(group)
         else:
-            write_runs(alike, lambda: batch.records.add().run)
+            write_runs(group, lambda: batch.records.add().run)
     return batch
 
 
-def payload(batch: RaftBatch, offset: int) -> bytes:
+def encode_batch(batch: RaftBatch, offset: int) -> bytes:
     """Serialize a batch that will be written at `offset`, with padding if needed."""
     data = batch.SerializeToString()
     missing = padding_bytes(offset + HEAD_BYTES + len(data) + TAG_BYTES)
@@ -198,7 +203,7 @@ def payload(batch: RaftBatch, offset: int) -> bytes:
     return data
 
 
-def needed_for(record: RaftRecord) -> int:
+def last_index_of(record: RaftRecord) -> int:
     """Return the highest log index that depends on a record, or 0 if none does."""
     if record.HasField("run"):
         return record.run.first_index + len(record.run.commands) - 1

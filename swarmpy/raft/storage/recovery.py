@@ -22,20 +22,20 @@ def recover(log: RaftLog, store: SnapshotStore, keep: int) -> Snapshot | None:
             between the snapshot and the log.
     """
     snapshot = store.recover()
-    log.recover(reaches=store.log_number)
-    held_index = snapshot.index if snapshot is not None else 1
-    if log.first_index > held_index:
-        why = f": {store.unfinished} is damaged or unfinished" if store.unfinished else ""
-        raise errors.does_not_reach(log.first_index, store.directory, why)
+    log.recover(min_segment=store.log_number)
+    snapshot_index = snapshot.index if snapshot is not None else 1
+    if log.first_index > snapshot_index:
+        detail = f": {store.unfinished} is damaged or unfinished" if store.unfinished else ""
+        raise errors.gap_before_log(log.first_index, store.directory, detail)
     if snapshot is None:
         return None
     if log.term_at(snapshot.index) == snapshot.term:
-        log.rest_on(snapshot.index, snapshot.members)
-        log.forget_below(max(log.first_index, snapshot.index - keep))
+        log.set_snapshot_base(snapshot.index, snapshot.members)
+        log.compact(max(log.first_index, snapshot.index - keep))
     else:
         log.restart_at(snapshot.index, snapshot.term, snapshot.members)
         if log.term < snapshot.term:  # there was no log: the snapshot came from a backup
-            log.set_ballot(snapshot.term, None)
+            log.set_hard_state(snapshot.term, None)
         log.sync_now()
     return snapshot
 
@@ -51,7 +51,7 @@ def bootstrap(log: RaftLog, addresses: Mapping[str, str]) -> None:
         log.sync_now()
 
 
-def go_on_alone(log: RaftLog, node_id: str, address: str, entry: bytes) -> None:
+def force_new_cluster(log: RaftLog, node_id: str, address: str, entry: bytes) -> None:
     """Make this node the only member after a permanent loss of quorum, then append `entry`.
 
     The log must not be in use. All entries are kept, including uncommitted ones. A former member
@@ -61,7 +61,7 @@ def go_on_alone(log: RaftLog, node_id: str, address: str, entry: bytes) -> None:
         OSError: the disk failed. A log without the new membership is unchanged.
     """
     term = log.term + 1
-    log.set_ballot(term, None)
+    log.set_hard_state(term, None)
     alone = membership({node_id: Voter(address, log.log_id)})
     log.append(alone, log.last_index + 1, term)
     log.append(transaction(entry), log.last_index + 1, term)

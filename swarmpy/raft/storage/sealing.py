@@ -29,7 +29,7 @@ _NONCE: Final = struct.Struct(">4sQ")
 
 
 @dataclass(slots=True)
-class Sealing:
+class Encryption:
     """Encryption settings for the log and snapshots. `keys` may be replaced at any time."""
 
     cluster_id: str
@@ -39,7 +39,7 @@ class Sealing:
     """The source of salts. In production it is a `random.SystemRandom`."""
 
 
-class FileSeal:
+class FileCipher:
     """Encrypts and decrypts the records of one file. A record number must never be reused."""
 
     def __init__(self, data_key: bytes, salt: bytes) -> None:
@@ -47,18 +47,22 @@ class FileSeal:
         self._aead = AESGCM(kdf.derive(data_key))
         self._header = b""
 
-    def mark(self, header: bytes) -> bytes:
+    def authenticate_header(self, header: bytes) -> bytes:
         """Return the file header's tag, and bind all later records to this header."""
         self._header = header
         return self._aead.encrypt(_NONCE.pack(b"head", 0), b"", header)
 
-    def seal(self, number: int, place: bytes, plain: bytes) -> bytes:
+    def encrypt(self, number: int, associated_data: bytes, plaintext: bytes) -> bytes:
         """Encrypt a record, bound to the file and to its position in it."""
-        return self._aead.encrypt(_NONCE.pack(b"part", number), plain, self._header + place)
+        return self._aead.encrypt(
+            _NONCE.pack(b"part", number), plaintext, self._header + associated_data
+        )
 
-    def open(self, number: int, place: bytes, sealed: bytes) -> bytes | None:
+    def decrypt(self, number: int, associated_data: bytes, ciphertext: bytes) -> bytes | None:
         """Decrypt a record. Returns None if the key, the position or the content is wrong."""
         try:
-            return self._aead.decrypt(_NONCE.pack(b"part", number), sealed, self._header + place)
+            return self._aead.decrypt(
+                _NONCE.pack(b"part", number), ciphertext, self._header + associated_data
+            )
         except InvalidTag:
             return None

@@ -28,8 +28,15 @@ from swarmpy.raft.storage import errors
 from swarmpy.raft.storage.disk import make_durable
 from swarmpy.raft.storage.file_header import FileHeader, make_header
 from swarmpy.raft.storage.log_file import LogFile, read_log_file
-from swarmpy.raft.storage.records import Kind, Written, batches, frame, needed_for, payload
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.records import (
+    QueuedItem,
+    RecordKind,
+    batches,
+    encode_batch,
+    encode_record,
+    last_index_of,
+)
+from swarmpy.raft.storage.sealing import Encryption
 
 log = structlog.get_logger()
 
@@ -46,7 +53,7 @@ class _Segment:
 
 
 @dataclass(slots=True)
-class _Open:
+class _OpenSegment:
     """The segment that is open for appending."""
 
     file: AppendFile
@@ -64,18 +71,18 @@ class Segments:
         disk: Disk,
         directory: Path,
         segment_bytes: int,
-        sealing: Sealing,
+        encryption: Encryption,
         ahead_bytes: int = 0,
     ) -> None:
         self.directory = directory
         self._disk = disk
         self._segment_bytes = segment_bytes
-        self._sealing = sealing
+        self._encryption = encryption
         self._ahead_bytes = ahead_bytes
         self._segments: list[_Segment] = []
-        self._waiting: list[Written] = []
+        self._queued: list[QueuedItem] = []
         """Items that have not been written yet."""
-        self._open: _Open | None = None
+        self._open: _OpenSegment | None = None
         self._syncing_bytes = 0
 
     # --- recovery
@@ -95,14 +102,14 @@ class Segments:
             number = int(name.removeprefix("log-"))
             if self._segments and number != self.newest_number + 1:
                 raise errors.missing_before(path)
-            file = read_log_file(data, path, self._sealing, before, is_last=name == names[-1])
+            file = read_log_file(data, path, self._encryption, before, is_last=name == names[-1])
             self._check_size_before(file)
             if not file.end:
                 self._disk.remove(path)
                 break
-            self._cut(path, data, file.end)
+            self._truncate_tail(path, data, file.end)
             self._segments.append(_Segment(number, path, file.end))
-            yield from self._noted(file.records)
+            yield from self._track_last_index(file.records)
             before = file
         if self._segments:
             make_durable(self._disk, self._segments[-1].path)
@@ -113,62 +120,64 @@ class Segments:
             if before.size != file.previous_bytes:
                 raise errors.resized(before.path, before.size, file.previous_bytes)
 
-    def _cut(self, path: Path, data: bytes, end: int) -> None:
+    def _truncate_tail(self, path: Path, data: bytes, end: int) -> None:
         torn = data[end:].rstrip(b"\0")
         if torn:
             log.warning("raft_log_tail_truncated", path=str(path), bytes=len(torn))
         if end < len(data):
             self._disk.truncate(path, end)
 
-    def _noted(self, records: list[RaftRecord]) -> Iterator[RaftRecord]:
+    def _track_last_index(self, records: list[RaftRecord]) -> Iterator[RaftRecord]:
         segment = self._segments[-1]
         for record in records:
-            segment.last_index = max(segment.last_index, needed_for(record))
+            segment.last_index = max(segment.last_index, last_index_of(record))
             yield record
 
     def new_log_id(self) -> int:
         """Return a random nonzero 64-bit log id."""
-        return self._sealing.rng.getrandbits(64) | 1
+        return self._encryption.rng.getrandbits(64) | 1
 
     # --- writing
 
-    def put(self, *written: Written) -> None:
+    def put(self, *written: QueuedItem) -> None:
         """Queue entries or another record for the next `write_out`."""
-        self._waiting += written
+        self._queued += written
 
-    def take_back(self, count: int) -> None:
+    def discard_last(self, count: int) -> None:
         """Discard the last `count` queued items."""
-        assert 0 < count <= len(self._waiting)
-        del self._waiting[-count:]
+        assert 0 < count <= len(self._queued)
+        del self._queued[-count:]
 
     @property
-    def has_waiting(self) -> bool:
+    def has_queued(self) -> bool:
         """Whether any items are queued."""
-        return bool(self._waiting)
+        return bool(self._queued)
 
-    def write_out(self, ballot: RaftBallot) -> None:
+    def write_out(self, hard_state: RaftBallot) -> None:
         """Write the queued items, of which there must be at least one, in a single append.
 
         The first write after a restart starts a new segment with `hard_state`.
         """
         if self._open is None:
-            self.begin(ballot)
+            self.start_segment(hard_state)
         file, segment = self._current()
-        written = list(batches(self._waiting))
-        framed = self._framed(file, written, segment.size)
-        file.file.append(framed)
-        segment.size += len(framed)
+        written = list(batches(self._queued))
+        encoded = self._encode(file, written, segment.size)
+        file.file.append(encoded)
+        segment.size += len(encoded)
         for batch in written:
-            segment.last_index = max(segment.last_index, *map(needed_for, batch.records))
-        self._waiting.clear()
+            segment.last_index = max(segment.last_index, *map(last_index_of, batch.records))
+        self._queued.clear()
 
-    def _framed(self, file: _Open, written: Sequence[RaftBatch], offset: int) -> bytes:
+    def _encode(self, file: _OpenSegment, written: Sequence[RaftBatch], offset: int) -> bytes:
         pieces: list[bytes] = []
         for batch in written:
-            data = payload(batch, offset)
+            data = encode_batch(batch, offset)
             number, file.next_number = file.next_number, file.next_number + 1
-            seal = file.header.seal
-            pieces.append(frame(seal, Kind.BATCH, number, data, offset, file.durable_bytes))
+            cipher = file.header.cipher
+            pieces.append(
+                encode_record(cipher, RecordKind.BATCH, number, data, offset, file.durable_bytes)
+            )
             offset += len(pieces[-1])
         return b"".join(pieces)
 
@@ -192,26 +201,28 @@ class Segments:
     @property
     def is_full(self) -> bool:
         """Whether to start a new segment, because this one is large or uses an old data key."""
-        if self._open is None or self._waiting:
+        if self._open is None or self._queued:
             return False
         if self._segments[-1].size >= self._segment_bytes:
             return True
-        return self._open.header.content.data_key_id != self._sealing.keys.newest_id
+        return self._open.header.content.data_key_id != self._encryption.keys.newest_id
 
-    def begin(self, ballot: RaftBallot) -> None:
+    def start_segment(self, hard_state: RaftBallot) -> None:
         """Sync the current segment and start a new one. No sync may be in progress."""
         self._finish()
         number = self.newest_number + 1
         previous_bytes = self._segments[-1].size if self._segments else 0
         path = self.directory / f"log-{number:010d}"
-        header = make_header(self._sealing, path.name, previous_bytes=previous_bytes)
-        first = payload(RaftBatch(records=[RaftRecord(ballot=ballot)]), len(header.data))
-        data = header.data + frame(header.seal, Kind.BATCH, 0, first, len(header.data))
+        header = make_header(self._encryption, path.name, previous_bytes=previous_bytes)
+        first = encode_batch(RaftBatch(records=[RaftRecord(ballot=hard_state)]), len(header.data))
+        data = header.data + encode_record(
+            header.cipher, RecordKind.BATCH, 0, first, len(header.data)
+        )
         self._disk.replace(path, data)
         file = self._disk.append_to(path, self._ahead_bytes)
         self.close()
         self._segments.append(_Segment(number, path, len(data)))
-        self._open = _Open(file, header, durable_bytes=len(data), next_number=1)
+        self._open = _OpenSegment(file, header, durable_bytes=len(data), next_number=1)
 
     def _finish(self) -> None:
         """Trim the open segment's preallocated zeros. It stays writable in case there is no space
@@ -237,6 +248,6 @@ class Segments:
         """The number of the last segment, or 0 if there is none."""
         return self._segments[-1].number if self._segments else 0
 
-    def _current(self) -> tuple[_Open, _Segment]:
+    def _current(self) -> tuple[_OpenSegment, _Segment]:
         assert self._open is not None, "nothing was written yet"
         return self._open, self._segments[-1]

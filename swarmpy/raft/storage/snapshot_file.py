@@ -20,8 +20,14 @@ from swarmpy.pb.raft_pb2 import RaftSnapshotHeader
 from swarmpy.raft.storage import errors, old_format
 from swarmpy.raft.storage.commands import Members, decode_members, encode_members
 from swarmpy.raft.storage.file_header import FileHeader, make_header, read_header
-from swarmpy.raft.storage.records import Kind, Record, frame, opened, whole_records
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.records import (
+    Record,
+    RecordKind,
+    decrypt_record,
+    encode_record,
+    intact_records,
+)
+from swarmpy.raft.storage.sealing import Encryption
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,11 +48,11 @@ class Snapshot:
 class SnapshotFileWriter:
     """Encodes a snapshot file. The returned bytes must be written in call order."""
 
-    def __init__(self, sealing: Sealing, name: str, log_number: int) -> None:
-        header = make_header(sealing, name, log_number=log_number)
+    def __init__(self, encryption: Encryption, name: str, log_number: int) -> None:
+        header = make_header(encryption, name, log_number=log_number)
         self.head = header.data
         """The file header."""
-        self._seal = header.seal
+        self._cipher = header.cipher
         self._offset = len(header.data)
         self._number = 0
         self._state_bytes = 0
@@ -56,7 +62,7 @@ class SnapshotFileWriter:
         """Return the record that holds the next part of the state."""
         self._crc = google_crc32c.extend(self._crc, data)
         self._state_bytes += len(data)
-        return self._record(Kind.CHUNK, data)
+        return self._record(RecordKind.CHUNK, data)
 
     def end(self, snapshot: Snapshot) -> bytes:
         """Return the last record."""
@@ -67,10 +73,10 @@ class SnapshotFileWriter:
             state_bytes=self._state_bytes,
             state_crc32c=self._crc,
         )
-        return self._record(Kind.END, header.SerializeToString(deterministic=True))
+        return self._record(RecordKind.END, header.SerializeToString(deterministic=True))
 
-    def _record(self, kind: Kind, payload: bytes) -> bytes:
-        record = frame(self._seal, kind, self._number, payload, self._offset)
+    def _record(self, kind: RecordKind, payload: bytes) -> bytes:
+        record = encode_record(self._cipher, kind, self._number, payload, self._offset)
         self._number += 1
         self._offset += len(record)
         return record
@@ -106,20 +112,20 @@ class StoredSnapshot:
             yield self._chunk(number)
 
 
-def read_snapshot(data: bytes, path: Path, sealing: Sealing) -> StoredSnapshot | None:
+def read_snapshot(data: bytes, path: Path, encryption: Encryption) -> StoredSnapshot | None:
     """Parse a snapshot file. Returns None if it is unfinished or fails a checksum.
 
     Raises:
         StorageCorrupt: it was altered, or has the wrong version, swarm, name or key.
     """
-    header = read_header(data, path, sealing)
+    header = read_header(data, path, encryption)
     if header is None:
         return _read_old(data)
     chunks: list[Record] = []
-    for record in whole_records(data, len(header.data)):
+    for record in intact_records(data, len(header.data)):
         if record.number != len(chunks):
             raise errors.altered(path, record.offset)
-        if record.kind == Kind.END and record.end == len(data):
+        if record.kind == RecordKind.END and record.end == len(data):
             return _finished(data, path, header, chunks, record)
         chunks.append(record)
     return None
@@ -128,20 +134,20 @@ def read_snapshot(data: bytes, path: Path, sealing: Sealing) -> StoredSnapshot |
 def _finished(
     data: bytes, path: Path, header: FileHeader, chunks: list[Record], end: Record
 ) -> StoredSnapshot:
-    def payload(record: Record, kind: Kind) -> bytes:
-        plain = opened(data, record, header.seal) if record.kind == kind else None
+    def payload(record: Record, kind: RecordKind) -> bytes:
+        plain = decrypt_record(data, record, header.cipher) if record.kind == kind else None
         if plain is None:
             raise errors.altered(path, record.offset)
         return plain
 
-    content = RaftSnapshotHeader.FromString(payload(end, Kind.END))
+    content = RaftSnapshotHeader.FromString(payload(end, RecordKind.END))
     starts = [0, *accumulate(record.payload_bytes for record in chunks)]
     if starts.pop() != content.state_bytes:
         raise errors.altered(path, end.offset)
     return StoredSnapshot(
         content,
         starts,
-        lambda number: payload(chunks[number], Kind.CHUNK),
+        lambda number: payload(chunks[number], RecordKind.CHUNK),
         header.content.log_number,
     )
 
@@ -155,7 +161,7 @@ def _read_old(data: bytes) -> StoredSnapshot | None:
     return StoredSnapshot(header, [0], lambda _: state, log_number=1)
 
 
-def checked(stored: StoredSnapshot, path: Path) -> Snapshot:
+def load_verified(stored: StoredSnapshot, path: Path) -> Snapshot:
     """Decrypt and verify the whole snapshot. Raises StorageCorrupt if it was altered."""
     state = list(stored.state())
     if crc_of(state) != stored.header.state_crc32c:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 import structlog
 
 from swarmpy.interfaces import Clock
-from swarmpy.raft.member import Member
+from swarmpy.raft.member import Replica
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.full_disk import is_out_of_space
 from swarmpy.raft.storage.snapshot_file import Snapshot
@@ -25,7 +25,7 @@ class SnapshotWriter:
 
     def __init__(
         self,
-        member: Member,
+        member: Replica,
         store: SnapshotStore,
         clock: Clock,
         settings: RaftSettings,

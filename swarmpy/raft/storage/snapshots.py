@@ -19,12 +19,12 @@ import structlog
 from swarmpy.interfaces import Clock, Disk
 from swarmpy.raft.storage import errors
 from swarmpy.raft.storage.disk import make_durable
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.storage.snapshot_file import (
     Snapshot,
     SnapshotFileWriter,
     StoredSnapshot,
-    checked,
+    load_verified,
     read_snapshot,
 )
 
@@ -37,13 +37,13 @@ class SnapshotStore:
     """Keeps the newest snapshot on disk."""
 
     def __init__(
-        self, disk: Disk, directory: Path, clock: Clock, chunk_bytes: int, sealing: Sealing
+        self, disk: Disk, directory: Path, clock: Clock, chunk_bytes: int, encryption: Encryption
     ) -> None:
         self.directory = directory
         self._disk = disk
         self._clock = clock
         self._chunk_bytes = chunk_bytes
-        self._sealing = sealing
+        self._encryption = encryption
         self._newest: str | None = None
         self.index = 0
         """The last entry in the newest snapshot; 0 without one."""
@@ -61,12 +61,12 @@ class SnapshotStore:
         self._disk.make_dir(self.directory)
         for name in reversed(self._names()):
             path = self.directory / name
-            stored = read_snapshot(self._disk.read(path), path, self._sealing)
+            stored = read_snapshot(self._disk.read(path), path, self._encryption)
             if stored is None:
                 log.warning("raft_snapshot_incomplete", path=str(path))
                 self.unfinished = self.unfinished or path
                 continue
-            snapshot = checked(stored, path)
+            snapshot = load_verified(stored, path)
             if name != _name(snapshot.index):
                 raise errors.renamed(path, _name(snapshot.index))
             make_durable(self._disk, path)  # the log will be compacted up to it
@@ -101,13 +101,13 @@ class SnapshotStore:
         if self._newest is None:
             return None
         path = self.directory / self._newest
-        stored = read_snapshot(self._disk.read(path), path, self._sealing)
+        stored = read_snapshot(self._disk.read(path), path, self._encryption)
         if stored is None:
             raise errors.damaged(path, 0)
         return stored
 
     async def _write(self, path: Path, snapshot: Snapshot, log_number: int) -> int:
-        writer = SnapshotFileWriter(self._sealing, path.name, log_number)
+        writer = SnapshotFileWriter(self._encryption, path.name, log_number)
         size = 0
         file = self._disk.append_to(path)
         try:
@@ -133,18 +133,18 @@ def _name(index: int) -> str:
 
 def _in_chunks(pieces: Iterable[bytes], chunk_bytes: int) -> Iterator[bytes]:
     """Regroup pieces into fixed-size chunks. Yields b"" where the caller can yield the loop."""
-    gathered: list[bytes] = []
-    room = chunk_bytes
+    parts: list[bytes] = []
+    remaining = chunk_bytes
     for piece in pieces:
         start = 0
-        while len(piece) - start >= room:
-            gathered.append(piece[start : start + room])
-            yield b"".join(gathered)
-            start += room
-            gathered, room = [], chunk_bytes
+        while len(piece) - start >= remaining:
+            parts.append(piece[start : start + remaining])
+            yield b"".join(parts)
+            start += remaining
+            parts, remaining = [], chunk_bytes
         if start < len(piece):
-            gathered.append(piece[start:])
-            room -= len(piece) - start
+            parts.append(piece[start:])
+            remaining -= len(piece) - start
         yield b""
-    if gathered:
-        yield b"".join(gathered)
+    if parts:
+        yield b"".join(parts)

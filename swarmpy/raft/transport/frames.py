@@ -8,11 +8,11 @@ from google.protobuf.message import DecodeError
 
 from swarmpy.pb.raft_pb2 import RaftFrame, RaftPing
 from swarmpy.raft.append import Append
-from swarmpy.raft.storage.commands import MEMBERSHIP, Entry, members_in, numbered, write_runs
+from swarmpy.raft.storage.commands import MEMBERSHIP, Entry, as_entries, members_in, write_runs
 
 
 @dataclass(frozen=True, slots=True)
-class Heard:
+class ParsedFrame:
     """A validated frame, its kind, and the decoded append if it is one."""
 
     frame: RaftFrame
@@ -20,7 +20,7 @@ class Heard:
     append: Append | None
 
 
-def parse(data: bytes) -> Heard | None:
+def parse(data: bytes) -> ParsedFrame | None:
     """Parse a frame. Returns None if it is malformed and must be dropped."""
     try:
         frame = RaftFrame.FromString(data)
@@ -28,9 +28,9 @@ def parse(data: bytes) -> Heard | None:
         if kind is None:
             return None
         append = _append_in(frame) if kind == "append" else None
-    except (DecodeError, _Unsound):
+    except (DecodeError, _MalformedAppend):
         return None
-    return Heard(frame, kind, append)
+    return ParsedFrame(frame, kind, append)
 
 
 def ping(term: int) -> bytes:
@@ -46,7 +46,7 @@ def encode_append(term: int, append: Append) -> bytes:
     return frame.SerializeToString()
 
 
-class _Unsound(Exception):
+class _MalformedAppend(Exception):
     """The append could not have come from a correct leader."""
 
 
@@ -55,14 +55,14 @@ def _append_in(frame: RaftFrame) -> Append:
     body = frame.append
     index, term, last_term = body.prev_index, body.prev_term, frame.term
     if not index:
-        raise _Unsound
+        raise _MalformedAppend
     entries: list[Entry] = []
     for run in body.runs:
         if run.first_index != index + len(entries) + 1 or not term <= run.term <= last_term:
-            raise _Unsound
+            raise _MalformedAppend
         commands, term = run.commands[:], run.term
         for command in commands:
             if not command or (command[0] >= MEMBERSHIP and members_in(command) is None):
-                raise _Unsound
-        entries += numbered(commands, run.first_index, term)
+                raise _MalformedAppend
+        entries += as_entries(commands, run.first_index, term)
     return Append(body.prev_index, body.prev_term, entries, body.commit_index)

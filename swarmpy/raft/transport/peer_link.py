@@ -26,9 +26,9 @@ class PeerLink(asyncio.Protocol):
         self._buffer = bytearray()
         """A partially received frame."""
         self._on_frames: Callable[[str, Sequence[bytes]], None] = lambda _peer, _frames: None
-        self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
-    async def live(self, on_frames: Callable[[str, Sequence[bytes]], None]) -> None:
+    async def run(self, on_frames: Callable[[str, Sequence[bytes]], None]) -> None:
         """Deliver received frames in batches until the connection closes.
 
         Raises:
@@ -38,7 +38,7 @@ class PeerLink(asyncio.Protocol):
         self._on_frames = on_frames
         self._transport.set_protocol(self)
         self._transport.resume_reading()
-        await self._ended
+        await self._closed
 
     def send(self, frame: bytes) -> bool:
         """Queue a frame. Returns False if the link is closed or its buffer is full."""
@@ -52,7 +52,7 @@ class PeerLink(asyncio.Protocol):
 
     def abort(self) -> None:
         """Close the link immediately. No further frames are delivered."""
-        self._end(None)
+        self._close(None)
 
     # --- asyncio.Protocol
 
@@ -74,21 +74,21 @@ class PeerLink(asyncio.Protocol):
             self._buffer += data[start:]
         else:
             del self._buffer[:start]
-        if frames and not self._ended.done():
+        if frames and not self._closed.done():
             self._on_frames(self.peer_id, frames)
         if length > FRAME_MAX_BYTES:
-            self._end(_too_long(length))
+            self._close(_too_long(length))
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._end(exc)
+        self._close(exc)
 
-    def _end(self, error: Exception | None) -> None:
-        if self._ended.done():
+    def _close(self, error: Exception | None) -> None:
+        if self._closed.done():
             return
         if error is None:
-            self._ended.set_result(None)
+            self._closed.set_result(None)
         else:
-            self._ended.set_exception(error)
+            self._closed.set_exception(error)
         self._transport.abort()
 
 

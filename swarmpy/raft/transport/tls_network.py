@@ -35,7 +35,7 @@ log = structlog.get_logger()
 
 REDIAL_S: Final = 0.5
 """Interval between dial attempts. Higher: a manager that comes back is reconnected later."""
-PATIENCE_S: Final = 2.0
+FALLBACK_DIAL_S: Final = 2.0
 """How long the node with the lesser id waits for a connection before it dials."""
 
 Handler: TypeAlias = Callable[[asyncio.Transport, Peer | None], Awaitable[None]]
@@ -70,7 +70,7 @@ class TlsPeerNetwork:
         self._peers: dict[str, str] | None = None
         self._open_to_others = False
         self._links: dict[str, PeerLink] = {}
-        self._keepers: dict[str, asyncio.Task[None]] = {}
+        self._dial_tasks: dict[str, asyncio.Task[None]] = {}
         self._tasks: TaskGroup | None = None
         self._on_frames: Callable[[str, Sequence[bytes]], None] = lambda _peer, _frames: None
         self._on_link: Callable[[str, bool], None] = lambda _peer, _up: None
@@ -92,12 +92,12 @@ class TlsPeerNetwork:
     def set_peers(self, peers: Mapping[str, str], *, open_to_others: bool = False) -> None:
         wanted = {peer: address for peer, address in peers.items() if peer != self._node_id}
         known = self._peers or {}
-        for peer in [p for p in self._keepers if wanted.get(p) != known.get(p)]:
-            self._keepers.pop(peer).cancel()
+        for peer in [p for p in self._dial_tasks if wanted.get(p) != known.get(p)]:
+            self._dial_tasks.pop(peer).cancel()
         for peer in [p for p in self._links if p not in wanted and not open_to_others]:
-            self._end(self._links[peer])
+            self._close_link(self._links[peer])
         self._peers, self._open_to_others = wanted, open_to_others
-        self._keep_all()
+        self._start_dial_tasks()
 
     def send(self, peer_id: str, frame: bytes) -> bool:
         link = self._links.get(peer_id)
@@ -114,23 +114,25 @@ class TlsPeerNetwork:
         async with TaskGroup() as tasks:
             self._tasks = tasks
             try:
-                self._keep_all()
+                self._start_dial_tasks()
                 await asyncio.Event().wait()
             finally:
                 self._tasks = None
 
-    def _keep_all(self) -> None:
+    def _start_dial_tasks(self) -> None:
         if self._tasks is None:
             return
         for peer, address in (self._peers or {}).items():
-            if peer not in self._keepers:
-                self._keepers[peer] = self._tasks.create_task(self._keep(peer, address))
+            if peer not in self._dial_tasks:
+                self._dial_tasks[peer] = self._tasks.create_task(
+                    self._keep_connected(peer, address)
+                )
 
-    async def _keep(self, peer: str, address: str) -> None:
+    async def _keep_connected(self, peer: str, address: str) -> None:
         """Dial a peer whenever there is no link to it."""
-        pause_s = REDIAL_S if self._node_id > peer else PATIENCE_S
+        pause_s = REDIAL_S if self._node_id > peer else FALLBACK_DIAL_S
         if self._node_id < peer:
-            await self._clock.sleep(PATIENCE_S)
+            await self._clock.sleep(FALLBACK_DIAL_S)
         while True:
             if peer not in self._links:
                 await self._dial(peer, address)
@@ -143,7 +145,7 @@ class TlsPeerNetwork:
             log.debug("raft_peer_unreachable", peer=peer, address=address, error=str(error))
             return
         try:
-            await self._live(PeerLink(peer, transport, preferred=self._node_id > peer))
+            await self._run_link(PeerLink(peer, transport, preferred=self._node_id > peer))
         finally:
             transport.abort()
 
@@ -165,30 +167,32 @@ class TlsPeerNetwork:
         if peer is None or not peer.is_manager or not self._is_wanted(peer.node_id):
             log.warning("raft_peer_refused", peer=peer.node_id if peer else None)
             return
-        await self._live(PeerLink(peer.node_id, transport, preferred=peer.node_id > self._node_id))
+        await self._run_link(
+            PeerLink(peer.node_id, transport, preferred=peer.node_id > self._node_id)
+        )
 
     def _is_wanted(self, peer: str) -> bool:
         is_open = self._peers is None or self._open_to_others
         return peer != self._node_id and (is_open or peer in (self._peers or {}))
 
-    async def _live(self, link: PeerLink) -> None:
+    async def _run_link(self, link: PeerLink) -> None:
         """Register a link and deliver its frames until it closes."""
         old = self._links.get(link.peer_id)
         if old is not None:
             if old.preferred and not link.preferred:
                 return
-            self._end(old)
+            self._close_link(old)
         self._links[link.peer_id] = link
         self._incompatible.discard(link.peer_id)
         self._on_link(link.peer_id, True)
         try:
-            await link.live(self._on_frames)
+            await link.run(self._on_frames)
         except (OSError, InvalidInput) as error:
             log.info("raft_link_broke", peer=link.peer_id, error=str(error))
         finally:
-            self._end(link)
+            self._close_link(link)
 
-    def _end(self, link: PeerLink) -> None:
+    def _close_link(self, link: PeerLink) -> None:
         if self._links.get(link.peer_id) is link:
             del self._links[link.peer_id]
             self._on_link(link.peer_id, False)

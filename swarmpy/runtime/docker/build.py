@@ -55,19 +55,19 @@ def build_argv(build: ImageBuild, directory: Path) -> list[str]:
     return [*argv, *(["--file", "-"] if build.dockerfile else []), build.context]
 
 
-def _run(build: ImageBuild, argv: list[str], typed: str = "") -> None:
+def _run(build: ImageBuild, argv: list[str], stdin: str = "") -> None:
     environment = dict(os.environ)
     if build.secrets or "ssh" in build.options:  # older CLIs use BuildKit only on request
         environment.setdefault("DOCKER_BUILDKIT", "1")
     try:
-        done = subprocess.run(argv, input=typed.encode(), stdout=2, env=environment, check=False)
+        result = subprocess.run(argv, input=stdin.encode(), stdout=2, env=environment, check=False)
     except FileNotFoundError:
         raise EngineUnavailable(
             f"cannot build image {build.image}: the docker command was not found",
             remedy="install the Docker CLI, or build the image elsewhere and set `image`",
         ) from None
-    if done.returncode:
+    if result.returncode:
         raise ImageMissing(
-            f"image {build.image}: `{' '.join(argv[:2])}` failed with exit code {done.returncode}",
+            f"image {build.image}: `{' '.join(argv[:2])}` failed with exit code {result.returncode}",
             remedy="see its output above",
         )

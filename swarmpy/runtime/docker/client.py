@@ -30,7 +30,7 @@ from requests.exceptions import RequestException, Timeout
 
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused
 
-ANSWER_TIMEOUT_S = 5
+PING_TIMEOUT_S = 5
 
 
 def engine_version(docker_host: str | None) -> str:
@@ -43,9 +43,9 @@ def engine_version(docker_host: str | None) -> str:
     """
     try:
         if docker_host is None:
-            client = docker.from_env(timeout=ANSWER_TIMEOUT_S)
+            client = docker.from_env(timeout=PING_TIMEOUT_S)
         else:
-            client = docker.DockerClient(base_url=docker_host, timeout=ANSWER_TIMEOUT_S)
+            client = docker.DockerClient(base_url=docker_host, timeout=PING_TIMEOUT_S)
         try:
             return f"docker {client.version()['Version']}"
         finally:
@@ -58,7 +58,7 @@ def engine_version(docker_host: str | None) -> str:
         ) from error
 
 
-def docker_answers(docker_host: str | None = None) -> bool:
+def is_docker_available(docker_host: str | None = None) -> bool:
     """Return whether the engine responds."""
     try:
         engine_version(docker_host)
@@ -72,13 +72,13 @@ ERROR_MAX_BYTES = 64 << 10
 CHUNK_BYTES = 32 << 10
 
 Stream: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-Refusal: TypeAlias = Callable[[int, str], SwarmPyError]
+ErrorFactory: TypeAlias = Callable[[int, str], SwarmPyError]
 """Builds an error from the HTTP status and the engine's message."""
 
 
 @contextlib.asynccontextmanager
 async def open_stream(
-    url: str, target: str, refusal: Refusal, body: dict[str, Any] | None = None
+    url: str, target: str, to_error: ErrorFactory, body: dict[str, Any] | None = None
 ) -> AsyncGenerator[Stream, None]:
     """GET `target`; or, with a body, POST it and upgrade to a bidirectional stream.
 
@@ -94,7 +94,7 @@ async def open_stream(
     try:
         try:
             async with asyncio.timeout(HEAD_TIMEOUT_S):
-                await _ask(reader, writer, _request(target, body), refusal)
+                await _send_request(reader, writer, _request(target, body), to_error)
         except (OSError, EOFError, TimeoutError, asyncio.LimitOverrunError) as error:
             raise EngineUnavailable(
                 f"lost the connection to the Docker Engine at {url}: {error}"
@@ -107,11 +107,11 @@ async def open_stream(
 
 
 async def _connect(url: str) -> Stream:
-    place = urlsplit(url)
-    if place.scheme == "unix":
-        return await asyncio.open_unix_connection(place.path)
-    if place.scheme in {"tcp", "http"} and place.hostname:
-        return await asyncio.open_connection(place.hostname, place.port or 2375)
+    parts = urlsplit(url)
+    if parts.scheme == "unix":
+        return await asyncio.open_unix_connection(parts.path)
+    if parts.scheme in {"tcp", "http"} and parts.hostname:
+        return await asyncio.open_connection(parts.hostname, parts.port or 2375)
     raise EngineUnavailable(
         f"logs and exec are not supported over {url}", remedy="use a unix:// or tcp:// engine"
     )
@@ -128,8 +128,11 @@ def _request(target: str, body: dict[str, Any] | None) -> bytes:
     return (head + data).encode()
 
 
-async def _ask(
-    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: bytes, refusal: Refusal
+async def _send_request(
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    request: bytes,
+    to_error: ErrorFactory,
 ) -> None:
     writer.write(request)
     await writer.drain()
@@ -137,12 +140,12 @@ async def _ask(
     status = int(head.split(b" ", 2)[1])
     if status in {101, 200}:
         return
-    said = await reader.read(ERROR_MAX_BYTES)
+    body = await reader.read(ERROR_MAX_BYTES)
     try:
-        words = str(json.loads(said[said.find(b"{") :].partition(b"\r\n")[0])["message"])
+        message = str(json.loads(body[body.find(b"{") :].partition(b"\r\n")[0])["message"])
     except (ValueError, KeyError):
-        words = said.decode(errors="replace").strip()
-    raise refusal(status, words)
+        message = body.decode(errors="replace").strip()
+    raise to_error(status, message)
 
 
 T = TypeVar("T")
@@ -150,13 +153,13 @@ Work = Callable[[APIClient], T]
 
 CALL_TIMEOUT_S = 60
 """Far longer than any call takes on a loaded host, so that only a hung engine reaches it."""
-CALLS_AT_ONCE = 8
+MAX_CONCURRENT_CALLS = 8
 """More concurrent calls do not start containers faster; they only queue inside the engine."""
-REMOVALS_AT_ONCE = 2
-PULLS_AT_ONCE = 3
+MAX_CONCURRENT_REMOVALS = 2
+MAX_CONCURRENT_PULLS = 3
 
 
-USUAL_SOCKET = "unix:///var/run/docker.sock"
+DEFAULT_SOCKET = "unix:///var/run/docker.sock"
 REMEDY = "run `docker version` to check that the engine is running and this user can access it"
 
 
@@ -167,10 +170,10 @@ class Engine:
         """`docker_host` is a URL as in DOCKER_HOST. None means that variable, or else the default
         socket.
         """
-        self.url = docker_host or os.environ.get("DOCKER_HOST") or USUAL_SOCKET
-        self.calls = ThreadPoolExecutor(CALLS_AT_ONCE, "docker-call")
-        self.removals = ThreadPoolExecutor(REMOVALS_AT_ONCE, "docker-remove")
-        self.pulls = ThreadPoolExecutor(PULLS_AT_ONCE, "docker-pull")
+        self.url = docker_host or os.environ.get("DOCKER_HOST") or DEFAULT_SOCKET
+        self.calls = ThreadPoolExecutor(MAX_CONCURRENT_CALLS, "docker-call")
+        self.removals = ThreadPoolExecutor(MAX_CONCURRENT_REMOVALS, "docker-remove")
+        self.pulls = ThreadPoolExecutor(MAX_CONCURRENT_PULLS, "docker-pull")
         self._checks = ThreadPoolExecutor(1, "docker-check")
         self._client: APIClient | None = None
         self._connecting = threading.Lock()
@@ -184,7 +187,10 @@ class Engine:
                 self._client = APIClient(
                     **settings,
                     timeout=CALL_TIMEOUT_S,
-                    max_pool_size=CALLS_AT_ONCE + REMOVALS_AT_ONCE + PULLS_AT_ONCE + 2,
+                    max_pool_size=MAX_CONCURRENT_CALLS
+                    + MAX_CONCURRENT_REMOVALS
+                    + MAX_CONCURRENT_PULLS
+                    + 2,
                 )
             return self._client
 
@@ -195,25 +201,25 @@ class Engine:
             EngineUnavailable: the engine does not respond.
         """
 
-        def answer(client: APIClient) -> None:
+        def ping(client: APIClient) -> None:
             _check_socket(self.url)
             try:
-                client.get(f"{client.base_url}/_ping", timeout=ANSWER_TIMEOUT_S).raise_for_status()
+                client.get(f"{client.base_url}/_ping", timeout=PING_TIMEOUT_S).raise_for_status()
             except Timeout:
-                raise TimeoutError(f"no response within {ANSWER_TIMEOUT_S} s") from None
+                raise TimeoutError(f"no response within {PING_TIMEOUT_S} s") from None
 
-        await asyncio.wrap_future(self.submit(self._checks, "respond", answer))
+        await asyncio.wrap_future(self.submit(self._checks, "respond", ping))
 
-    async def ask(self, what: str, work: Work[T]) -> T:
+    async def call(self, action: str, work: Work[T]) -> T:
         """Run `work` and return its result. `action` completes the message "could not ...".
 
         Raises:
             EngineUnavailable: the engine does not respond, or returns an error.
         """
-        return await asyncio.wrap_future(self.submit(self.calls, what, work))
+        return await asyncio.wrap_future(self.submit(self.calls, action, work))
 
     async def change(
-        self, what: str, work: Work[T], *, pool: ThreadPoolExecutor | None = None
+        self, action: str, work: Work[T], *, pool: ThreadPoolExecutor | None = None
     ) -> T:
         """Like `call`, for an operation that changes the engine's state.
 
@@ -223,7 +229,7 @@ class Engine:
             EngineUnavailable: the engine does not respond.
             TaskRefused: the engine rejects the operation.
         """
-        future = asyncio.wrap_future(self.submit(pool or self.calls, what, work, TaskRefused))
+        future = asyncio.wrap_future(self.submit(pool or self.calls, action, work, TaskRefused))
         try:
             return await asyncio.shield(future)
         except asyncio.CancelledError:
@@ -235,9 +241,9 @@ class Engine:
     def submit(
         self,
         pool: ThreadPoolExecutor,
-        what: str,
+        action: str,
         work: Work[T],
-        refusal: type[SwarmPyError] = EngineUnavailable,
+        to_error: type[SwarmPyError] = EngineUnavailable,
     ) -> Future[T]:
         """Run `work` in a thread of `pool`. The future raises only SwarmPyError."""
 
@@ -245,12 +251,12 @@ class Engine:
             try:
                 return work(self.client())
             except (DockerException, RequestException, OSError) as error:
-                raise in_our_words(self.url, what, error, refusal) from error
+                raise translate_error(self.url, action, error, to_error) from error
 
         try:
             return pool.submit(run)
         except RuntimeError as error:
-            raise EngineUnavailable(f"could not {what}: this node is shutting down") from error
+            raise EngineUnavailable(f"could not {action}: this node is shutting down") from error
 
     def close(self) -> None:
         """Shut down the thread pools. Running calls finish, and queued calls are cancelled."""
@@ -269,16 +275,16 @@ def _check_socket(url: str) -> None:
             probe.connect(path)
 
 
-def in_our_words(
-    url: str, what: str, error: Exception, refusal: type[SwarmPyError]
+def translate_error(
+    url: str, action: str, error: Exception, to_error: type[SwarmPyError]
 ) -> SwarmPyError:
     """Translate a docker-py exception to a SwarmPyError.
 
     An error response other than 503 becomes `to_error`; anything else EngineUnavailable.
     """
     if isinstance(error, APIError) and error.status_code is not None:
-        words = str(error.explanation or error).strip()
+        message = str(error.explanation or error).strip()
         if error.status_code != 503:
-            return refusal(f"could not {what}: {words}")
-        return EngineUnavailable(f"could not {what}: {words}", remedy=REMEDY)
-    return EngineUnavailable(f"the Docker Engine at {url} did not {what}: {error}", remedy=REMEDY)
+            return to_error(f"could not {action}: {message}")
+        return EngineUnavailable(f"could not {action}: {message}", remedy=REMEDY)
+    return EngineUnavailable(f"the Docker Engine at {url} did not {action}: {error}", remedy=REMEDY)

@@ -14,8 +14,8 @@ from math import ceil
 from typing import Any, TypeAlias
 
 from swarmpy.core.container.devices import parse_device
-from swarmpy.core.container.step import grace_of
-from swarmpy.core.model.protocol import protocol_word
+from swarmpy.core.container.step import stop_grace_period_s
+from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.model.requests import limits_of
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
@@ -30,7 +30,7 @@ from swarmpy.pb.types_pb2 import (
     Resources,
 )
 from swarmpy.runtime.docker.network_config import endpoint_of, is_host, network_name
-from swarmpy.runtime.task_files import KeptFile
+from swarmpy.runtime.task_files import HostFile
 
 
 def device_settings(spec: ContainerSpec) -> dict[str, Any]:
@@ -39,7 +39,7 @@ def device_settings(spec: ContainerSpec) -> dict[str, Any]:
     if spec.devices:
         settings["Devices"] = [_device(text) for text in spec.devices]
     if spec.device_requests:
-        settings["DeviceRequests"] = [_request(one) for one in spec.device_requests]
+        settings["DeviceRequests"] = [_request(request) for request in spec.device_requests]
     if spec.log_driver or spec.log_options:
         settings["LogConfig"] = {"Type": spec.log_driver, "Config": dict(spec.log_options)}
     return settings
@@ -73,7 +73,10 @@ def host_settings(spec: ContainerSpec) -> dict[str, Any]:
         "Privileged": host.privileged,
         "SecurityOpt": list(host.security_options),
         "Sysctls": dict(host.sysctls),
-        "Ulimits": [{"Name": one.name, "Soft": one.soft, "Hard": one.hard} for one in host.ulimits],
+        "Ulimits": [
+            {"Name": ulimit.name, "Soft": ulimit.soft, "Hard": ulimit.hard}
+            for ulimit in host.ulimits
+        ],
         "GroupAdd": list(host.groups),
         "IpcMode": host.ipc,
         "PidMode": host.pid,
@@ -124,7 +127,7 @@ def _block_io(block_io: BlockIo) -> dict[str, Any]:
 
 
 def _rates(rates: Iterable[DeviceRate], key: str) -> list[dict[str, Any]]:
-    return [{"Path": one.path, key: one.rate} for one in rates]
+    return [{"Path": entry.path, key: entry.rate} for entry in rates]
 
 
 Json: TypeAlias = dict[str, Any]
@@ -153,7 +156,7 @@ class ContainerPlan:
 def plan_container(
     task: Task,
     networks: Mapping[str, Network],
-    files: Sequence[KeptFile],
+    files: Sequence[HostFile],
     node_id: str,
     address: str,
 ) -> ContainerPlan:
@@ -182,7 +185,7 @@ def plan_container(
         "WorkingDir": spec.working_dir,
         "User": spec.user,
         "Tty": spec.tty,
-        "StopTimeout": ceil(grace_of(spec)),
+        "StopTimeout": ceil(stop_grace_period_s(spec)),
         "Labels": {**spec.labels, **_labels(task, node_id)},
         "HostConfig": {
             "NetworkMode": "host" if on_host else first,
@@ -192,7 +195,7 @@ def plan_container(
             "CapAdd": list(spec.cap_add),
             "CapDrop": list(spec.cap_drop),
             "ExtraHosts": list(spec.extra_hosts),
-            "Binds": [_made_bind(mount) for mount in spec.mounts if mount.create],
+            "Binds": [_legacy_bind(mount) for mount in spec.mounts if mount.create],
             "Mounts": [
                 *(_mount(mount) for mount in spec.mounts if not mount.create),
                 *map(_file_mount, files),
@@ -242,7 +245,7 @@ def container_name(task: Task) -> str:
 
 def port_key(port: PortConfig) -> str:
     """Return a port as the engine names it: "80/tcp"."""
-    return f"{port.target}/{protocol_word(port.protocol)}"
+    return f"{port.target}/{format_protocol(port.protocol)}"
 
 
 def use_image(plan: ContainerPlan, spec: ContainerSpec, reference: str, digest: str) -> None:
@@ -264,9 +267,9 @@ def _labels(task: Task, node_id: str) -> dict[str, str]:
 
 def _endpoints(task: Task, networks: Mapping[str, Network]) -> dict[str, Json]:
     """Return network name -> endpoint settings, in the order of the task's addresses."""
-    addresses: dict[str, NetworkAddress] = {one.network_id: one for one in task.addresses}
+    addresses: dict[str, NetworkAddress] = {item.network_id: item for item in task.addresses}
     order = [*addresses, *(key for key in networks if key not in addresses)]
-    in_stack = [one.spec.name for one in networks.values() if one.stack_id]
+    in_stack = [item.spec.name for item in networks.values() if item.stack_id]
     return {
         network_name(key): endpoint_of(
             task.service_name, networks[key], addresses.get(key), in_stack
@@ -282,7 +285,7 @@ def _limits(limits: Resources) -> Json:
     return bounds | ({"PidsLimit": limits.pids} if limits.pids else {})
 
 
-def _made_bind(mount: Mount) -> str:
+def _legacy_bind(mount: Mount) -> str:
     """Return a mount in the legacy `Binds` format, which creates a missing source directory."""
     options = ["ro" if mount.read_only else "rw", *filter(None, [mount.propagation])]
     return f"{mount.source}:{mount.target}:{','.join(options)}"
@@ -292,8 +295,8 @@ def _mount(mount: Mount) -> Json:
     body: Json = {"Target": mount.target, "ReadOnly": mount.read_only}
     if mount.type == MOUNT_TYPE_TMPFS:
         options = {"SizeBytes": mount.tmpfs_bytes, "Mode": mount.tmpfs_mode}
-        given = {key: value for key, value in options.items() if value}
-        return {**body, "Type": "tmpfs"} | ({"TmpfsOptions": given} if given else {})
+        nonzero = {key: value for key, value in options.items() if value}
+        return {**body, "Type": "tmpfs"} | ({"TmpfsOptions": nonzero} if nonzero else {})
     if mount.type == MOUNT_TYPE_BIND:
         body |= {"Type": "bind", "Source": mount.source}
         return body | (
@@ -303,7 +306,7 @@ def _mount(mount: Mount) -> Json:
     return body | ({"VolumeOptions": {"NoCopy": True}} if mount.no_copy else {})
 
 
-def _file_mount(file: KeptFile) -> Json:
+def _file_mount(file: HostFile) -> Json:
     return {"Type": "bind", "Source": str(file.path), "Target": file.target, "ReadOnly": True}
 
 

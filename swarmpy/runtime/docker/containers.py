@@ -16,7 +16,7 @@ from docker import APIClient
 from docker.errors import APIError, ImageNotFound, NotFound
 
 from swarmpy.core.auth.pod_security import RESTRICTED, non_root_user
-from swarmpy.core.container.messages import why_refused
+from swarmpy.core.container.messages import describe_start_error
 from swarmpy.core.model.pod import SANDBOX, all_containers, is_pod
 from swarmpy.errors import EngineUnavailable, TaskRefused
 from swarmpy.interfaces import Clock, Dependencies, NameServer
@@ -31,13 +31,13 @@ from swarmpy.runtime.docker.config import (
     plan_container,
     use_image,
 )
-from swarmpy.runtime.docker.gpus import Gpus
+from swarmpy.runtime.docker.gpus import GpuAllocator
 from swarmpy.runtime.docker.images import Images
-from swarmpy.runtime.docker.networks import Networks, connect, takes_all_networks
+from swarmpy.runtime.docker.networks import Networks, connect, creates_with_all_networks
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL, ORDER_LABEL, Pods, files_root
 from swarmpy.runtime.docker.state import was_started
 from swarmpy.runtime.docker.volumes import with_volumes
-from swarmpy.runtime.task_files import forget_files, keep_files, memory_directory, refresh_files
+from swarmpy.runtime.task_files import memory_directory, refresh_files, remove_trees, write_files
 
 
 def inspect(client: APIClient, container_id: str) -> Json | None:
@@ -64,26 +64,26 @@ def image_entrypoint(client: APIClient, image: str) -> list[str] | None:
 def create(client: APIClient, plan: ContainerPlan) -> str | None:
     """Create and connect a container. Return its id, or None if its image is missing."""
     try:
-        made: Json = client.create_container_from_config(_body(client, plan), plan.name)  # type: ignore[no-untyped-call]
-        made_id = str(made["Id"])
+        created: Json = client.create_container_from_config(_body(client, plan), plan.name)  # type: ignore[no-untyped-call]
+        created_id = str(created["Id"])
     except ImageNotFound:
         return None
     except APIError as error:
-        made_id = _made_before(client, plan) if error.status_code == 409 else ""
-        if not made_id:
+        created_id = _existing_id(client, plan) if error.status_code == 409 else ""
+        if not created_id:
             raise
-    connect(client, made_id, dict(plan.extra_networks))
-    return made_id
+    connect(client, created_id, dict(plan.extra_networks))
+    return created_id
 
 
 def _body(client: APIClient, plan: ContainerPlan) -> Json:
-    if not plan.extra_networks or not takes_all_networks(client):
+    if not plan.extra_networks or not creates_with_all_networks(client):
         return plan.body
     first = plan.body["NetworkingConfig"]["EndpointsConfig"]
     return plan.body | {"NetworkingConfig": {"EndpointsConfig": {**first, **plan.extra_networks}}}
 
 
-def _made_before(client: APIClient, plan: ContainerPlan) -> str:
+def _existing_id(client: APIClient, plan: ContainerPlan) -> str:
     """Return the id of the existing container of that name if it has the same task, else ""."""
     found = inspect(client, plan.name)
     labels = found["Config"]["Labels"] if found else {}
@@ -107,7 +107,7 @@ REMOVE_POLLS = 100
 REMOVE_POLL_S = 0.1
 ADDRESS_POLLS = 20
 ADDRESS_POLL_S = 0.1
-ADDRESS_HELD = "Address already in use"
+ADDRESS_IN_USE = "Address already in use"
 """The engine's error for an IP address that another container has."""
 
 
@@ -120,7 +120,7 @@ class Containers:
 
     def __init__(
         self, engine: Engine, node_id: str, address: str, directory: Path, clock: Clock,
-        names: NameServer | None,
+        dns_server: NameServer | None,
     ) -> None:  # fmt: skip
         self._engine = engine
         self._clock = clock
@@ -128,34 +128,34 @@ class Containers:
         self._address = address
         self._files = memory_directory(node_id, directory / "files")
         self._images = Images(engine)
-        self._gpus = Gpus(engine, node_id)
-        self._networks = Networks(engine, node_id, clock, names)
+        self._gpus = GpuAllocator(engine, node_id)
+        self._networks = Networks(engine, node_id, clock, dns_server)
         self._pods = Pods(engine, node_id, address, self._files, self._networks)
         self._ids: dict[str, dict[str, str]] | None = None
         """Container ids by task id and name; None if they must be listed again."""
         self._listing = asyncio.Lock()
 
     async def task_ids(self) -> list[str]:
-        return list(await self._known())
+        return list(await self._container_ids())
 
     async def names(self, task_id: str) -> list[str]:
         """Return the names of a task's containers in order, with the sandbox last."""
-        names = list((await self._known()).get(task_id, ()))
+        names = list((await self._container_ids()).get(task_id, ()))
         return sorted(names, key=lambda name: name == SANDBOX)
 
     async def inspect(self, task_id: str, name: str = "") -> Json | None:
         """Inspect a task's container, by default its first. Return None if it does not exist."""
         names = await self.names(task_id)
         name = name or next(iter(names), "")
-        container_id = (await self._known()).get(task_id, {}).get(name)
+        container_id = (await self._container_ids()).get(task_id, {}).get(name)
         if container_id is None:
             return None
-        found = await self._engine.ask("inspect a container", lambda c: inspect(c, container_id))
+        found = await self._engine.call("inspect a container", lambda c: inspect(c, container_id))
         if found is None:
             self._forget(task_id, name)
         return found
 
-    async def inspect_here(self, task_id: str, name: str = "") -> Json:
+    async def inspect_existing(self, task_id: str, name: str = "") -> Json:
         """Like `inspect`, for a container that must exist.
 
         Raises:
@@ -166,11 +166,11 @@ class Containers:
             raise EngineUnavailable(f"task {task_id} has no container on this node")
         return found
 
-    async def make(self, task: Task, needs: Dependencies) -> None:
+    async def prepare(self, task: Task, dependencies: Dependencies) -> None:
         """Create a task's containers and their resources. Started containers are not changed."""
         if is_pod(task.spec):
-            await self._networks.bring_all(task.id, needs)
-            await self._pods.make(task, needs, self._bring)
+            await self._networks.ensure_all(task.id, dependencies)
+            await self._pods.prepare(task, dependencies, self._ensure_container)
             return
         inspected = await self.inspect(task.id)
         if inspected is not None and was_started(inspected):
@@ -178,31 +178,33 @@ class Containers:
         files = [
             file
             for spec in task.spec.containers[:1]
-            for file in await asyncio.to_thread(keep_files, spec, needs, self._files / task.id)
+            for file in await asyncio.to_thread(
+                write_files, spec, dependencies, self._files / task.id
+            )
         ]
-        plan = plan_container(task, needs.networks, files, self._node_id, self._address)
-        plan = replace(plan, body=with_volumes(plan.body, needs.volumes, self._node_id))
-        await self._networks.bring_all(task.id, needs)
-        plan = await self._networks.named(plan, task, needs.networks)
+        plan = plan_container(task, dependencies.networks, files, self._node_id, self._address)
+        plan = replace(plan, body=with_volumes(plan.body, dependencies.volumes, self._node_id))
+        await self._networks.ensure_all(task.id, dependencies)
+        plan = await self._networks.with_dns(plan, task, dependencies.networks)
         if inspected is not None:
-            made_id = str(inspected["Id"])
+            created_id = str(inspected["Id"])
             await self._engine.change(
                 "connect the container to its networks",
-                lambda c: connect(c, made_id, dict(plan.extra_networks)),
+                lambda c: connect(c, created_id, dict(plan.extra_networks)),
             )
         else:
-            await self._bring(task, "", plan, task.spec.containers[0], needs)
+            await self._ensure_container(task, "", plan, task.spec.containers[0], dependencies)
 
     def progress(self, task_id: str) -> str:
         """Return a status message on what the creation of a task is waiting for."""
         return self._networks.progress(task_id) or self._images.progress(task_id)
 
-    async def refresh(self, task: Task, needs: Dependencies) -> None:
+    async def refresh(self, task: Task, dependencies: Dependencies) -> None:
         """Update the live configs and secrets of a task."""
-        if task.id in await self._known():
+        if task.id in await self._container_ids():
             for spec in all_containers(task.spec):
                 root = files_root(self._files, task, spec)
-                await asyncio.to_thread(refresh_files, spec, needs, root)
+                await asyncio.to_thread(refresh_files, spec, dependencies, root)
 
     async def start(self, task_id: str, name: str = "", *, again: bool = False) -> Json:
         """Start a container and return its inspection.
@@ -211,7 +213,7 @@ class Containers:
         """
         if name and name != SANDBOX:
             await self._start_sandbox(task_id)
-        inspected = await self.inspect_here(task_id, name)
+        inspected = await self.inspect_existing(task_id, name)
         if inspected["State"]["Running"] or (was_started(inspected) and not again):
             return inspected
         container_id = inspected["Id"]
@@ -222,10 +224,12 @@ class Containers:
             return found
 
         try:
-            return await self._when_free(start)
+            return await self._start_with_retry(start)
         except TaskRefused as error:
-            if not await self._networks.bring_back(inspected["NetworkSettings"]["Networks"]):
-                raise TaskRefused(why_refused(error.message), remedy=error.remedy) from error
+            if not await self._networks.recreate_missing(inspected["NetworkSettings"]["Networks"]):
+                raise TaskRefused(
+                    describe_start_error(error.message), remedy=error.remedy
+                ) from error
             return await self._engine.change("start the container", start)
 
     async def remove(self, task_id: str) -> None:
@@ -234,24 +238,24 @@ class Containers:
         inspected = [await self.inspect(task_id, name) for name in names]
         for name in names:
             await self._remove(task_id, name)
-        await self._networks.leave(inspected)
+        await self._networks.release(inspected)
         if SANDBOX in names:
             await self._pods.remove_volumes(task_id)
-        forget_files(self._files / task_id)
+        remove_trees(self._files / task_id)
 
-    async def remove_rest(self) -> None:
+    async def remove_leftovers(self) -> None:
         """Remove files, ephemeral volumes and unused networks, after all containers are removed."""
-        forget_files(self._files)
-        await self.remove_lost_volumes()
+        remove_trees(self._files)
+        await self.remove_orphaned_volumes()
         await self._networks.remove_unused()
 
-    async def remove_lost_volumes(self) -> None:
+    async def remove_orphaned_volumes(self) -> None:
         """Remove the ephemeral volumes of tasks that no longer exist on this node."""
-        await self._pods.remove_lost_volumes(frozenset(await self._known()))
+        await self._pods.remove_orphaned_volumes(frozenset(await self._container_ids()))
 
     # --- internals
 
-    async def _when_free(self, start: Callable[[APIClient], Json]) -> Json:
+    async def _start_with_retry(self, start: Callable[[APIClient], Json]) -> Json:
         """Start a container, retrying while its IP address is in use.
 
         The engine releases an address shortly after it reports the previous container as stopped.
@@ -260,13 +264,13 @@ class Containers:
             try:
                 return await self._engine.change("start the container", start)
             except TaskRefused as error:
-                if ADDRESS_HELD not in error.message:
+                if ADDRESS_IN_USE not in error.message:
                     raise
             await self._clock.sleep(ADDRESS_POLL_S)
         return await self._engine.change("start the container", start)
 
     async def _remove(self, task_id: str, name: str) -> None:
-        container_id = (await self._known()).get(task_id, {}).get(name)
+        container_id = (await self._container_ids()).get(task_id, {}).get(name)
         if container_id is None:
             return
         await self._engine.change(
@@ -274,7 +278,7 @@ class Containers:
             lambda client: remove(client, container_id),
             pool=self._engine.removals,
         )
-        await self._until_gone(container_id)
+        await self._wait_until_removed(container_id)
         self._forget(task_id, name)
 
     async def _start_sandbox(self, task_id: str) -> None:
@@ -291,43 +295,47 @@ class Containers:
             if not self._ids[task_id]:
                 del self._ids[task_id]
 
-    async def _known(self) -> dict[str, dict[str, str]]:
+    async def _container_ids(self) -> dict[str, dict[str, str]]:
         async with self._listing:
             if self._ids is None:
                 filters = {"label": [f"{NODE_LABEL}={self._node_id}", TASK_LABEL]}
-                found: list[Any] = await self._engine.ask(
+                found: list[Any] = await self._engine.call(
                     "list containers", lambda client: client.containers(all=True, filters=filters)
                 )
-                found.sort(key=lambda one: int(one["Labels"].get(ORDER_LABEL, 0)))
+                found.sort(key=lambda container: int(container["Labels"].get(ORDER_LABEL, 0)))
                 self._ids = {}
-                for one in found:
-                    name = one["Labels"].get(CONTAINER_LABEL, "")
-                    self._ids.setdefault(one["Labels"][TASK_LABEL], {})[name] = one["Id"]
+                for container in found:
+                    name = container["Labels"].get(CONTAINER_LABEL, "")
+                    self._ids.setdefault(container["Labels"][TASK_LABEL], {})[name] = container[
+                        "Id"
+                    ]
             return self._ids
 
-    async def _bring(
+    async def _ensure_container(
         self,
         task: Task,
         name: str,
         plan: ContainerPlan,
         spec: ContainerSpec | None,
-        needs: Dependencies,
+        dependencies: Dependencies,
     ) -> None:
         """Create a container unless it exists, pulling its image if necessary."""
-        there = (await self._known()).get(task.id, {})
-        if name in there and await self.inspect(task.id, name) is not None:
+        existing = (await self._container_ids()).get(task.id, {})
+        if name in existing and await self.inspect(task.id, name) is not None:
             return
         if spec is not None:
-            image = await self._images.bring(task.id, spec, task.image_digests, needs.registries)
+            image = await self._images.ensure(
+                task.id, spec, task.image_digests, dependencies.registries
+            )
             use_image(plan, spec, image.reference, image.digest)
             if task.pod_security == RESTRICTED and spec.run_as_non_root:
-                user = await self._engine.ask(
+                user = await self._engine.call(
                     "inspect an image", lambda c: image_user(c, image.reference)
                 )
                 plan.body["User"] = non_root_user(spec, user)
             if spec.no_args and not spec.args and plan.body["Entrypoint"] is None:
                 # The engine drops the image's CMD only if the request sets an entrypoint.
-                plan.body["Entrypoint"] = await self._engine.ask(
+                plan.body["Entrypoint"] = await self._engine.call(
                     "inspect an image", lambda c: image_entrypoint(c, image.reference)
                 )
         if await self._create(task, name, plan) is None:
@@ -338,25 +346,25 @@ class Containers:
     async def _create(self, task: Task, name: str, plan: ContainerPlan) -> str | None:
         """Create and connect a container. Return its id, or None if its image is missing."""
         try:
-            async with self._gpus.chosen(task, name, plan) as whole:
-                made_id = await self._engine.change(
+            async with self._gpus.allocate(task, name, plan) as final_plan:
+                created_id = await self._engine.change(
                     f"create the container of {task.service_name or 'a task'}",
-                    lambda client: create(client, whole),
+                    lambda client: create(client, final_plan),
                 )
         except TaskRefused as error:
             self._ids = None
-            raise TaskRefused(why_refused(error.message), remedy=error.remedy) from error
+            raise TaskRefused(describe_start_error(error.message), remedy=error.remedy) from error
         except BaseException:  # after any other error or a cancellation, it may exist
             self._ids = None
             raise
-        if made_id is not None:
-            (await self._known()).setdefault(task.id, {})[name] = made_id
-        return made_id
+        if created_id is not None:
+            (await self._container_ids()).setdefault(task.id, {})[name] = created_id
+        return created_id
 
-    async def _until_gone(self, container_id: str) -> None:
+    async def _wait_until_removed(self, container_id: str) -> None:
         """Wait until the container is gone, in case another caller is removing it."""
         for _ in range(REMOVE_POLLS):
-            if not await self._engine.ask(
+            if not await self._engine.call(
                 "inspect a container", lambda c: inspect(c, container_id)
             ):
                 return

@@ -25,12 +25,12 @@ from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL
 
 log = structlog.get_logger()
 
-KINDS = ["start", "die", "destroy", "health_status"]
+EVENT_TYPES = ["start", "die", "destroy", "health_status"]
 BACK_OFF_MIN_S = 0.1
 BACK_OFF_MAX_S = 5.0
 OVERLAP_S = 2
 """The engine subscribes shortly after it responds, so slightly older events are requested too."""
-END_TIMEOUT_S = 5.0
+CLOSE_TIMEOUT_S = 5.0
 
 
 class EventWatch:
@@ -72,8 +72,8 @@ class EventWatch:
         """Close the stream and stop its thread."""
         self._closed.set()
         if self._thread is not None:
-            self._end_stream()
-            await asyncio.to_thread(self._thread.join, END_TIMEOUT_S)
+            self._close_stream()
+            await asyncio.to_thread(self._thread.join, CLOSE_TIMEOUT_S)
 
     def _run(self) -> None:
         if self._thread is None and not self._closed.is_set():
@@ -89,16 +89,16 @@ class EventWatch:
             try:
                 self._stream = self._open(self._engine.client())
                 if self._closed.is_set():  # close() has not seen this one
-                    self._end_stream()
+                    self._close_stream()
                 back_off_s = BACK_OFF_MIN_S
-                self._tell(None)
+                self._notify(None)
                 for event in _decoded(self._stream):
-                    self._tell(event["Actor"]["Attributes"].get(TASK_LABEL, ""))
-                why = "the event stream ended"
+                    self._notify(event["Actor"]["Attributes"].get(TASK_LABEL, ""))
+                reason = "the event stream ended"
             except (DockerException, RequestException, OSError, ValueError) as error:
-                why = str(error)
+                reason = str(error)
             if not self._closed.wait(back_off_s):
-                log.warning("engine_events_lost", node=self._node_id, error=why)
+                log.warning("engine_events_lost", node=self._node_id, error=reason)
                 back_off_s = min(BACK_OFF_MAX_S, 2 * back_off_s)
 
     def _open(self, client: APIClient) -> CancellableStream[Any]:
@@ -107,16 +107,16 @@ class EventWatch:
             filters={
                 "type": "container",
                 "label": f"{NODE_LABEL}={self._node_id}",
-                "event": KINDS,
+                "event": EVENT_TYPES,
             },
         )
 
-    def _tell(self, task_id: str | None) -> None:
+    def _notify(self, task_id: str | None) -> None:
         assert self._loop is not None, "the thread was started by a loop"
         with contextlib.suppress(RuntimeError):  # the loop is closed, so there are no waiters
             self._loop.call_soon_threadsafe(self.wake, task_id)
 
-    def _end_stream(self) -> None:
+    def _close_stream(self) -> None:
         """Shut the stream's socket; the thread that reads it then returns."""
         if self._stream is not None:
             with contextlib.suppress(OSError, AttributeError, DockerException):

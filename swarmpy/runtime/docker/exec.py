@@ -12,14 +12,14 @@ from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused, WrongSt
 from swarmpy.interfaces import Clock
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput
 from swarmpy.runtime.docker.client import CHUNK_BYTES, Engine, Stream, open_stream
-from swarmpy.runtime.docker.logs import Frames
+from swarmpy.runtime.docker.logs import FrameParser
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-NOT_RUN = b"OCI runtime exec failed"
+EXEC_FAILED = b"OCI runtime exec failed"
 """The engine reports this error as output, because the response has already started."""
-NOT_RUN_CODES = (126, 127)
+EXEC_FAILED_CODES = (126, 127)
 END_POLL_S = 0.02
 END_POLLS = 250
 
@@ -38,20 +38,20 @@ async def run_exec(
         WrongState: the container is no longer running.
         TaskRefused: the command could not be run, for example because it does not exist.
     """
-    unrun = b""
+    failure = b""
     body = {"Detach": False, "Tty": tty}
-    opened = open_stream(engine.url, f"/exec/{exec_id}/start", _refused, body)
-    async with aclosing(converse(opened, stdin, tty=tty)) as outputs:
+    opened = open_stream(engine.url, f"/exec/{exec_id}/start", _exec_error, body)
+    async with aclosing(relay_stream(opened, stdin, tty=tty)) as outputs:
         async for output in outputs:
-            if output.stdout.startswith(NOT_RUN):
-                unrun = output.stdout
+            if output.stdout.startswith(EXEC_FAILED):
+                failure = output.stdout
             else:
                 yield output
     code = await _exit_code(engine, exec_id, clock)
-    if unrun and code in NOT_RUN_CODES:
-        raise TaskRefused(f"cannot run the command: {unrun.decode(errors='replace').strip()}")
-    if unrun:
-        yield ExecOutput(stdout=unrun)
+    if failure and code in EXEC_FAILED_CODES:
+        raise TaskRefused(f"cannot run the command: {failure.decode(errors='replace').strip()}")
+    if failure:
+        yield ExecOutput(stdout=failure)
     yield ExecOutput(exited=True, exit_code=code)
 
 
@@ -60,7 +60,7 @@ def exec_body(argv: Sequence[str], *, stdin: bool, tty: bool) -> dict[str, Any]:
     return {"cmd": list(argv), "stdin": stdin, "tty": tty, "stdout": True, "stderr": True}
 
 
-async def converse(
+async def relay_stream(
     opened: AbstractAsyncContextManager[Stream],
     stdin: AsyncIterator[ExecInput] | None,
     *,
@@ -81,7 +81,7 @@ async def converse(
 
 
 async def _outputs(stream: Stream, *, tty: bool) -> AsyncGenerator[ExecOutput, None]:
-    frames = Frames()
+    frames = FrameParser()
     while data := await stream[0].read(CHUNK_BYTES):
         if tty:
             yield ExecOutput(stdout=data)
@@ -106,17 +106,17 @@ async def _feed(stream: Stream, stdin: AsyncIterator[ExecInput]) -> None:
 async def _exit_code(engine: Engine, exec_id: str, clock: Clock) -> int:
     """Return the exit code, which the engine records shortly after the output ends."""
     for _ in range(END_POLLS):
-        found = await engine.ask("inspect an exec", lambda client: client.exec_inspect(exec_id))
+        found = await engine.call("inspect an exec", lambda client: client.exec_inspect(exec_id))
         if not found["Running"]:
             return int(found["ExitCode"])
         await clock.sleep(END_POLL_S)
     raise EngineUnavailable("the command's output ended, but the engine reports it as running")
 
 
-def _refused(status: int, words: str) -> SwarmPyError:
+def _exec_error(status: int, message: str) -> SwarmPyError:
     if status in {404, 409}:
-        return WrongState(f"could not exec: {words}")
-    return TaskRefused(f"could not exec: {words}")
+        return WrongState(f"could not exec: {message}")
+    return TaskRefused(f"could not exec: {message}")
 
 
 async def attach(
@@ -130,18 +130,20 @@ async def attach(
         WrongState: the container is no longer running.
     """
     container_id: str = inspected["Id"]
-    asked = f"stream=1&logs=1&stdout=1&stderr=1&stdin={int(stdin is not None)}"
+    query = f"stream=1&logs=1&stdout=1&stderr=1&stdin={int(stdin is not None)}"
     opened = open_stream(
-        engine.url, f"/containers/{container_id}/attach?{asked}", _attach_refused, {}
+        engine.url, f"/containers/{container_id}/attach?{query}", _attach_error, {}
     )
-    async with aclosing(converse(opened, stdin, tty=bool(inspected["Config"]["Tty"]))) as outputs:
+    async with aclosing(
+        relay_stream(opened, stdin, tty=bool(inspected["Config"]["Tty"]))
+    ) as outputs:
         async for output in outputs:
             yield output
-    ended = await engine.ask(
+    final = await engine.call(
         "inspect a container", lambda client: client.inspect_container(container_id)
     )
-    yield ExecOutput(exited=True, exit_code=int(ended["State"]["ExitCode"]))
+    yield ExecOutput(exited=True, exit_code=int(final["State"]["ExitCode"]))
 
 
-def _attach_refused(_status: int, words: str) -> SwarmPyError:
-    return WrongState(f"could not attach: {words}")
+def _attach_error(_status: int, message: str) -> SwarmPyError:
+    return WrongState(f"could not attach: {message}")

@@ -111,14 +111,14 @@ class ExitCauses:
             return SIGNALED
         if any(event["Action"] == "die" for event in events):
             return ""
-        restarted_s = await self._engine.ask("report its start time", self._last_restart_s)
+        restarted_s = await self._engine.call("report its start time", self._last_restart_s)
         return RESTARTED if run.finished_s < restarted_s else ""
 
     async def _events(self, run: _Run) -> list[Json]:
         # The engine keeps the request open until `until`, so it must not be in the future.
         until_s = max(run.finished_s, min(self._clock.now(), run.finished_s + EVENT_DELAY_S))
         read = partial(_past_events, run=run, until_s=until_s)
-        return await self._engine.ask("list a container's events", read)
+        return await self._engine.call("list a container's events", read)
 
     def _last_restart_s(self, client: APIClient) -> float:
         """Return when the last restart that stops containers finished; 0 if that is unknown."""

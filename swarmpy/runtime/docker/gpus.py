@@ -22,22 +22,22 @@ from swarmpy.runtime.docker.pods import CONTAINER_LABEL
 
 GPUS_LABEL = "swarmpy.gpus"
 """The indexes of a container's GPUs, such as "0,2"."""
-BY_NAME = "cdi"
+CDI_DRIVER = "cdi"
 """The driver that identifies devices only by name and rejects a count."""
 
 IDLE = {"created", "exited", "dead"}
 
 
-class Gpus:
+class GpuAllocator:
     """Allocates the GPUs of the engine's host."""
 
     def __init__(self, engine: Engine, node_id: str) -> None:
         self._engine = engine
         self._node_id = node_id
-        self._choosing = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     @asynccontextmanager
-    async def chosen(
+    async def allocate(
         self, task: Task, name: str, plan: ContainerPlan
     ) -> AsyncIterator[ContainerPlan]:
         """Yield the plan with free GPUs assigned. Create the container within the block."""
@@ -45,56 +45,60 @@ class Gpus:
             yield plan
             return
         filters = {"label": [f"{NODE_LABEL}={self._node_id}"]}
-        async with self._choosing:
-            there: list[Json] = await self._engine.ask(
+        async with self._lock:
+            existing: list[Json] = await self._engine.call(
                 "list containers", lambda client: client.containers(all=True, filters=filters)
             )
-            yield with_gpus(plan, taken(there, task, name))
+            yield with_gpus(plan, gpus_in_use(existing, task, name))
 
 
-def with_gpus(plan: ContainerPlan, not_these: Collection[str]) -> ContainerPlan:
+def with_gpus(plan: ContainerPlan, unavailable: Collection[str]) -> ContainerPlan:
     """Return the plan with each GPU count replaced by the first free GPU indexes."""
-    free = (number for number in map(str, count()) if number not in not_these)
+    free = (number for number in map(str, count()) if number not in unavailable)
     requests = [
-        {**one, "Count": 0, "DeviceIDs": list(islice(free, one["Count"]))}
-        if _is_counted(one)
-        else one
-        for one in plan.body["HostConfig"]["DeviceRequests"]
+        {**request, "Count": 0, "DeviceIDs": list(islice(free, request["Count"]))}
+        if _is_counted(request)
+        else request
+        for request in plan.body["HostConfig"]["DeviceRequests"]
     ]
-    has = [number for one in filter(_is_for_gpus, requests) for number in one["DeviceIDs"] or ()]
+    assigned = [
+        number
+        for request in filter(_is_for_gpus, requests)
+        for number in request["DeviceIDs"] or ()
+    ]
     host = {**plan.body["HostConfig"], "DeviceRequests": requests}
-    labels = {**plan.body["Labels"], GPUS_LABEL: ",".join(has)}
+    labels = {**plan.body["Labels"], GPUS_LABEL: ",".join(assigned)}
     return replace(plan, body={**plan.body, "HostConfig": host, "Labels": labels})
 
 
-def taken(there: Iterable[Json], task: Task, name: str) -> set[str]:
+def gpus_in_use(existing: Iterable[Json], task: Task, name: str) -> set[str]:
     """Return the GPUs that are unavailable to a new container, given the `existing` ones.
 
     A task holds its GPUs from the creation of its container or sandbox until none of its containers
     runs, because a container may restart in place. Init containers run before the other containers
     of their pod, so they share GPUs with them.
     """
-    inits = {one.name for one in task.spec.init_containers}
-    alive = {one["Labels"].get(TASK_LABEL) for one in there if _is_alive(one)}
+    inits = {container.name for container in task.spec.init_containers}
+    alive = {container["Labels"].get(TASK_LABEL) for container in existing if _is_alive(container)}
     found: set[str] = set()
-    for labels in (one["Labels"] for one in there):
+    for labels in (container["Labels"] for container in existing):
         if labels.get(TASK_LABEL) == task.id:
-            is_in_the_way = inits.isdisjoint({name, labels.get(CONTAINER_LABEL)})
+            conflicts = inits.isdisjoint({name, labels.get(CONTAINER_LABEL)})
         else:
-            is_in_the_way = labels.get(TASK_LABEL) in alive
-        if is_in_the_way:
+            conflicts = labels.get(TASK_LABEL) in alive
+        if conflicts:
             found.update(labels.get(GPUS_LABEL, "").split(","))
     return found
 
 
-def _is_alive(one: Json) -> bool:
-    is_first = one["Labels"].get(CONTAINER_LABEL, "") in {"", SANDBOX}
-    return one["State"] not in IDLE or (one["State"] == "created" and is_first)
+def _is_alive(container: Json) -> bool:
+    is_first = container["Labels"].get(CONTAINER_LABEL, "") in {"", SANDBOX}
+    return container["State"] not in IDLE or (container["State"] == "created" and is_first)
 
 
 def _is_for_gpus(request: Json) -> bool:
-    return any(GPU in together for together in request["Capabilities"])
+    return any(GPU in group for group in request["Capabilities"])
 
 
 def _is_counted(request: Json) -> bool:
-    return _is_for_gpus(request) and request["Count"] > 0 and request["Driver"] != BY_NAME
+    return _is_for_gpus(request) and request["Count"] > 0 and request["Driver"] != CDI_DRIVER

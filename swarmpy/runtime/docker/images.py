@@ -17,7 +17,7 @@ from docker.errors import APIError, ImageNotFound
 from docker.utils import parse_repository_tag
 from requests.exceptions import Timeout
 
-from swarmpy.core.container.images import DOCKER_HUB, pinned, registry_of, repository_of
+from swarmpy.core.container.images import DOCKER_HUB, pinned_reference, registry_of, repository_of
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused
 from swarmpy.pb.objects_pb2 import RegistryCredential
@@ -34,13 +34,13 @@ class PullProgress:
     """The progress of one pull. The pulling thread writes it, and any thread can read it."""
 
     def __init__(self) -> None:
-        self._began = False
+        self._started = False
         self._layers: dict[str, tuple[int, int]] = {}
         """(downloaded bytes, total bytes) by layer id."""
 
-    def note(self, event: Mapping[str, Any]) -> None:
+    def record(self, event: Mapping[str, Any]) -> None:
         """Process one event of `POST /images/create`."""
-        self._began = True
+        self._started = True
         layer, status = str(event.get("id", "")), event.get("status")
         detail = event.get("progressDetail") or {}
         if status == "Downloading" and detail.get("total", 0) > 0:
@@ -49,17 +49,17 @@ class PullProgress:
             total = self._layers[layer][1]
             self._layers[layer] = total, total
 
-    def words(self) -> str:
+    def message(self) -> str:
         """Return a one-line progress message. The total grows as the engine discovers layers."""
-        if not self._began:
+        if not self._started:
             return "waiting for other image pulls to finish"
         layers = dict(self._layers).values()
-        came, total = (sum(layer[i] for layer in layers) for i in (0, 1))
+        downloaded, total = (sum(layer[i] for layer in layers) for i in (0, 1))
         if not total:
             return "pulling"
-        if came >= total:
+        if downloaded >= total:
             return f"unpacking {_size(total)}"
-        return f"pulling {100 * came // total} % of {_size(total)}"
+        return f"pulling {100 * downloaded // total} % of {_size(total)}"
 
 
 def _size(count: int) -> str:
@@ -100,7 +100,7 @@ class Images:
         self._waiting: dict[str, _Pull] = {}
         """The pull that each task is waiting for, by task id."""
 
-    async def bring(
+    async def ensure(
         self,
         task_id: str,
         spec: ContainerSpec,
@@ -116,8 +116,8 @@ class Images:
             EngineUnavailable: the engine does not respond.
         """
         if spec.image == PAUSE_IMAGE:
-            await self._engine.change("create the pause image", make_pause_image)
-        reference = pinned(spec.image, digests)
+            await self._engine.change("create the pause image", ensure_pause_image)
+        reference = pinned_reference(spec.image, digests)
         if spec.pull_policy != PULL_POLICY_ALWAYS:
             found = await self._find(reference)
             if found is not None:
@@ -127,7 +127,7 @@ class Images:
                     f"no image {reference} on this node, and its pull policy is never",
                     remedy=f"run `docker pull {reference}` on this node, or change the policy",
                 )
-        await self._pulled(task_id, reference, registries.get(registry_of(reference)))
+        await self._wait_for_pull(task_id, reference, registries.get(registry_of(reference)))
         found = await self._find(reference)
         if found is None:
             raise EngineUnavailable(f"image {reference} was removed right after it was pulled")
@@ -136,15 +136,15 @@ class Images:
     def progress(self, task_id: str) -> str:
         """Return the progress of the pull that a task is waiting for, or ""."""
         pull = self._waiting.get(task_id)
-        return "" if pull is None else pull.progress.words()
+        return "" if pull is None else pull.progress.message()
 
     async def _find(self, reference: str) -> Image | None:
-        found = await self._engine.ask("inspect an image", lambda c: _inspect(c, reference))
+        found = await self._engine.call("inspect an image", lambda c: _inspect(c, reference))
         if found is None:
             return None
         return Image(reference, _digest(reference, found.get("RepoDigests") or ()))
 
-    async def _pulled(
+    async def _wait_for_pull(
         self, task_id: str, reference: str, credential: RegistryCredential | None
     ) -> None:
         pull = self._pulls.get(reference)
@@ -154,7 +154,7 @@ class Images:
             done = self._engine.submit(
                 self._engine.pulls,
                 f"pull {reference}",
-                _pull(reference, credential, progress.note),
+                _pull(reference, credential, progress.record),
                 ImageMissing,
             )
             pull = self._pulls[reference] = _Pull(done, progress)
@@ -199,13 +199,13 @@ class DockerImageResolver:
                 raise ImageMissing(" ".join(str(error.explanation or error).split())) from error
             return str(found["Descriptor"]["digest"])
 
-        return await self._engine.ask(f"look up {image}", look_up)
+        return await self._engine.call(f"look up {image}", look_up)
 
     def close(self) -> None:
         self._engine.close()
 
 
-def make_pause_image(client: APIClient) -> None:
+def ensure_pause_image(client: APIClient) -> None:
     """Create the sandbox image if it is missing; it may have been pruned.
 
     Raises:
@@ -239,7 +239,7 @@ def _inspect(client: APIClient, reference: str) -> dict[str, Any] | None:
 def _pull(
     reference: str,
     credential: RegistryCredential | None,
-    note: Callable[[Mapping[str, Any]], None],
+    on_event: Callable[[Mapping[str, Any]], None],
 ) -> Callable[[APIClient], None]:
     """Return a function that pulls the image."""
 
@@ -251,10 +251,10 @@ def _pull(
                 repository, tag or "latest", stream=True, decode=True, auth_config=login
             ):
                 if "error" in event:
-                    raise _missing(reference, str(event["error"]), credential)
-                note(event)
+                    raise _pull_error(reference, str(event["error"]), credential)
+                on_event(event)
         except APIError as error:
-            raise _missing(reference, str(error.explanation or error), credential) from error
+            raise _pull_error(reference, str(error.explanation or error), credential) from error
 
     return pull
 
@@ -269,14 +269,14 @@ def _login(credential: RegistryCredential) -> dict[str, str]:
     }
 
 
-def _missing(image: str, words: str, credential: RegistryCredential | None) -> ImageMissing:
+def _pull_error(image: str, reason: str, credential: RegistryCredential | None) -> ImageMissing:
     registry = registry_of(image)
     remedy = f"check the name, run `swarmpy registry login {registry}` if the image is private"
     if credential is not None:
         remedy = f"check the name and that {credential.username} has access to it at {registry}"
     # The Kubernetes API derives ErrImagePull from the prefix "no image", also for older nodes.
     return ImageMissing(
-        f"no image {image} on this node, and the pull failed: {words}",
+        f"no image {image} on this node, and the pull failed: {reason}",
         remedy=f"{remedy}, or run `docker pull {image}` on this node",
     )
 
@@ -286,8 +286,8 @@ def _digest(reference: str, repo_digests: Any) -> str:
     if "@" in reference:
         return reference.partition("@")[2]
     wanted = _short(repository_of(reference))
-    for one in repo_digests:
-        repository, _, digest = str(one).partition("@")
+    for entry in repo_digests:
+        repository, _, digest = str(entry).partition("@")
         if _short(repository) == wanted:
             return digest
     return ""

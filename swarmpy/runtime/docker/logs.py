@@ -21,7 +21,7 @@ LINE_MAX_BYTES = 1 << 20
 """A longer line is cut into several."""
 
 
-class Frames:
+class FrameParser:
     """Splits a stream of frames; each has a header of stream number and length."""
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class Frames:
             yield stream == STDERR, payload
 
 
-class Plain:
+class TtyParser:
     """Replaces `FrameParser` for a container with a TTY, whose output is unframed stdout."""
 
     def __init__(self) -> None:
@@ -53,33 +53,35 @@ class Plain:
             yield False, line.rstrip(b"\r") + b"\n"
 
 
-class Lines:
+class LineAssembler:
     """Reassembles lines. The engine splits long lines and timestamps each piece."""
 
     def __init__(self) -> None:
-        self._begun: dict[bool, LogLine] = {}
+        self._partial: dict[bool, LogLine] = {}
 
     def feed(self, is_stderr: bool, payload: bytes) -> Iterator[LogLine]:
         """Yield the line that this payload completes, if it does."""
         at, _, text = payload.partition(b" ")
-        line = self._begun.pop(is_stderr, None)
+        line = self._partial.pop(is_stderr, None)
         if line is None:
-            line = LogLine(at_ms=milliseconds(at.decode("ascii", "replace")), stderr=is_stderr)
+            line = LogLine(
+                at_ms=parse_timestamp_ms(at.decode("ascii", "replace")), stderr=is_stderr
+            )
         line.data += text.removesuffix(b"\n")
         if payload.endswith(b"\n") or len(line.data) >= LINE_MAX_BYTES:
             yield line
         else:
-            self._begun[is_stderr] = line
+            self._partial[is_stderr] = line
 
-    def rest(self) -> Iterator[LogLine]:
+    def flush(self) -> Iterator[LogLine]:
         """Yield the remaining lines that have no final newline."""
-        yield from self._begun.values()
-        self._begun.clear()
+        yield from self._partial.values()
+        self._partial.clear()
 
 
-def milliseconds(written: str) -> int:
+def parse_timestamp_ms(text: str) -> int:
     """Parse "2026-11-24T04:15:03.123456789Z" to ms since the epoch; return 0 if it is invalid."""
-    whole, _, fraction = written.removesuffix("Z").partition(".")
+    whole, _, fraction = text.removesuffix("Z").partition(".")
     try:
         seconds = int(datetime.fromisoformat(f"{whole}+00:00").timestamp())
         return seconds * 1000 + int(fraction[:3].ljust(3, "0"))
@@ -91,14 +93,14 @@ async def read_logs(
     url: str, container_id: str, options: LogOptions, *, tty: bool
 ) -> AsyncGenerator[LogLine, None]:
     """Yield the selected lines. With `follow`, continue until the container exits."""
-    pieces = Plain() if tty else Frames()
-    lines = Lines()
-    async with open_stream(url, _target(container_id, options), _refused) as (reader, _):
+    parser = TtyParser() if tty else FrameParser()
+    lines = LineAssembler()
+    async with open_stream(url, _target(container_id, options), _logs_error) as (reader, _):
         while data := await _read(reader):
-            for is_stderr, payload in pieces.feed(data):
+            for is_stderr, payload in parser.feed(data):
                 for line in lines.feed(is_stderr, payload):
                     yield line
-    for line in lines.rest():
+    for line in lines.flush():
         yield line
 
 
@@ -123,7 +125,7 @@ def _target(container_id: str, options: LogOptions) -> str:
     return f"/containers/{container_id}/logs?{urlencode(query)}"
 
 
-def _refused(_: int, words: str) -> SwarmPyError:
-    if "does not support reading" in words:
+def _logs_error(_: int, message: str) -> SwarmPyError:
+    if "does not support reading" in message:
         return TaskRefused("its log driver does not support reading")
-    return EngineUnavailable(f"could not read logs: {words}")
+    return EngineUnavailable(f"could not read logs: {message}")

@@ -20,14 +20,14 @@ def find_mount_conflicts(client: APIClient, own: list[Json]) -> list[MountConfli
     filters = {"label": [f"{SERVICE_LABEL}={labels[SERVICE_LABEL]}", TASK_LABEL, SLOT_LABEL]}
     conflicts = []
     for other in client.containers(filters=filters):
-        theirs = other["Labels"]
-        if theirs[TASK_LABEL] == labels[TASK_LABEL]:
+        other_labels = other["Labels"]
+        if other_labels[TASK_LABEL] == labels[TASK_LABEL]:
             continue
-        if not slots_overlap(int(labels[SLOT_LABEL]), int(theirs[SLOT_LABEL])):
+        if not slots_overlap(int(labels[SLOT_LABEL]), int(other_labels[SLOT_LABEL])):
             continue
         if source := shared_source(sources, set(_sources(other["Mounts"]))):
-            node_id = theirs.get(NODE_LABEL, "")
-            conflicts.append(MountConflict(theirs[TASK_LABEL], node_id, other["Id"], source))
+            node_id = other_labels.get(NODE_LABEL, "")
+            conflicts.append(MountConflict(other_labels[TASK_LABEL], node_id, other["Id"], source))
     return conflicts
 
 

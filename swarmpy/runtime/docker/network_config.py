@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from swarmpy.core.network.dual_stack import twin_in
+from swarmpy.core.network.dual_stack import ipv6_counterpart
 from swarmpy.core.network.overlay import MTU_OPTION, gateway_of, mac_of
 from swarmpy.interfaces import Bridge
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress
@@ -38,7 +38,7 @@ def network_body(network: Network, bridge: Bridge | None = None) -> dict[str, An
         gateway = gateway_of(network.subnet)
         subnets = [{"Subnet": network.subnet, "Gateway": gateway}]
         if network.ipv6_subnet:
-            ipv6 = twin_in(gateway, network.subnet, network.ipv6_subnet)
+            ipv6 = ipv6_counterpart(gateway, network.subnet, network.ipv6_subnet)
             subnets.append({"Subnet": network.ipv6_subnet, "Gateway": ipv6})
         body["EnableIPv6"] = bool(network.ipv6_subnet)
         body["IPAM"] = {"Config": subnets}
@@ -62,7 +62,7 @@ def endpoint_of(
         endpoint["IPAMConfig"] = {"IPv4Address": own}
         endpoint["MacAddress"] = mac_of(own)  # from version 28 on, the engine picks a random one
         if network.ipv6_subnet:
-            ipv6 = twin_in(own, network.subnet, network.ipv6_subnet)
+            ipv6 = ipv6_counterpart(own, network.subnet, network.ipv6_subnet)
             endpoint["IPAMConfig"]["IPv6Address"] = ipv6
     endpoint["Aliases"] = list(dict.fromkeys(filter(None, names)))
     return endpoint

@@ -41,7 +41,9 @@ from swarmpy.runtime.docker.network_config import (
 )
 
 
-async def served_on(server: NameServer | None, networks: Mapping[str, Network]) -> dict[str, str]:
+async def dns_gateways(
+    server: NameServer | None, networks: Mapping[str, Network]
+) -> dict[str, str]:
     """Return the gateways on which the DNS server listens, by the engine's network name."""
     served = {}
     for network in networks.values():
@@ -52,7 +54,7 @@ async def served_on(server: NameServer | None, networks: Mapping[str, Network]) 
     return served
 
 
-def with_names(plan: ContainerPlan, task: Task, served: Mapping[str, str]) -> ContainerPlan:
+def with_dns_servers(plan: ContainerPlan, task: Task, served: Mapping[str, str]) -> ContainerPlan:
     """Return the plan with the gateways in `served` as the container's DNS servers.
 
     Service aliases are removed on those networks, because the engine's DNS would resolve them to
@@ -69,13 +71,13 @@ def with_names(plan: ContainerPlan, task: Task, served: Mapping[str, str]) -> Co
         body={
             **plan.body,
             "HostConfig": {**plan.body["HostConfig"], "Dns": servers},
-            "NetworkingConfig": {"EndpointsConfig": _renamed(first, served, own)},
+            "NetworkingConfig": {"EndpointsConfig": _with_aliases(first, served, own)},
         },
-        extra_networks=_renamed(plan.extra_networks, served, own),
+        extra_networks=_with_aliases(plan.extra_networks, served, own),
     )
 
 
-def _renamed(
+def _with_aliases(
     endpoints: Mapping[str, Json], served: Mapping[str, str], own: list[str]
 ) -> dict[str, Json]:
     return {
@@ -90,7 +92,7 @@ ATTEMPTS = 5
 """When no network of the swarm holds the subnet: another node may be creating the same one."""
 ATTEMPTS_WHILE_USED = 75
 """For 15 s, when containers of another node hold the subnet."""
-PAUSE_S = 0.2
+RETRY_S = 0.2
 UNKNOWN = Bridge("", 0)
 
 
@@ -105,15 +107,15 @@ class _Subnet(Enum):
 
 class Networks:
     def __init__(
-        self, engine: Engine, node_id: str, clock: Clock, names: NameServer | None = None
+        self, engine: Engine, node_id: str, clock: Clock, dns_server: NameServer | None = None
     ) -> None:
         self._engine = engine
         self._node_id = node_id
         self._clock = clock
-        self._names = names
-        self._made: set[str] = set()
+        self._dns_server = dns_server
+        self._existing_ids: set[str] = set()
         """Ids of the networks that are known to exist."""
-        self._brought: dict[str, tuple[Network, Bridge | None]] = {}
+        self._requested: dict[str, tuple[Network, Bridge | None]] = {}
         """Every network ever requested, by the engine's network name."""
 
         self._waiting: dict[str, str] = {}
@@ -123,7 +125,7 @@ class Networks:
         """Return why a task waits for one of its networks, or ""."""
         return self._waiting.get(task_id, "")
 
-    async def bring(
+    async def ensure(
         self, network: Network, bridge: Bridge | None = None, task_id: str = ""
     ) -> None:
         """Create the network unless it exists, on `bridge` or on a bridge that the engine creates.
@@ -135,84 +137,88 @@ class Networks:
             TaskRefused: the engine rejects it, for example because the subnet is in use.
             EngineUnavailable: the engine does not respond.
         """
-        if network.id in self._made or is_host(network):
+        if network.id in self._existing_ids or is_host(network):
             return
-        self._brought[network_name(network.id)] = network, bridge
-        what = f"create network {network.spec.name}"
-        held = " or ".join(_subnets_of(network))
+        self._requested[network_name(network.id)] = network, bridge
+        action = f"create network {network.spec.name}"
+        subnets = " or ".join(_subnets_of(network))
         free = partial(_free_subnets, wanted=network, bridge=bridge, node_id=self._node_id)
         found: Counter[_Subnet] = Counter()
-        while not await self._engine.change(what, lambda client: _make(client, network, bridge)):
+        while not await self._engine.change(
+            action, lambda client: _try_create(client, network, bridge)
+        ):
             contested = found.total() - (found[_Subnet.USED_BY_THIS_NODE] if task_id else 0)
             if found[_Subnet.NOT_OURS] >= ATTEMPTS or contested >= ATTEMPTS_WHILE_USED:
                 raise TaskRefused(
-                    f"could not {what}: another Docker network uses {held}",
+                    f"could not {action}: another Docker network uses {subnets}",
                     remedy="remove it (see `docker network ls`), or choose another subnet",
                 )
-            await self._clock.sleep(PAUSE_S)
-            outcome = await self._engine.ask(what, free)
+            await self._clock.sleep(RETRY_S)
+            outcome = await self._engine.call(action, free)
             found[outcome] += 1
             if outcome is _Subnet.FREED:
-                self.forget()
+                self.invalidate()
             elif task_id and outcome is not _Subnet.NOT_OURS:
-                self._waiting[task_id] = f"waiting for the previous network on {held} to be unused"
-        self._made.add(network.id)
+                self._waiting[task_id] = (
+                    f"waiting for the previous network on {subnets} to be unused"
+                )
+        self._existing_ids.add(network.id)
 
-    async def bring_all(self, task_id: str, needs: Dependencies) -> None:
+    async def ensure_all(self, task_id: str, dependencies: Dependencies) -> None:
         """Create all networks of a task."""
         try:
-            for network in needs.networks.values():
-                await self.bring(network, needs.bridges.get(network.id), task_id)
+            for network in dependencies.networks.values():
+                await self.ensure(network, dependencies.bridges.get(network.id), task_id)
         finally:
             self._waiting.pop(task_id, None)
 
-    async def named(
+    async def with_dns(
         self, plan: ContainerPlan, task: Task, networks: Mapping[str, Network]
     ) -> ContainerPlan:
         """Return the plan with the node's DNS server configured. The networks must exist."""
-        return with_names(plan, task, await served_on(self._names, networks))
+        return with_dns_servers(plan, task, await dns_gateways(self._dns_server, networks))
 
-    async def bring_back(self, names: Iterable[str]) -> bool:
+    async def recreate_missing(self, names: Iterable[str]) -> bool:
         """Recreate those of the networks that are missing, and return whether any was.
 
         A node that shares the engine may remove a network just before it is used.
         """
-        self.forget()
-        wanted = [self._brought[name] for name in names if name in self._brought]
-        what = "inspect networks"
-        gone = [
+        self.invalidate()
+        wanted = [self._requested[name] for name in names if name in self._requested]
+        action = "inspect networks"
+        missing = [
             (network, bridge)
             for network, bridge in wanted
-            if not await self._engine.ask(what, partial(_is_there, network=network))
+            if not await self._engine.call(action, partial(_exists, network=network))
         ]
-        for network, bridge in gone:
-            await self.bring(network, bridge)
-        return bool(gone)
+        for network, bridge in missing:
+            await self.ensure(network, bridge)
+        return bool(missing)
 
-    def forget(self) -> None:
+    def invalidate(self) -> None:
         """Clear the cache of existing networks."""
-        self._made.clear()
+        self._existing_ids.clear()
 
-    async def leave(self, inspected: Iterable[Json | None]) -> None:
+    async def release(self, inspected: Iterable[Json | None]) -> None:
         """Remove the overlay networks of removed containers, unless another container is attached.
 
         The overlay driver can then remove their bridges.
         """
         for name in {
-            name for one in inspected if one for name in one["NetworkSettings"]["Networks"]
+            name for item in inspected if item for name in item["NetworkSettings"]["Networks"]
         }:
-            _, bridge = self._brought.get(name, (None, UNKNOWN))
+            _, bridge = self._requested.get(name, (None, UNKNOWN))
             if name.startswith(PREFIX) and bridge is not None:
-                await self._engine.ask("leave a network", partial(_leave, name=name))
-                self.forget()
+                await self._engine.call("leave a network", partial(_release, name=name))
+                self.invalidate()
 
     async def remove_unused(self) -> None:
         """Remove the swarm's networks that no container is attached to."""
-        self.forget()
-        await self._engine.ask("remove unused networks", _remove_unused)
+        self.invalidate()
+        await self._engine.call("remove unused networks", _remove_unused)
 
 
-def takes_all_networks(client: APIClient) -> bool:
+def creates_with_all_networks(client: APIClient) -> bool:
     """Return whether a container can be created with all its networks (engine 25 and later).
 
     Those engines require it: they discard the MAC address of a network that is connected later.
@@ -222,14 +228,14 @@ def takes_all_networks(client: APIClient) -> bool:
 
 def connect(client: APIClient, container_id: str, extra_networks: dict[str, Json]) -> None:
     """Connect a container to its additional networks, skipping existing connections."""
-    if takes_all_networks(client):
+    if creates_with_all_networks(client):
         return
     for name, endpoint in extra_networks.items():
-        with contextlib.suppress(_AlreadyThere):
+        with contextlib.suppress(_AlreadyConnected):
             _connect(client, container_id, name, endpoint)
 
 
-class _AlreadyThere(Exception):
+class _AlreadyConnected(Exception):
     """The container is already connected to the network."""
 
 
@@ -244,22 +250,24 @@ def _connect(client: APIClient, container_id: str, name: str, endpoint: Json) ->
         )
     except APIError as error:
         if "already exists in network" in str(error.explanation):
-            raise _AlreadyThere from error
+            raise _AlreadyConnected from error
         raise
 
 
-def _make(client: APIClient, network: Network, bridge: Bridge | None) -> bool:
+def _try_create(client: APIClient, network: Network, bridge: Bridge | None) -> bool:
     """Create the network unless it exists. Return False if its subnet or bridge is in use."""
-    there = _inspect(client, network_name(network.id))
-    if there is not None:
-        return bridge is None or _bridge_of(there) == bridge.name
+    existing = _inspect(client, network_name(network.id))
+    if existing is not None:
+        return bridge is None or _bridge_of(existing) == bridge.name
     try:
         _create(client, network, bridge)
     except APIError as error:
-        words = str(error.explanation)
-        if not any(why in words for why in ("overlaps", "already exists", "same bridge name")):
+        message = str(error.explanation)
+        if not any(
+            fragment in message for fragment in ("overlaps", "already exists", "same bridge name")
+        ):
             raise
-        return _is_there(client, network)
+        return _exists(client, network)
     return True
 
 
@@ -271,7 +279,7 @@ def _inspect(client: APIClient, name: str) -> Json | None:
     return found
 
 
-def _is_there(client: APIClient, network: Network) -> bool:
+def _exists(client: APIClient, network: Network) -> bool:
     return _inspect(client, network_name(network.id)) is not None
 
 
@@ -280,10 +288,10 @@ def _bridge_of(inspected: Json) -> str:
     return str((inspected.get("Options") or {}).get(BRIDGE_OPTION, ""))
 
 
-def _leave(client: APIClient, name: str) -> None:
-    there = _inspect(client, name)
-    if there is not None and _bridge_of(there):
-        _remove_unless_used(client, there)
+def _release(client: APIClient, name: str) -> None:
+    existing = _inspect(client, name)
+    if existing is not None and _bridge_of(existing):
+        _remove_unless_used(client, existing)
 
 
 def _create(client: APIClient, network: Network, bridge: Bridge | None) -> None:
@@ -302,7 +310,7 @@ def _create(client: APIClient, network: Network, bridge: Bridge | None) -> None:
 
 
 def _subnets_of(network: Network) -> list[str]:
-    return [one for one in (network.subnet, network.ipv6_subnet) if one]
+    return [item for item in (network.subnet, network.ipv6_subnet) if item]
 
 
 def _free_subnets(
@@ -311,17 +319,17 @@ def _free_subnets(
     """Remove the swarm's networks that overlap with `wanted`, unless a container needs them."""
     outcome = _Subnet.NOT_OURS
     for network in client.networks(filters={"label": NETWORK_LABEL}):
-        held = [config["Subnet"] for config in network["IPAM"]["Config"] or ()]
-        if not any(overlap(one, other) for one in _subnets_of(wanted) for other in held):
+        subnets = [config["Subnet"] for config in network["IPAM"]["Config"] or ()]
+        if not any(overlap(item, other) for item in _subnets_of(wanted) for other in subnets):
             continue
         if network["Name"] == network_name(wanted.id):
             if bridge is None or _bridge_of(network) == bridge.name:
                 continue  # another task has just created it
             if _attached(client, network):
                 return _Subnet.USED_BY_OTHERS
-        users = [one for one in _attached(client, network) if _needs_network(one, node_id)]
+        users = [item for item in _attached(client, network) if _needs_network(item, node_id)]
         if users:
-            are_own = all(one["Labels"].get(NODE_LABEL) == node_id for one in users)
+            are_own = all(item["Labels"].get(NODE_LABEL) == node_id for item in users)
             return _Subnet.USED_BY_THIS_NODE if are_own else _Subnet.USED_BY_OTHERS
         _remove(client, network)
         outcome = _Subnet.FREED

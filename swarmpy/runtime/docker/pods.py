@@ -29,11 +29,11 @@ from swarmpy.runtime.docker.config import (
     container_name,
     plan_container,
 )
-from swarmpy.runtime.docker.images import make_pause_image
+from swarmpy.runtime.docker.images import ensure_pause_image
 from swarmpy.runtime.docker.networks import Networks
 from swarmpy.runtime.docker.pause_image import PROGRAM, VOLUMES
 from swarmpy.runtime.docker.volumes import with_volumes
-from swarmpy.runtime.task_files import KeptFile, keep_files
+from swarmpy.runtime.task_files import HostFile, write_files
 
 CONTAINER_LABEL = "swarmpy.container"
 ORDER_LABEL = "swarmpy.order"
@@ -59,41 +59,41 @@ def plan_sandbox(
     between two containers that use it.
     """
     mounts = [mount for spec in all_containers(task.spec) for mount in spec.mounts]
-    held = {mount.source: mount for mount in mounts if mount.type == MOUNT_TYPE_EPHEMERAL}
+    ephemeral = {mount.source: mount for mount in mounts if mount.type == MOUNT_TYPE_EPHEMERAL}
     spec = ContainerSpec(
         name=SANDBOX,
         image=PAUSE_IMAGE,
         command=[f"/{PROGRAM}"],
         hostname=task.spec.containers[0].hostname or task.hostname,
         extra_hosts=dict.fromkeys(
-            entry for one in all_containers(task.spec) for entry in one.extra_hosts
+            entry for container in all_containers(task.spec) for entry in container.extra_hosts
         ),
-        mounts=held.values(),
+        mounts=ephemeral.values(),
     )
     for number, mount in enumerate(spec.mounts):
         mount.target = f"/{VOLUMES}/{number}"
-    _share(spec, all_containers(task.spec))
-    alone = _alone(task, spec)
-    alone.spec.ClearField("limits")
-    plan = plan_container(alone, networks, [], node_id, address)
+    _copy_shared_settings(spec, all_containers(task.spec))
+    single = _single_container_task(task, spec)
+    single.spec.ClearField("limits")
+    plan = plan_container(single, networks, [], node_id, address)
     plan.body["HostConfig"]["IpcMode"] = "shareable"
     plan.body["Labels"] |= {CONTAINER_LABEL: SANDBOX, ORDER_LABEL: "-1"}
     return plan
 
 
 def plan_member(
-    task: Task, spec: ContainerSpec, files: Sequence[KeptFile], node_id: str
+    task: Task, spec: ContainerSpec, files: Sequence[HostFile], node_id: str
 ) -> ContainerPlan:
     """Return one container of a pod, in the namespaces of its sandbox."""
-    alone = _alone(task, spec)
-    _leave_shared(alone.spec.containers[0])
-    del alone.ports[:]
-    plan = plan_container(alone, {}, files, node_id, "")
+    single = _single_container_task(task, spec)
+    _clear_shared_settings(single.spec.containers[0])
+    del single.ports[:]
+    plan = plan_container(single, {}, files, node_id, "")
     body, host = plan.body, plan.body["HostConfig"]
-    for of_the_sandbox in ("Hostname", "ExposedPorts"):
-        body.pop(of_the_sandbox, None)
-    for of_the_sandbox in ("PortBindings", "ExtraHosts"):
-        del host[of_the_sandbox]
+    for key in ("Hostname", "ExposedPorts"):
+        body.pop(key, None)
+    for key in ("PortBindings", "ExtraHosts"):
+        del host[key]
     sandbox = f"container:{container_name(task)}"
     host["NetworkMode"] = sandbox
     host["IpcMode"] = spec.host.ipc or sandbox
@@ -126,7 +126,7 @@ def volume_name(task: Task, source: str) -> str:
     return f"swarmpy-{task.id}-{source}"
 
 
-def _share(sandbox: ContainerSpec, containers: Iterable[ContainerSpec]) -> None:
+def _copy_shared_settings(sandbox: ContainerSpec, containers: Iterable[ContainerSpec]) -> None:
     """Copy the settings of the pod's shared namespaces to the sandbox."""
     for spec in containers:
         sandbox.dns.MergeFrom(spec.dns)
@@ -136,7 +136,7 @@ def _share(sandbox: ContainerSpec, containers: Iterable[ContainerSpec]) -> None:
         sandbox.host.domain = sandbox.host.domain or spec.host.domain
 
 
-def _leave_shared(member: ContainerSpec) -> None:
+def _clear_shared_settings(member: ContainerSpec) -> None:
     """Remove the sandbox's settings, which the engine rejects when joining a namespace."""
     member.ClearField("dns")
     member.host.ClearField("domain")
@@ -148,18 +148,18 @@ def _is_shared(sysctl: str) -> bool:
     return sysctl.startswith(("net.", "kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."))
 
 
-def _alone(task: Task, spec: ContainerSpec) -> Task:
+def _single_container_task(task: Task, spec: ContainerSpec) -> Task:
     """Return a plain task for one container, with ephemeral volumes turned into named ones."""
-    alone = Task()
-    alone.CopyFrom(task)
-    del alone.spec.containers[:]
-    del alone.spec.init_containers[:]
-    own = alone.spec.containers.add()
+    single = Task()
+    single.CopyFrom(task)
+    del single.spec.containers[:]
+    del single.spec.init_containers[:]
+    own = single.spec.containers.add()
     own.CopyFrom(spec)
     for mount in own.mounts:
         if mount.type == MOUNT_TYPE_EPHEMERAL:
             mount.type, mount.source = MOUNT_TYPE_VOLUME, volume_name(task, mount.source)
-    return alone
+    return single
 
 
 Create = Callable[[Task, str, ContainerPlan, ContainerSpec | None, Dependencies], Awaitable[None]]
@@ -180,40 +180,40 @@ class Pods:
         self._address = address
         self._files = files
         self._networks = networks
-        self._making: set[str] = set()
+        self._creating: set[str] = set()
         """Tasks being created, whose volumes can exist before their containers do."""
 
-    async def make(self, task: Task, needs: Dependencies, create: Create) -> None:
+    async def prepare(self, task: Task, dependencies: Dependencies, create: Create) -> None:
         """Create the missing parts of a pod."""
-        await self._engine.change("create the pause image", make_pause_image)
-        self._making.add(task.id)
+        await self._engine.change("create the pause image", ensure_pause_image)
+        self._creating.add(task.id)
         try:
             for volume in plan_volumes(task, self._node_id):
                 await self._engine.change(
                     "create a volume",
-                    lambda client, made=volume: client.create_volume(  # type: ignore[misc]
-                        made.name, "local", dict(made.options), dict(made.labels)
+                    lambda client, planned=volume: client.create_volume(  # type: ignore[misc]
+                        planned.name, "local", dict(planned.options), dict(planned.labels)
                     ),
                 )
-            sandbox = plan_sandbox(task, needs.networks, self._node_id, self._address)
-            sandbox = await self._networks.named(sandbox, task, needs.networks)
-            await create(task, SANDBOX, sandbox, None, needs)
+            sandbox = plan_sandbox(task, dependencies.networks, self._node_id, self._address)
+            sandbox = await self._networks.with_dns(sandbox, task, dependencies.networks)
+            await create(task, SANDBOX, sandbox, None, dependencies)
         finally:
-            self._making.discard(task.id)
+            self._creating.discard(task.id)
         for spec in all_containers(task.spec):
             root = files_root(self._files, task, spec)
-            files = await asyncio.to_thread(keep_files, spec, needs, root)
+            files = await asyncio.to_thread(write_files, spec, dependencies, root)
             plan = plan_member(task, spec, files, self._node_id)
-            plan = replace(plan, body=with_volumes(plan.body, needs.volumes, self._node_id))
-            await create(task, spec.name, plan, spec, needs)
+            plan = replace(plan, body=with_volumes(plan.body, dependencies.volumes, self._node_id))
+            await create(task, spec.name, plan, spec, dependencies)
 
     async def remove_volumes(self, task_id: str) -> None:
         """Remove the ephemeral volumes of a task whose containers are gone."""
         await self._remove_volumes({"label": [f"{TASK_LABEL}={task_id}"]}, frozenset())
 
-    async def remove_lost_volumes(self, task_ids: frozenset[str]) -> None:
+    async def remove_orphaned_volumes(self, task_ids: frozenset[str]) -> None:
         """Remove the ephemeral volumes of all tasks except these and those being created."""
-        await self._remove_volumes({"label": [TASK_LABEL]}, task_ids | self._making)
+        await self._remove_volumes({"label": [TASK_LABEL]}, task_ids | self._creating)
 
     async def _remove_volumes(self, filters: dict[str, list[str]], kept: frozenset[str]) -> None:
         filters["label"].append(f"{NODE_LABEL}={self._node_id}")
@@ -223,7 +223,7 @@ class Pods:
                 if volume["Labels"][TASK_LABEL] not in kept:
                     _remove(client, volume["Name"])
 
-        await self._engine.ask("remove volumes", remove)
+        await self._engine.call("remove volumes", remove)
 
 
 def _remove(client: APIClient, name: str) -> None:

@@ -36,13 +36,13 @@ from swarmpy.runtime.docker.logs import read_logs
 from swarmpy.runtime.docker.mounts import find_mount_conflicts
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
 from swarmpy.runtime.docker.state import container_of, read_usage
-from swarmpy.runtime.docker.volumes import ended_with, remove_volume, volume_ids
+from swarmpy.runtime.docker.volumes import remove_volume, stopped_tasks_using, volume_ids
 from swarmpy.runtime.go_names import go_architecture
-from swarmpy.runtime.host_counts import host_counts
+from swarmpy.runtime.host_counts import host_generic_resources
 
-LOOK_AGAIN_S = 60.0
+POLL_INTERVAL_S = 60.0
 """The interval at which waiters inspect a container even without an event."""
-KILL_PATIENCE_S = 10.0
+KILL_TIMEOUT_S = 10.0
 GONE = Exit(128 + signal.SIGKILL, error="the container no longer exists")
 
 
@@ -56,7 +56,7 @@ class DockerRuntime:
         docker_host: str | None,
         directory: Path,
         clock: Clock,
-        names: NameServer | None = None,
+        dns_server: NameServer | None = None,
     ) -> None:
         """Ports are bound on `address`, the node's own. Configs are stored below `directory` if the
         host has no tmpfs. `docker_host` is a URL as in DOCKER_HOST; None means that variable.
@@ -66,12 +66,12 @@ class DockerRuntime:
         self._clock = clock
         self._data_root: str | None = None
         self._engine = Engine(docker_host)
-        self._containers = Containers(self._engine, node_id, address, directory, clock, names)
+        self._containers = Containers(self._engine, node_id, address, directory, clock, dns_server)
         self._events = EventWatch(self._engine, node_id, clock)
         self._exits = ExitCauses(self._engine, clock)
 
     async def describe(self) -> NodeDescription:
-        info = await self._engine.ask("describe itself", lambda client: client.info())
+        info = await self._engine.call("describe itself", lambda client: client.info())
         disk = await self.disk()
         return NodeDescription(
             hostname=socket.gethostname(),
@@ -82,7 +82,7 @@ class DockerRuntime:
                 nano_cpus=info["NCPU"] * 1_000_000_000,
                 memory_bytes=info["MemTotal"],
                 disk_bytes=0 if disk is None else disk.total_bytes,
-                generic={} if disk is None else host_counts(),
+                generic={} if disk is None else host_generic_resources(),
             ),
             engine=f"docker {info['ServerVersion']}",
             engine_labels=dict(
@@ -101,7 +101,7 @@ class DockerRuntime:
 
     async def disk(self) -> DiskSpace | None:
         if self._data_root is None:
-            info = await self._engine.ask("report its data directory", lambda c: c.info())
+            info = await self._engine.call("report its data directory", lambda c: c.info())
             self._data_root = str(info["DockerRootDir"])
         try:
             return await asyncio.to_thread(disk_space, self._data_root)
@@ -110,19 +110,19 @@ class DockerRuntime:
 
     async def containers(self) -> list[Container]:
         task_ids = await self._containers.task_ids()
-        await self._containers.remove_lost_volumes()
-        found = await asyncio.gather(*map(self._all_of, task_ids))
+        await self._containers.remove_orphaned_volumes()
+        found = await asyncio.gather(*map(self._inspect_all, task_ids))
         return [container for of_task in found for container in of_task]
 
     async def inspect(self, task_id: str) -> Container | None:
         return await self._inspect(task_id, "")
 
     async def inspect_pod(self, task_id: str) -> Mapping[str, Container]:
-        found = {one.name: one for one in await self._all_of(task_id)}
+        found = {member.name: member for member in await self._inspect_all(task_id)}
         sandbox = found.get(SANDBOX)
         if sandbox is None:
             return {}
-        return {name: replace(one, address=sandbox.address) for name, one in found.items()}
+        return {name: replace(member, address=sandbox.address) for name, member in found.items()}
 
     async def _inspect(self, task_id: str, name: str) -> Container | None:
         inspected = await self._containers.inspect(task_id, name)
@@ -134,7 +134,7 @@ class DockerRuntime:
             return container
         return replace(container, exit=await self._exits.explain(inspected, container.exit))
 
-    async def _all_of(self, task_id: str) -> list[Container]:
+    async def _inspect_all(self, task_id: str) -> list[Container]:
         names = await self._containers.names(task_id)
         found = await asyncio.gather(*(self._inspect(task_id, name) for name in names))
         return [container for container in found if container is not None]
@@ -142,7 +142,7 @@ class DockerRuntime:
     # --- lifecycle
 
     async def prepare(self, task: Task, needs: Dependencies) -> None:
-        await self._containers.make(task, needs)
+        await self._containers.prepare(task, needs)
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
         await self._containers.refresh(task, needs)
@@ -152,8 +152,8 @@ class DockerRuntime:
 
     async def mount_conflicts(self, task_id: str) -> list[MountConflict]:
         names = await self._containers.names(task_id) or [""]
-        own = [await self._containers.inspect_here(task_id, name) for name in names]
-        return await self._engine.ask(
+        own = [await self._containers.inspect_existing(task_id, name) for name in names]
+        return await self._engine.call(
             "list containers", lambda client: find_mount_conflicts(client, own)
         )
 
@@ -168,25 +168,25 @@ class DockerRuntime:
         with self._events.changes(task_id) as changed:
             while True:
                 changed.clear()
-                seen = await self._inspect(task_id, container)
-                if seen is None:
+                current = await self._inspect(task_id, container)
+                if current is None:
                     return GONE
-                if seen.exit is not None:
-                    return seen.exit
-                await _set_within(changed, LOOK_AGAIN_S)
+                if current.exit is not None:
+                    return current.exit
+                await _wait_with_timeout(changed, POLL_INTERVAL_S)
 
     async def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container, None]:
         known: Container | None = None
         with self._events.changes(task_id) as changed:
             while True:
                 changed.clear()
-                seen = await self._inspect(task_id, container)
-                if seen is None or seen.exit is not None:
+                current = await self._inspect(task_id, container)
+                if current is None or current.exit is not None:
                     return
-                if seen != known:
-                    known = seen
-                    yield seen
-                await _set_within(changed, LOOK_AGAIN_S)
+                if current != known:
+                    known = current
+                    yield current
+                await _wait_with_timeout(changed, POLL_INTERVAL_S)
 
     async def stop(self, task_id: str, grace_s: float, container: str = "") -> None:
         names = [container] if container else await self._containers.names(task_id)
@@ -203,16 +203,16 @@ class DockerRuntime:
             return
         self._exits.expect_stop(inspected)
         wanted = inspected["Config"].get("StopSignal") or "SIGTERM"
-        for name, patience_s in ((wanted, grace_s), ("SIGKILL", KILL_PATIENCE_S)):
-            await self._engine.ask("stop a container", _kill(inspected["Id"], name))
+        for name, timeout_s in ((wanted, grace_s), ("SIGKILL", KILL_TIMEOUT_S)):
+            await self._engine.call("stop a container", _kill(inspected["Id"], name))
             try:
-                async with asyncio.timeout(patience_s):
+                async with asyncio.timeout(timeout_s):
                     await self.wait(task_id, container)
                     return
             except TimeoutError:
                 continue
         raise EngineUnavailable(
-            f"task {task_id} is still running {KILL_PATIENCE_S:g} s after SIGKILL"
+            f"task {task_id} is still running {KILL_TIMEOUT_S:g} s after SIGKILL"
         )
 
     async def remove(self, task_id: str) -> None:
@@ -224,8 +224,11 @@ class DockerRuntime:
         return await volume_ids(self._engine, self._node_id)
 
     async def remove_volume(self, volume: Volume) -> None:
-        for task_id in await ended_with(self._engine, volume, self._node_id):
-            if any(one.running and one.name != SANDBOX for one in await self._all_of(task_id)):
+        for task_id in await stopped_tasks_using(self._engine, volume, self._node_id):
+            if any(
+                member.running and member.name != SANDBOX
+                for member in await self._inspect_all(task_id)
+            ):
                 raise WrongState(
                     f"volume {volume.spec.name} is used by task {task_id}",
                     remedy="it is removed when all containers of that task have stopped",
@@ -237,7 +240,7 @@ class DockerRuntime:
         """Force-remove all containers of this node, their files, and unused networks."""
         for task_id in await self._containers.task_ids():
             await self.remove(task_id)
-        await self._containers.remove_rest()
+        await self._containers.remove_leftovers()
 
     async def close(self) -> None:
         """Close the threads and the event stream. Containers keep running."""
@@ -247,7 +250,7 @@ class DockerRuntime:
     # --- logs, usage and exec
 
     async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
-        inspected = await self._containers.inspect_here(task_id, options.container)
+        inspected = await self._containers.inspect_existing(task_id, options.container)
         name = inspected["Config"]["Labels"].get(CONTAINER_LABEL, "")
         tty = bool(inspected["Config"]["Tty"])
         async with aclosing(
@@ -258,13 +261,13 @@ class DockerRuntime:
                 yield line
 
     async def usage(self, task_id: str) -> Usage:
-        await self._containers.inspect_here(task_id)
-        running = [one for one in await self._all_of(task_id) if one.running]
+        await self._containers.inspect_existing(task_id)
+        running = [member for member in await self._inspect_all(task_id) if member.running]
         used = await asyncio.gather(
             *(
-                read_usage(self._engine.url, one.container_id)
-                for one in running
-                if one.name != SANDBOX
+                read_usage(self._engine.url, member.container_id)
+                for member in running
+                if member.name != SANDBOX
             )
         )
         return sum(used, Usage(0.0, 0, 0))
@@ -286,11 +289,11 @@ class DockerRuntime:
                     yield output
             return
         body = exec_body(argv, stdin=stdin is not None, tty=tty)
-        made: dict[str, Any] = await self._engine.change(
+        created: dict[str, Any] = await self._engine.change(
             "exec", lambda client: client.exec_create(inspected["Id"], **body)
         )
         async with aclosing(
-            run_exec(self._engine, made["Id"], stdin, tty=tty, clock=self._clock)
+            run_exec(self._engine, created["Id"], stdin, tty=tty, clock=self._clock)
         ) as outputs:
             async for output in outputs:
                 yield output
@@ -311,7 +314,7 @@ def _kill(container_id: str, name: str) -> Any:
     return kill
 
 
-async def _set_within(event: asyncio.Event, seconds: float) -> None:
+async def _wait_with_timeout(event: asyncio.Event, seconds: float) -> None:
     """Wait until the event is set or the timeout expires."""
     try:
         async with asyncio.timeout(seconds):

@@ -27,7 +27,9 @@ async def read_usage(url: str, container_id: str) -> Usage:
     Raises:
         EngineUnavailable: the engine sent no sample.
     """
-    async with open_stream(url, f"/containers/{container_id}/stats?stream=1", _refused) as stream:
+    async with open_stream(
+        url, f"/containers/{container_id}/stats?stream=1", _stats_error
+    ) as stream:
         try:
             async with asyncio.timeout(SAMPLE_TIMEOUT_S):
                 line = await stream[0].readline()
@@ -47,18 +49,18 @@ def usage_of(sample: dict[str, Any]) -> Usage:
         cpu_seconds=cpu.get("total_usage", 0) / NANOSECONDS,
         memory_bytes=max(0, memory.get("usage", 0) - cache_bytes),
         pids=(sample.get("pids_stats") or {}).get("current", 0),
-        received_bytes=sum(one["rx_bytes"] for one in networks),
-        sent_bytes=sum(one["tx_bytes"] for one in networks),
+        received_bytes=sum(network["rx_bytes"] for network in networks),
+        sent_bytes=sum(network["tx_bytes"] for network in networks),
     )
 
 
-def _refused(_: int, words: str) -> EngineUnavailable:
-    return EngineUnavailable(f"could not read statistics: {words}")
+def _stats_error(_: int, message: str) -> EngineUnavailable:
+    return EngineUnavailable(f"could not read statistics: {message}")
 
 
 NEVER = "0001-01-01"
 """The date of Go's zero time."""
-SAID_MAX = 200
+HEALTH_OUTPUT_MAX_CHARS = 200
 """The maximum number of characters of health check output in a status message."""
 
 
@@ -74,7 +76,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
         exit=None if running else _exit(state),
         healthy=healthy,
         unhealthy=unhealthy,
-        health_output=_check_said(state) if unhealthy else "",
+        health_output=_health_output(state) if unhealthy else "",
         ports=_ports(inspected) if running else (),
         name=config["Labels"].get(CONTAINER_LABEL, ""),
         run_id=str(state["StartedAt"]) if was_started(inspected) else "",
@@ -88,7 +90,9 @@ def container_of(inspected: dict[str, Any]) -> Container:
 def _address(inspected: dict[str, Any]) -> str:
     """Return the container's IP address; "" if it has none or uses the host network."""
     networks = inspected["NetworkSettings"].get("Networks") or {}
-    return next((one["IPAddress"] for one in networks.values() if one.get("IPAddress")), "")
+    return next(
+        (network["IPAddress"] for network in networks.values() if network.get("IPAddress")), ""
+    )
 
 
 def was_started(inspected: dict[str, Any]) -> bool:
@@ -124,11 +128,13 @@ def _health(state: dict[str, Any], config: dict[str, Any]) -> tuple[bool | None,
     return healthy, health.get("Status") == "unhealthy" and failed
 
 
-def _check_said(state: dict[str, Any]) -> str:
+def _health_output(state: dict[str, Any]) -> str:
     """Return the last line of the latest health check's output."""
     checks = (state.get("Health") or {}).get("Log") or [{}]
     lines = str(checks[-1].get("Output", "")).split("\n")
-    return next((line.strip() for line in reversed(lines) if line.strip()), "")[:SAID_MAX]
+    return next((line.strip() for line in reversed(lines) if line.strip()), "")[
+        :HEALTH_OUTPUT_MAX_CHARS
+    ]
 
 
 def _ports(inspected: dict[str, Any]) -> tuple[PortBinding, ...]:

@@ -25,7 +25,7 @@ def with_volumes(body: Json, volumes: Mapping[str, Volume], node_id: str) -> Jso
     The engine creates missing volumes with the driver, options and labels set here.
     """
     mounts = [
-        _led(mount, volumes[mount["Source"]], node_id)
+        _volume_mount(mount, volumes[mount["Source"]], node_id)
         if mount["Type"] == "volume" and mount.get("Source") in volumes
         else mount
         for mount in body["HostConfig"]["Mounts"]
@@ -33,7 +33,7 @@ def with_volumes(body: Json, volumes: Mapping[str, Volume], node_id: str) -> Jso
     return {**body, "HostConfig": {**body["HostConfig"], "Mounts": mounts}}
 
 
-def _led(mount: Json, volume: Volume, node_id: str) -> Json:
+def _volume_mount(mount: Json, volume: Volume, node_id: str) -> Json:
     labels = {**volume.spec.labels, VOLUME_LABEL: volume.id, NODE_LABEL: node_id}
     driver = {"Name": volume.spec.driver or LOCAL, "Options": dict(volume.spec.options)}
     options = {**mount.get("VolumeOptions", {}), "Labels": labels, "DriverConfig": driver}
@@ -50,41 +50,41 @@ async def volume_ids(engine: Engine, node_id: str) -> frozenset[str]:
     def find(client: APIClient) -> frozenset[str]:
         labelled = client.volumes(filters={"label": VOLUME_LABEL})["Volumes"] or ()
         ids = {
-            one["Name"]: one["Labels"][VOLUME_LABEL]
-            for one in labelled
-            if volume_id(one["Name"]) == one["Labels"][VOLUME_LABEL]
+            item["Name"]: item["Labels"][VOLUME_LABEL]
+            for item in labelled
+            if volume_id(item["Name"]) == item["Labels"][VOLUME_LABEL]
         }
         running: list[Any] = client.containers() if ids else []
         used = {
             mount.get("Name")
-            for one in running
-            if (one["Labels"] or {}).get(NODE_LABEL) != node_id
-            for mount in one["Mounts"]
+            for item in running
+            if (item["Labels"] or {}).get(NODE_LABEL) != node_id
+            for mount in item["Mounts"]
         }
         return frozenset(found for name, found in ids.items() if name not in used)
 
-    return await engine.ask("list its volumes", find)
+    return await engine.call("list its volumes", find)
 
 
-async def ended_with(engine: Engine, volume: Volume, node_id: str) -> list[str]:
+async def stopped_tasks_using(engine: Engine, volume: Volume, node_id: str) -> list[str]:
     """Return the ids of this node's tasks whose stopped containers use a volume.
 
     Raises:
         WrongState: a running container uses it.
     """
     filters = {"volume": volume_name(volume)}
-    found: list[Any] = await engine.ask(
+    found: list[Any] = await engine.call(
         "list the containers that use a volume",
         lambda client: client.containers(all=True, filters=filters),
     )
-    running = [one["Names"][0].lstrip("/") for one in found if one["State"] not in STOPPED]
+    running = [item["Names"][0].lstrip("/") for item in found if item["State"] not in STOPPED]
     if running:
         raise WrongState(
             f"volume {volume.spec.name} is used by container {running[0]}",
             remedy="it is removed when that container has stopped",
         )
-    mine = [one["Labels"] for one in found if one["Labels"].get(NODE_LABEL) == node_id]
-    return [labels[TASK_LABEL] for labels in mine if TASK_LABEL in labels]
+    own_labels = [item["Labels"] for item in found if item["Labels"].get(NODE_LABEL) == node_id]
+    return [labels[TASK_LABEL] for labels in own_labels if TASK_LABEL in labels]
 
 
 async def remove_volume(engine: Engine, volume: Volume) -> None:
@@ -101,4 +101,4 @@ async def remove_volume(engine: Engine, volume: Volume) -> None:
         except NotFound:
             return
 
-    await engine.ask(f"remove volume {volume.spec.name}", remove)
+    await engine.call(f"remove volume {volume.spec.name}", remove)

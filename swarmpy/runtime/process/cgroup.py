@@ -12,7 +12,7 @@ PARENT = "swarmpy"
 CPU_PERIOD_US = 100_000
 
 
-def make(task_id: str, limits: Resources) -> list[Path]:
+def create(task_id: str, limits: Resources) -> list[Path]:
     """Create the cgroups that enforce `limits` and return them.
 
     Returns [] if there are no limits, or if this user cannot create cgroups on this host.
@@ -46,7 +46,7 @@ def remove(groups: list[Path]) -> None:
             group.rmdir()
 
 
-def ran_out_of_memory(groups: list[Path]) -> bool:
+def had_oom_kill(groups: list[Path]) -> bool:
     """Return whether the kernel OOM-killed a process in these cgroups."""
     for group in groups:
         for name in ("memory.events", "memory.oom_control"):
@@ -67,8 +67,8 @@ def _group(controller: str, task_id: str) -> Path:
         return ROOT / controller / PARENT / task_id
     parent = ROOT / PARENT
     parent.mkdir(exist_ok=True)
-    for place in (ROOT, parent):
-        (place / "cgroup.subtree_control").write_text("+memory +pids +cpu")
+    for directory in (ROOT, parent):
+        (directory / "cgroup.subtree_control").write_text("+memory +pids +cpu")
     return parent / task_id
 
 

@@ -14,7 +14,7 @@ from swarmpy.runtime.process.task_directory import Launch
 from swarmpy.task_group import TaskGroup
 
 CHUNK_BYTES = 32 << 10
-OUTPUTS_WAITING = 64
+OUTPUT_QUEUE_SIZE = 64
 
 
 async def run(
@@ -29,8 +29,8 @@ async def run(
         process = await _start(launch, argv, DEVNULL if stdin is None else PIPE)
     except OSError as error:
         raise TaskRefused(f"cannot run the command: {argv[0]}: {error.strerror}") from error
-    outputs: asyncio.Queue[ExecOutput | None] = asyncio.Queue(OUTPUTS_WAITING)
-    was_left = False
+    outputs: asyncio.Queue[ExecOutput | None] = asyncio.Queue(OUTPUT_QUEUE_SIZE)
+    was_closed = False
     try:
         async with TaskGroup() as group:
             feeding = group.create_task(_feed(process, stdin)) if stdin else None
@@ -39,16 +39,16 @@ async def run(
                 while (output := await outputs.get()) is not None:
                     yield output
             except GeneratorExit:  # the task group would wrap it in an exception group
-                was_left = True
+                was_closed = True
                 pumping.cancel()
             if feeding:
                 feeding.cancel()
-        if was_left:
+        if was_closed:
             return
         code = await process.wait()
         yield ExecOutput(exited=True, exit_code=code if code >= 0 else 128 - code)
     finally:
-        await _end(process)
+        await _kill(process)
 
 
 async def passes(launch: Launch, schedule: Schedule) -> bool:
@@ -63,7 +63,7 @@ async def passes(launch: Launch, schedule: Schedule) -> bool:
     except TimeoutError:
         return False
     finally:
-        await _end(process)
+        await _kill(process)
 
 
 async def _start(launch: Launch, argv: Sequence[str], stdin: int, output: int = PIPE) -> Process:
@@ -80,7 +80,7 @@ async def _start(launch: Launch, argv: Sequence[str], stdin: int, output: int = 
     )
 
 
-async def _end(process: Process) -> None:
+async def _kill(process: Process) -> None:
     if process.returncode is None:
         with contextlib.suppress(ProcessLookupError):
             process.kill()

@@ -26,19 +26,19 @@ INHERITED = ("PATH", "LANG", "LC_ALL", "TZ", "HOME", "VIRTUAL_ENV")
 """The variables that a task inherits from the daemon's environment."""
 
 
-def chosen_ports(task: Task, address: str) -> list[PortBinding]:
+def choose_ports(task: Task, address: str) -> list[PortBinding]:
     """Choose a free port on `address` for each target port. Host-mode ports keep their number.
 
     Raises:
         TaskRefused: a host-mode port cannot be bound, or the kernel does not support SCTP.
     """
-    held: list[socket.socket] = []
+    sockets: list[socket.socket] = []
     bindings = []
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         for port in task.ports:
             probe = _socket(family, port)
-            held.append(probe)  # kept open until all are chosen, so that they are distinct
+            sockets.append(probe)  # kept open until all are chosen, so that they are distinct
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # ignore TIME_WAIT
             number = port.published if port.mode == PUBLISH_MODE_HOST else 0
             try:
@@ -54,7 +54,7 @@ def chosen_ports(task: Task, address: str) -> list[PortBinding]:
                 )
             )
     finally:
-        for probe in held:
+        for probe in sockets:
             probe.close()
     return bindings
 
@@ -108,7 +108,7 @@ def launch_of(
         )
     uid, gid = _user(spec.user)
     limits = limits_of(task.spec, spec)
-    groups = cgroup.make(directory.path.name, limits)
+    groups = cgroup.create(directory.path.name, limits)
     return Launch(
         argv=[program, *argv[1:]],
         environment=environment,

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from swarmpy.interfaces import Clock
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
-from swarmpy.runtime.process.task_directory import APART, TaskDirectory
+from swarmpy.runtime.process.task_directory import CONTAINER_SEPARATOR, TaskDirectory
 
 POLL_S = 0.1
 
@@ -27,13 +27,13 @@ async def read_log(
     if options.tail >= 0:
         wanted = wanted[len(wanted) - min(options.tail, len(wanted)) :]
     for line in wanted:
-        yield _named(line, directory.path.name, node_id)
+        yield _with_origin(line, directory.path.name, node_id)
     while options.follow:
-        last_look = ended()
+        is_last_read = ended()
         for line in _parse(cursor.read()):
             if _is_wanted(line, options):
-                yield _named(line, directory.path.name, node_id)
-        if last_look:
+                yield _with_origin(line, directory.path.name, node_id)
+        if is_last_read:
             return
         await clock.sleep(POLL_S)
 
@@ -83,7 +83,7 @@ def _is_wanted(line: LogLine, options: LogOptions) -> bool:
     return stream and line.at_ms >= options.since_ms
 
 
-def _named(line: LogLine, task_id: str, node_id: str) -> LogLine:
-    line.task_id, _, line.container = task_id.partition(APART)
+def _with_origin(line: LogLine, task_id: str, node_id: str) -> LogLine:
+    line.task_id, _, line.container = task_id.partition(CONTAINER_SEPARATOR)
     line.node_id = node_id
     return line

@@ -33,25 +33,25 @@ from swarmpy.runtime import task_files
 from swarmpy.runtime.disk_space import disk_space
 from swarmpy.runtime.go_names import go_architecture
 from swarmpy.runtime.health import Health, schedule_of
-from swarmpy.runtime.host_counts import host_counts
+from swarmpy.runtime.host_counts import host_generic_resources
 from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process import exec as process_exec
-from swarmpy.runtime.process.launch import chosen_ports, launch_of
+from swarmpy.runtime.process.launch import choose_ports, launch_of
 from swarmpy.runtime.process.logs import read_log
 from swarmpy.runtime.process.state import (
     SIGKILL_CODE,
     container_of,
-    process_end,
     session_usage,
     signal_of,
+    wait_for_exit,
 )
 from swarmpy.runtime.process.task_directory import (
-    APART,
+    CONTAINER_SEPARATOR,
     TaskDirectory,
     directories_of,
     task_directories,
 )
-from swarmpy.runtime.task_files import KeptFile
+from swarmpy.runtime.task_files import HostFile
 from swarmpy.runtime.volume_name import volume_id, volume_name
 
 
@@ -64,24 +64,24 @@ def describe_host(disk_bytes: int) -> NodeDescription:
             nano_cpus=(os.cpu_count() or 1) * 1_000_000_000,
             memory_bytes=psutil.virtual_memory().total,
             disk_bytes=disk_bytes,
-            generic=host_counts(),
+            generic=host_generic_resources(),
         ),
         engine="process",
         swarmpy_version=__version__,
     )
 
 
-def keep_volumes(task: Task, needs: Dependencies, root: Path) -> list[KeptFile]:
+def create_volumes(task: Task, needs: Dependencies, root: Path) -> list[HostFile]:
     """Create a directory below `root` for each named volume of a task, and return the mounts."""
-    kept = []
+    mounts = []
     for mount in task.spec.containers[0].mounts:
         if mount.type != MOUNT_TYPE_VOLUME or not mount.source:
             continue
         volume = needs.volumes.get(mount.source)
         path = root / (mount.source if volume is None else volume_name(volume))
         path.mkdir(parents=True, exist_ok=True, mode=0o700)
-        kept.append(KeptFile(mount.target, path))
-    return kept
+        mounts.append(HostFile(mount.target, path))
+    return mounts
 
 
 def volume_ids(root: Path) -> frozenset[str]:
@@ -89,7 +89,7 @@ def volume_ids(root: Path) -> frozenset[str]:
     return frozenset(volume_id(path.name) for path in root.glob("*.*") if path.is_dir())
 
 
-def uses(task: Task, volume: Volume) -> bool:
+def uses_volume(task: Task, volume: Volume) -> bool:
     return volume.id in task.volumes.values()
 
 
@@ -97,34 +97,34 @@ def remove_volume(volume: Volume, root: Path) -> None:
     shutil.rmtree(root / volume_name(volume), ignore_errors=True)
 
 
-def alone_of(task: Task) -> Iterator[tuple[str, Task]]:
+def split_containers(task: Task) -> Iterator[tuple[str, Task]]:
     """Yield (directory name suffix, single-container task) for each container of a task."""
     if not is_pod(task.spec):
         yield "", task
         return
     for spec in (*task.spec.containers, *task.spec.init_containers):
-        alone = Task()
-        alone.CopyFrom(task)
-        del alone.spec.containers[:]
-        del alone.spec.init_containers[:]
-        alone.spec.containers.add().CopyFrom(spec)
-        yield APART + spec.name, alone
+        single = Task()
+        single.CopyFrom(task)
+        del single.spec.containers[:]
+        del single.spec.init_containers[:]
+        single.spec.containers.add().CopyFrom(spec)
+        yield CONTAINER_SEPARATOR + spec.name, single
 
 
-def ephemeral_volumes(task: Task, root: Path) -> list[KeptFile]:
+def ephemeral_volumes(task: Task, root: Path) -> list[HostFile]:
     """Create a directory below `root` for each ephemeral volume, and return the mounts."""
-    kept = []
+    mounts = []
     for mount in task.spec.containers[0].mounts:
         if mount.type == MOUNT_TYPE_EPHEMERAL:
             directory = root / mount.source
             directory.mkdir(parents=True, exist_ok=True, mode=0o777)
-            kept.append(KeptFile(mount.target, directory))
-    return kept
+            mounts.append(HostFile(mount.target, directory))
+    return mounts
 
 
 SUPERVISOR = Path(__file__).with_name("task_supervisor.py")
 START_TIMEOUT_S = 10.0
-KILL_PATIENCE_S = 10.0
+KILL_TIMEOUT_S = 10.0
 POLL_S = 0.01
 
 
@@ -155,12 +155,12 @@ class ProcessRuntime:
         return [self._container(directory) for directory in task_directories(self._root)]
 
     async def inspect(self, task_id: str) -> Container | None:
-        directory = self._seek(task_id, "")
+        directory = self._find_directory(task_id, "")
         return None if directory is None else self._container(directory)
 
     async def inspect_pod(self, task_id: str) -> Mapping[str, Container]:
         found = directories_of(self._root, task_id)
-        return {one.container: self._container(one) for one in found if one.container}
+        return {member.container: self._container(member) for member in found if member.container}
 
     # --- lifecycle
 
@@ -170,9 +170,9 @@ class ProcessRuntime:
                 f"the {task.pod_security} Pod Security Standard forbids running as a host process",
                 remedy="run it on a node with a container engine",
             )
-        for order, (name, alone) in enumerate(alone_of(task)):
+        for order, (name, single) in enumerate(split_containers(task)):
             directory = TaskDirectory(self._root / f"{task.id}{name}")
-            self._prepare(alone, directory, needs)
+            self._prepare(single, directory, needs)
             directory.set_order(order)
 
     def _prepare(self, task: Task, directory: TaskDirectory, needs: Dependencies) -> None:
@@ -181,16 +181,18 @@ class ProcessRuntime:
         elif directory.started() or directory.ended():
             return
         directory.create(task, self._private(directory))
-        shown, memory = self._trees(directory)
-        task_files.link_below(shown, task_files.keep_files(task.spec.containers[0], needs, memory))
-        task_files.link_below(shown, ephemeral_volumes(task, self._ephemeral(task.id)))
-        task_files.link_below(shown, keep_volumes(task, needs, self._volumes))
+        visible, memory = self._file_directories(directory)
+        task_files.link_below(
+            visible, task_files.write_files(task.spec.containers[0], needs, memory)
+        )
+        task_files.link_below(visible, ephemeral_volumes(task, self._ephemeral(task.id)))
+        task_files.link_below(visible, create_volumes(task, needs, self._volumes))
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
-        for apart, alone in alone_of(task):
-            directory = TaskDirectory(self._root / f"{task.id}{apart}")
+        for suffix, single in split_containers(task):
+            directory = TaskDirectory(self._root / f"{task.id}{suffix}")
             if directory.exists():
-                spec, memory = alone.spec.containers[0], self._trees(directory)[1]
+                spec, memory = single.spec.containers[0], self._file_directories(directory)[1]
                 await asyncio.to_thread(task_files.refresh_files, spec, needs, memory)
 
     def progress(self, task_id: str) -> str:
@@ -204,24 +206,26 @@ class ProcessRuntime:
         for directory in task_directories(self._root):
             other = directory.task()
             source = next(filter(None, (conflicting_source(task, other) for task in own)), "")
-            if source and (seen := self._container(directory)).running:
-                conflicts.append(MountConflict(other.id, self._node_id, seen.container_id, source))
+            if source and (current := self._container(directory)).running:
+                conflicts.append(
+                    MountConflict(other.id, self._node_id, current.container_id, source)
+                )
         return conflicts
 
     async def restart(self, task_id: str, container: str) -> Container:
         directory = self._directory(task_id, container)
         if not self._container(directory).running:
-            directory.forget_run()
+            directory.reset()
         return await self.start(task_id, container)
 
     async def start(self, task_id: str, container: str = "") -> Container:
         directory = self._directory(task_id, container)
         if not directory.started() and not directory.ended():
             task = directory.task()
-            beside = directories_of(self._root, task_id)
-            known = next((one.ports() for one in beside if one.ports()), ())
-            ports = list(known) or chosen_ports(task, self._address)
-            files = self._trees(directory)[0]
+            siblings = directories_of(self._root, task_id)
+            known = next((member.ports() for member in siblings if member.ports()), ())
+            ports = list(known) or choose_ports(task, self._address)
+            files = self._file_directories(directory)[0]
             directory.set_ports(ports)
             directory.set_launch(launch_of(task, directory, ports, self._address, files))
             await self._launch(directory)
@@ -234,16 +238,16 @@ class ProcessRuntime:
         quiet = [null, *((os.POSIX_SPAWN_DUP2, 0, number) for number in (1, 2))]
         pid = os.posix_spawn(sys.executable, argv, {}, file_actions=quiet)  # noqa: ASYNC221  never waits
         await asyncio.to_thread(os.waitpid, pid, 0)  # it daemonizes immediately
-        give_up_at = self._clock.monotonic() + START_TIMEOUT_S
+        deadline = self._clock.monotonic() + START_TIMEOUT_S
         while not directory.started() and not directory.ended():
-            if self._clock.monotonic() > give_up_at:
+            if self._clock.monotonic() > deadline:
                 raise TaskRefused("the task's supervisor did not start")
             await self._clock.sleep(POLL_S)
         if refused := directory.ended().get("refused"):
             raise TaskRefused(f"the process could not be started: {refused}")
 
     async def wait(self, task_id: str, container: str = "") -> Exit:
-        while (directory := self._seek(task_id, container)) is not None:
+        while (directory := self._find_directory(task_id, container)) is not None:
             ended = self._container(directory).exit
             if ended is not None:
                 return ended
@@ -251,52 +255,58 @@ class ProcessRuntime:
             if started is None:
                 await self._clock.sleep(POLL_S)
             else:
-                await process_end(started.supervisor)
+                await wait_for_exit(started.supervisor)
         return Exit(SIGKILL_CODE, error="the process no longer exists")
 
     async def stop(self, task_id: str, grace_s: float, container: str = "") -> None:
-        named = [self._seek(task_id, container)] if container else []
-        every = named or directories_of(self._root, task_id)
-        await asyncio.gather(*(self._stop(one, grace_s) for one in every if one is not None))
+        named = [self._find_directory(task_id, container)] if container else []
+        directories = named or directories_of(self._root, task_id)
+        await asyncio.gather(
+            *(self._stop(member, grace_s) for member in directories if member is not None)
+        )
 
     async def _stop(self, directory: TaskDirectory, grace_s: float) -> None:
         if self._container(directory).running is False:
             return
         wanted = directory.task().spec.containers[0].stop_signal or "SIGTERM"
-        await self._end(directory, (signal_of(wanted), grace_s), (signal.SIGKILL, KILL_PATIENCE_S))
+        await self._signal_until_exit(
+            directory, (signal_of(wanted), grace_s), (signal.SIGKILL, KILL_TIMEOUT_S)
+        )
 
-    async def _end(self, directory: TaskDirectory, *signals: tuple[signal.Signals, float]) -> None:
+    async def _signal_until_exit(
+        self, directory: TaskDirectory, *signals: tuple[signal.Signals, float]
+    ) -> None:
         """Send each (signal, timeout) in turn until the process exits."""
-        for number, patience_s in signals:
+        for number, timeout_s in signals:
             started = directory.started()
             if started is not None:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(started.pid, number)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(patience_s):
+                async with asyncio.timeout(timeout_s):
                     await self.wait(directory.task_id, directory.container)
                     return
 
     async def remove(self, task_id: str) -> None:
-        alone = TaskDirectory(self._root / task_id)
-        for directory in directories_of(self._root, task_id) or [alone]:
+        single = TaskDirectory(self._root / task_id)
+        for directory in directories_of(self._root, task_id) or [single]:
             if directory.exists() and self._container(directory).running:
-                await self._end(directory, (signal.SIGKILL, KILL_PATIENCE_S))
-            task_files.forget_files(*self._trees(directory), self._private(directory))
+                await self._signal_until_exit(directory, (signal.SIGKILL, KILL_TIMEOUT_S))
+            task_files.remove_trees(*self._file_directories(directory), self._private(directory))
             directory.remove()
             cgroup.remove(cgroup.find(directory.path.name))
             self._health.pop(directory.path.name, None)
-        task_files.forget_files(self._ephemeral(task_id))
+        task_files.remove_trees(self._ephemeral(task_id))
 
     async def volume_ids(self) -> frozenset[str]:
         return await asyncio.to_thread(volume_ids, self._volumes)
 
     async def remove_volume(self, volume: Volume) -> None:
         for directory in list(task_directories(self._root)):
-            if not directory.exists() or not uses(directory.task(), volume):
+            if not directory.exists() or not uses_volume(directory.task(), volume):
                 continue
             of_task = directories_of(self._root, directory.task_id)
-            if any(self._container(one).running for one in of_task):
+            if any(self._container(member).running for member in of_task):
                 raise WrongState(f"volume {volume.spec.name} is used by task {directory.task_id}")
             await self.remove(directory.task_id)
         remove_volume(volume, self._volumes)
@@ -305,7 +315,7 @@ class ProcessRuntime:
         """Kill and remove every task of this node."""
         for directory in list(task_directories(self._root)):
             await self.remove(directory.task_id)
-        task_files.forget_files(self._memory)
+        task_files.remove_trees(self._memory)
 
     async def close(self) -> None:
         """Do nothing; tasks keep running."""
@@ -313,24 +323,24 @@ class ProcessRuntime:
     # --- health, logs, usage and exec
 
     async def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container, None]:
-        directory = self._seek(task_id, container)
+        directory = self._find_directory(task_id, container)
         if directory is None:
             return
         schedule = schedule_of(directory.task().spec.containers[0].health_check)
         yield self._container(directory)
         if schedule is None:
             return
-        while (seen := self._container(directory)).running:
+        while (current := self._container(directory)).running:
             started = directory.started()
             assert started is not None, "it runs"
-            up_s = self._clock.now() - started.at_ms / 1000
-            await self._clock.sleep(schedule.pause_s(up_s))
+            uptime_s = self._clock.now() - started.at_ms / 1000
+            await self._clock.sleep(schedule.delay_s(uptime_s))
             passed = await process_exec.passes(directory.launch(), schedule)
-            up_s = self._clock.now() - started.at_ms / 1000
+            uptime_s = self._clock.now() - started.at_ms / 1000
             health = self._health.get(directory.path.name, Health())
-            after = health.after(schedule, passed=passed, up_s=up_s)
+            after = health.after(schedule, passed=passed, uptime_s=uptime_s)
             self._health[directory.path.name] = after
-            if (changed := self._container(directory)) != seen and changed.running:
+            if (changed := self._container(directory)) != current and changed.running:
                 yield changed
 
     async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
@@ -344,7 +354,7 @@ class ProcessRuntime:
 
     async def usage(self, task_id: str) -> Usage:
         self._directory(task_id, "")
-        runs = [one.started() for one in directories_of(self._root, task_id)]
+        runs = [member.started() for member in directories_of(self._root, task_id)]
         sessions = [started.pid for started in runs if started is not None]
         used = [await asyncio.to_thread(session_usage, session) for session in sessions]
         return sum(used, Usage(0.0, 0, 0))
@@ -366,7 +376,7 @@ class ProcessRuntime:
             raise TaskRefused(
                 "the process runtime does not support attach; read the task's logs instead"
             )
-        directory = self._seek(task_id, container)
+        directory = self._find_directory(task_id, container)
         if directory is None or not self._container(directory).running:
             raise WrongState(f"task {task_id} is not running")
         launch = directory.launch()
@@ -376,7 +386,7 @@ class ProcessRuntime:
 
     # --- paths and lookups
 
-    def _trees(self, directory: TaskDirectory) -> tuple[Path, Path]:
+    def _file_directories(self, directory: TaskDirectory) -> tuple[Path, Path]:
         """Return the directory in which a task sees its files, and the one that stores them."""
         return directory.path / "files", self._memory / directory.path.name
 
@@ -388,14 +398,14 @@ class ProcessRuntime:
         """Return the directory of a task's ephemeral volumes."""
         return self._root / f"{task_id}.volumes"
 
-    def _seek(self, task_id: str, container: str) -> TaskDirectory | None:
+    def _find_directory(self, task_id: str, container: str) -> TaskDirectory | None:
         if container:
-            directory = TaskDirectory(self._root / f"{task_id}{APART}{container}")
+            directory = TaskDirectory(self._root / f"{task_id}{CONTAINER_SEPARATOR}{container}")
             return directory if directory.exists() else None
         return next(iter(directories_of(self._root, task_id)), None)
 
     def _directory(self, task_id: str, container: str) -> TaskDirectory:
-        directory = self._seek(task_id, container)
+        directory = self._find_directory(task_id, container)
         if directory is None:
             raise EngineUnavailable(f"task {task_id} has no process on this node")
         return directory

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from swarmpy.core.container.state import Container, Exit
-from swarmpy.core.container.step import grace_of
+from swarmpy.core.container.step import stop_grace_period_s
 from swarmpy.interfaces import Usage
 from swarmpy.linux import pidfd_open
 from swarmpy.runtime.health import Health, schedule_of
@@ -31,8 +31,8 @@ def session_usage(session: int) -> Usage:
     """Return the total resource usage of the processes in a session."""
     members = [fields for fields in _all() if int(fields[3]) == session]
     return Usage(
-        cpu_seconds=sum(int(one[11]) + int(one[12]) for one in members) / _TICKS_PER_S,
-        memory_bytes=sum(int(one[21]) for one in members) * _PAGE_BYTES,
+        cpu_seconds=sum(int(member[11]) + int(member[12]) for member in members) / _TICKS_PER_S,
+        memory_bytes=sum(int(member[21]) for member in members) * _PAGE_BYTES,
         pids=len(members),
     )
 
@@ -83,7 +83,7 @@ def container_of(directory: TaskDirectory, health: Health) -> Container:
         name=directory.container,
         run_id=f"{started.pid}-{started.at_ms}" if started else "",
         pid=started.pid if started and running else 0,
-        stop_grace_s=grace_of(spec),
+        stop_grace_s=stop_grace_period_s(spec),
     )
 
 
@@ -101,12 +101,10 @@ def exit_of(directory: TaskDirectory) -> Exit | None:
     if not found:
         return None
     code = int(found["code"])
-    killed_for_memory = code == SIGKILL_CODE and cgroup.ran_out_of_memory(
-        cgroup.find(directory.path.name)
-    )
+    oom_killed = code == SIGKILL_CODE and cgroup.had_oom_kill(cgroup.find(directory.path.name))
     error = str(found.get("refused") or found.get("error") or "")
     interrupted = SHUT_DOWN if found.get("signaled") and not code else ""
-    return Exit(code, oom_killed=killed_for_memory, error=error, interrupted=interrupted)
+    return Exit(code, oom_killed=oom_killed, error=error, interrupted=interrupted)
 
 
 def signal_of(name: str) -> signal.Signals:
@@ -116,7 +114,7 @@ def signal_of(name: str) -> signal.Signals:
     return signal.Signals["SIG" + name.upper().removeprefix("SIG")]
 
 
-async def process_end(pid: int) -> None:
+async def wait_for_exit(pid: int) -> None:
     """Wait until a process, which need not be a child, has exited."""
     try:
         descriptor = pidfd_open(pid)

@@ -17,7 +17,7 @@ from swarmpy.pb.types_pb2 import PortBinding
 
 PRIVATE = ("task.pb", "launch.json")
 """The files that contain the task's environment."""
-APART = "@"
+CONTAINER_SEPARATOR = "@"
 """Separates the task id from the container name in the directory names of a pod."""
 
 
@@ -52,12 +52,12 @@ class TaskDirectory:
 
     @property
     def task_id(self) -> str:
-        return self.path.name.partition(APART)[0]
+        return self.path.name.partition(CONTAINER_SEPARATOR)[0]
 
     @property
     def container(self) -> str:
         """The container's name in its pod; "" for a plain task."""
-        return self.path.name.partition(APART)[2]
+        return self.path.name.partition(CONTAINER_SEPARATOR)[2]
 
     @property
     def work(self) -> Path:
@@ -129,7 +129,7 @@ class TaskDirectory:
         """Write the exit status on behalf of a supervisor that could not."""
         self._replace("exit.json", json.dumps({"code": code, "error": error}).encode())
 
-    def forget_run(self) -> None:
+    def reset(self) -> None:
         """Reset the task to its state before the start, but keep the log."""
         for name in ("exit.json", "started.json"):
             (self.path / name).unlink(missing_ok=True)
@@ -156,11 +156,13 @@ class TaskDirectory:
 
 def directories_of(root: Path, task_id: str) -> list[TaskDirectory]:
     """Return the directories of one task, in container order."""
-    alone = TaskDirectory(root / task_id)
-    if alone.exists():
-        return [alone]
-    found = [TaskDirectory(path.parent) for path in root.glob(f"{task_id}{APART}*/task.pb")]
-    return sorted(found, key=lambda one: one.order)
+    single = TaskDirectory(root / task_id)
+    if single.exists():
+        return [single]
+    found = [
+        TaskDirectory(path.parent) for path in root.glob(f"{task_id}{CONTAINER_SEPARATOR}*/task.pb")
+    ]
+    return sorted(found, key=lambda directory: directory.order)
 
 
 def task_directories(root: Path) -> Iterator[TaskDirectory]:

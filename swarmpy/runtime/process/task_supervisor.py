@@ -17,7 +17,7 @@ import subprocess
 import sys
 import time
 
-NOT_FOR_US = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+CAUGHT_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """The supervisor survives these signals; only the task should act on them."""
 LOG_BYTES_MAX = 5 << 20
 LINE_BYTES_MAX = 16 << 10
@@ -26,7 +26,7 @@ DRAIN_S = 1.0
 """How long to keep reading after the exit, from children that hold the pipes open."""
 
 
-def write_whole(path: str, value: dict[str, object]) -> None:
+def write_atomically(path: str, value: dict[str, object]) -> None:
     with open(path + ".new", "w", encoding="utf-8") as file:  # noqa: PTH123  pathlib loads slowly
         json.dump(value, file)
         file.flush()
@@ -52,7 +52,7 @@ class Log:
         if lines:
             self._write(stream, lines)
 
-    def end(self) -> None:
+    def flush(self) -> None:
         for stream, rest in self._rest.items():
             if rest:
                 self._write(stream, [rest])
@@ -71,31 +71,31 @@ class Log:
                 self._size = 0
 
 
-def launch(wanted: dict[str, object]) -> subprocess.Popen[bytes]:
+def launch(parameters: dict[str, object]) -> subprocess.Popen[bytes]:
     """Start the process in a session of its own, within its control groups and limits."""
 
     def enter() -> None:
-        for number in NOT_FOR_US:
+        for number in CAUGHT_SIGNALS:
             signal.signal(number, signal.SIG_DFL)
-        for procs in wanted["cgroups"]:  # type: ignore[attr-defined]
+        for procs in parameters["cgroups"]:  # type: ignore[attr-defined]
             with open(procs, "w", encoding="ascii") as file:  # noqa: PTH123
                 file.write("0")
-        if wanted["address_space_bytes"]:
+        if parameters["address_space_bytes"]:
             import resource  # noqa: PLC0415  only where there are no control groups
 
-            limit = int(wanted["address_space_bytes"])  # type: ignore[call-overload]
+            limit = int(parameters["address_space_bytes"])  # type: ignore[call-overload]
             resource.setrlimit(resource.RLIMIT_AS, (limit, limit))
 
     return subprocess.Popen(  # type: ignore[no-any-return]
-        wanted["argv"],  # type: ignore[call-overload]
+        parameters["argv"],  # type: ignore[call-overload]
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-        cwd=wanted["working_dir"],
-        env=wanted["environment"],
-        user=wanted["uid"],
-        group=wanted["gid"],
-        extra_groups=None if wanted["uid"] is None else [],
+        cwd=parameters["working_dir"],
+        env=parameters["environment"],
+        user=parameters["uid"],
+        group=parameters["gid"],
+        extra_groups=None if parameters["uid"] is None else [],
         start_new_session=True,
         preexec_fn=enter,  # noqa: PLW1509  one thread runs here
     )
@@ -108,22 +108,22 @@ def relay(process: subprocess.Popen[bytes], log: Log) -> None:
     with selectors.DefaultSelector() as selector:
         selector.register(process.stdout, selectors.EVENT_READ, "o")
         selector.register(process.stderr, selectors.EVENT_READ, "e")
-        give_up_at = None
+        deadline = None
         while selector.get_map():
-            for key, _ in selector.select(0.2 if give_up_at is None else 0.05):
+            for key, _ in selector.select(0.2 if deadline is None else 0.05):
                 data = os.read(key.fd, 1 << 16)
                 if data:
                     log.feed(key.data, data)
                 else:
                     selector.unregister(key.fileobj)
             if process.poll() is not None:
-                if give_up_at is None:
-                    give_up_at = time.monotonic() + DRAIN_S
+                if deadline is None:
+                    deadline = time.monotonic() + DRAIN_S
                     with contextlib.suppress(ProcessLookupError):
                         os.killpg(process.pid, signal.SIGKILL)  # its remaining children
-                elif time.monotonic() > give_up_at:
+                elif time.monotonic() > deadline:
                     break
-    log.end()
+    log.flush()
 
 
 def main() -> None:
@@ -133,22 +133,22 @@ def main() -> None:
     os.setsid()
     # The agent signals only the task. A signal that also arrives here is the host shutting down.
     received: set[int] = set()
-    for number in NOT_FOR_US:
+    for number in CAUGHT_SIGNALS:
         signal.signal(number, lambda got, _frame: received.add(got))
     with open(f"{directory}/launch.json", encoding="utf-8") as file:  # noqa: PTH123
-        wanted = json.load(file)
+        parameters = json.load(file)
     try:
-        process = launch(wanted)
+        process = launch(parameters)
     except (OSError, subprocess.SubprocessError) as error:
-        write_whole(f"{directory}/exit.json", {"code": 127, "refused": str(error)})
+        write_atomically(f"{directory}/exit.json", {"code": 127, "refused": str(error)})
         return
-    write_whole(
+    write_atomically(
         f"{directory}/started.json",
         {"pid": process.pid, "supervisor": os.getpid(), "at_ms": time.time_ns() // 1_000_000},
     )
     relay(process, Log(f"{directory}/log"))
     code = process.wait()
-    write_whole(
+    write_atomically(
         f"{directory}/exit.json",
         {"code": code if code >= 0 else 128 - code, "signaled": signal.SIGTERM in received},
     )

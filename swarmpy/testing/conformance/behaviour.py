@@ -35,7 +35,7 @@ def as_shell(behaviour: Behaviour, image: str) -> ContainerSpec:
     else:
         lines.append("while :; do sleep 60 & wait; done")
     spec = ContainerSpec(name="main", image=image, command=["sh", "-c", "; ".join(lines)])
-    return _checked(spec, behaviour)
+    return _with_health_check(spec, behaviour)
 
 
 def as_labels(behaviour: Behaviour) -> ContainerSpec:
@@ -49,10 +49,10 @@ def as_labels(behaviour: Behaviour) -> ContainerSpec:
         labels["fake.healthy_after_s"] = str(CHECK_INTERVAL_S)
     if behaviour.check == "fails":
         labels |= {"fake.healthy_after_s": "3600", "fake.unhealthy_after_s": str(CHECK_INTERVAL_S)}
-    return _checked(ContainerSpec(name="main", image="fake", labels=labels), behaviour)
+    return _with_health_check(ContainerSpec(name="main", image="fake", labels=labels), behaviour)
 
 
-def _checked(spec: ContainerSpec, behaviour: Behaviour) -> ContainerSpec:
+def _with_health_check(spec: ContainerSpec, behaviour: Behaviour) -> ContainerSpec:
     if behaviour.check != "none":
         program = "true" if behaviour.check == "passes" else "false"
         check = HealthCheck(test=["CMD", program], interval_s=CHECK_INTERVAL_S, retries=1)

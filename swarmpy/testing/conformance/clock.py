@@ -13,21 +13,21 @@ NAP_S = 0.02
 
 
 async def a_sleep_lasts_at_least_as_long_as_asked(clock: Clock) -> None:
-    began_s = clock.monotonic()
+    started_s = clock.monotonic()
     await clock.sleep(NAP_S)
     # An event loop may fire a timer early by up to its clock resolution.
-    assert clock.monotonic() - began_s > 0.99 * NAP_S
+    assert clock.monotonic() - started_s > 0.99 * NAP_S
 
 
 async def monotonic_time_never_goes_back(clock: Clock) -> None:
-    seen = [clock.monotonic() for _ in range(1000)]
-    assert seen == sorted(seen)
+    readings = [clock.monotonic() for _ in range(1000)]
+    assert readings == sorted(readings)
 
 
 async def the_wall_clock_moves_on_while_one_sleeps(clock: Clock) -> None:
-    began_s = clock.now()
+    started_s = clock.now()
     await clock.sleep(NAP_S)
-    assert clock.now() > began_s
+    assert clock.now() > started_s
 
 
 async def the_wall_clock_counts_from_the_epoch(clock: Clock) -> None:

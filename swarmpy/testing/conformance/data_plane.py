@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Protocol, TypeAlias
 
 from swarmpy.core.model.protocol import UDP
-from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Vip, VirtualPort
 from swarmpy.interfaces import DataPlane
 
 TASKS = ("a", "b", "c")
@@ -38,7 +38,7 @@ class Stage(Protocol):
         """A free port on the node."""
 
     @property
-    def virtual(self) -> Virtual: ...
+    def virtual(self) -> Vip: ...
 
     def endpoint(self, task: str, protocol: str) -> Endpoint: ...
 
@@ -108,8 +108,8 @@ async def new_clients_are_spread_over_all_endpoints(stage: Stage, protocol: str)
 
 async def who_stands_there_more_often_gets_more(stage: Stage, protocol: str) -> None:
     await install(stage, protocol, published(stage, protocol, *"aaaab"))
-    asked = Counter([await stage.ask(protocol) for _ in range(ASKED)])
-    assert asked["a"] > asked["b"] > 0
+    responders = Counter([await stage.ask(protocol) for _ in range(ASKED)])
+    assert responders["a"] > responders["b"] > 0
 
 
 async def who_left_is_asked_no_more_and_who_came_is(stage: Stage, protocol: str) -> None:
@@ -137,11 +137,11 @@ async def nobody_answers_where_nobody_stands_behind(stage: Stage, protocol: str)
 
 async def what_is_open_goes_on_while_its_task_is_there(stage: Stage, protocol: str) -> None:
     await install(stage, protocol, published(stage, protocol, "a"))
-    held = await stage.hold(protocol)
-    assert await held.answers() == "a"
+    connection = await stage.hold(protocol)
+    assert await connection.answers() == "a"
     await install(stage, protocol, published(stage, protocol, "a", "b"))
-    assert await held.answers() == "a"
-    await held.close()
+    assert await connection.answers() == "a"
+    await connection.close()
 
 
 async def the_same_table_again_changes_nothing(stage: Stage, protocol: str) -> None:
@@ -154,36 +154,36 @@ async def a_connection_goes_on_when_its_task_leaves(stage: Stage, protocol: str)
     if protocol == UDP:
         return
     await install(stage, protocol, published(stage, protocol, "a"))
-    held = await stage.hold(protocol)
+    connection = await stage.hold(protocol)
     for table in (published(stage, protocol, "b"), RoutingTable()):
         await install(stage, protocol, table)
-        assert await held.answers() == "a"
-    await held.close()
+        assert await connection.answers() == "a"
+    await connection.close()
 
 
 async def a_client_that_sends_datagrams_finds_another_task(stage: Stage, protocol: str) -> None:
     if protocol != UDP:
         return
     await install(stage, protocol, published(stage, protocol, "a"))
-    held = await stage.hold(protocol)
+    connection = await stage.hold(protocol)
     await stage.plane.install(published(stage, protocol, "b"))
     await stage.settled()
-    assert await held.answers() == "b"
-    await held.close()
+    assert await connection.answers() == "b"
+    await connection.close()
 
 
 async def a_client_may_meet_the_same_task_each_time(stage: Stage, protocol: str) -> None:
-    everybody = published(stage, protocol, *TASKS)
-    sticky = replace(everybody, by_client=frozenset(everybody.endpoints))
+    all_tasks = published(stage, protocol, *TASKS)
+    sticky = replace(all_tasks, by_client=frozenset(all_tasks.endpoints))
     await install(stage, protocol, sticky)
-    (mine,) = await met(stage, protocol)
-    other = next(task for task in TASKS if task != mine)
+    (chosen,) = await met(stage, protocol)
+    other = next(task for task in TASKS if task != chosen)
     fewer = published(stage, protocol, *(task for task in TASKS if task != other))
     await install(stage, protocol, replace(sticky, endpoints=fewer.endpoints))
-    assert await met(stage, protocol) == {mine}, "removing another task must not move it"
-    rest = published(stage, protocol, *(task for task in TASKS if task != mine))
+    assert await met(stage, protocol) == {chosen}, "removing another task must not move it"
+    rest = published(stage, protocol, *(task for task in TASKS if task != chosen))
     await install(stage, protocol, replace(sticky, endpoints=rest.endpoints))
-    assert len(await met(stage, protocol) - {mine}) == 1
+    assert len(await met(stage, protocol) - {chosen}) == 1
 
 
 async def a_port_that_another_program_has_is_named(stage: Stage, protocol: str) -> None:
@@ -212,8 +212,8 @@ PROMISES: tuple[Promise, ...] = (
 
 async def a_virtual_address_leads_to_all_tasks(stage: Stage, protocol: str) -> None:
     await install(stage, protocol, virtual(stage, "a", "b"))
-    asked = {await stage.ask_virtual(protocol, "c") for _ in range(ASKED)}
-    assert asked == {"a", "b"}
+    responders = {await stage.ask_virtual(protocol, "c") for _ in range(ASKED)}
+    assert responders == {"a", "b"}
 
 
 async def a_virtual_address_follows_the_tasks(stage: Stage, protocol: str) -> None:
@@ -237,17 +237,17 @@ async def a_port_of_an_address_leads_to_the_ports_that_it_should(
     stage: Stage, protocol: str
 ) -> None:
     port = VirtualPort(stage.virtual.address, Listener(protocol, stage.virtual_port))
-    alone = RoutingTable(virtual={stage.virtual: ()}, own=frozenset({stage.address("a")}))
-    await install(stage, protocol, alone)
+    no_backends = RoutingTable(virtual={stage.virtual: ()}, own=frozenset({stage.address("a")}))
+    await install(stage, protocol, no_backends)
     assert await stage.ask_port(protocol, "c") == NOBODY
     for tasks in (("a", "b"), ("b",), ("a",)):
-        leads = tuple((stage.address(task), stage.target) for task in tasks)
-        await install(stage, protocol, replace(alone, ports={port: leads}))
+        backends = tuple((stage.address(task), stage.target) for task in tasks)
+        await install(stage, protocol, replace(no_backends, ports={port: backends}))
         assert {await stage.ask_port(protocol, "c") for _ in range(ASKED // 2)} == set(tasks)
     assert await stage.ask_virtual(protocol, "c") == NOBODY, "other ports must not be forwarded"
     await stage.settled()
     assert await stage.ask_port(protocol, "a") == "a"
-    await install(stage, protocol, alone)
+    await install(stage, protocol, no_backends)
     assert await stage.ask_port(protocol, "c") == NOBODY
 
 

@@ -38,7 +38,7 @@ class Servicer(ControlServicer, DispatcherServicer):
             case "bug":
                 raise ZeroDivisionError
             case "forever":
-                with self._noting_cancellation():
+                with self._record_cancellation():
                     await asyncio.Event().wait()
             case "metadata":
                 return Node(id=str(dict(context.invocation_metadata())["swarmpy-mark"]))
@@ -47,7 +47,7 @@ class Servicer(ControlServicer, DispatcherServicer):
         return Node(id=peer_of(context).node_id)
 
     async def Watch(self, request: WatchRequest, context: Any) -> AsyncIterator[WatchBatch]:  # noqa: N802
-        with self._noting_cancellation():
+        with self._record_cancellation():
             index = 0
             while index < 3 or request.service == "endless":
                 yield WatchBatch(index=index)
@@ -75,7 +75,7 @@ class Servicer(ControlServicer, DispatcherServicer):
             await context.write(ExecInput(stdin=output.stdout))
 
     @contextmanager
-    def _noting_cancellation(self) -> Iterator[None]:
+    def _record_cancellation(self) -> Iterator[None]:
         """Set `cancelled` if the block is cancelled or closed at any point."""
         try:
             yield

@@ -90,7 +90,9 @@ async def answers_are_counted_by_route(stage: Stage) -> None:
     await stage.ingress.install(table(1, routes, [stage.upstream("a")]))
     for path in ("/cart", "/cart", "/", "/cart/1"):
         assert await stage.ask("shop.example", path) == (200, "a")
-    counted = {one.route_id: dict(one.answers) for one in (await stage.ingress.report()).routes}
+    counted = {
+        route.route_id: dict(route.answers) for route in (await stage.ingress.report()).routes
+    }
     assert counted == {"shop": {2: 3}, "rest": {2: 1}}
 
 

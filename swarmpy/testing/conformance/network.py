@@ -55,9 +55,9 @@ Promise: TypeAlias = Callable[[Ear, Ear], Awaitable[None]]
 async def introduce(a: Ear, b: Ear) -> None:
     """Start both networks, make them peers, and wait until the link is up on both sides."""
     peers = {a.node_id: a.address, b.node_id: b.address}
-    for ear in (a, b):
-        await ear.network.start()
-        ear.network.set_peers(peers)
+    for node in (a, b):
+        await node.network.start()
+        node.network.set_peers(peers)
     await a.until(lambda: b.node_id in a.linked)
     await b.until(lambda: a.node_id in b.linked)
 

@@ -42,8 +42,8 @@ def key_of(node: str) -> bytes:
 
 
 async def a_network_gets_a_bridge(make: MakeOverlay) -> None:
-    made = await make().install([network()])
-    assert made == {"net0": Bridge("swb5000", 1300)}
+    bridges = await make().install([network()])
+    assert bridges == {"net0": Bridge("swb5000", 1300)}
 
 
 async def what_was_installed_is_found_by_the_next_life(make: MakeOverlay) -> None:
@@ -85,9 +85,9 @@ async def a_network_may_be_encrypted(make: MakeOverlay) -> None:
         "net1": Bridge("swb5001", 1300),
     }
     assert len(overlay.public_key) == 32
-    next_life = make()
-    assert next_life.public_key == overlay.public_key
-    assert sorted(await next_life.found(), key=lambda one: one.network_id) == both
+    restarted = make()
+    assert restarted.public_key == overlay.public_key
+    assert sorted(await restarted.found(), key=lambda one: one.network_id) == both
 
 
 async def an_encrypted_network_may_become_an_open_one_and_back(make: MakeOverlay) -> None:

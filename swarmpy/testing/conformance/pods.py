@@ -43,9 +43,9 @@ async def up(bench: Bench, task: Task, *names: str) -> str:
 
 
 async def first_line(bench: Bench, task_id: str, name: str) -> None:
-    wanted = options(follow=True)
-    wanted.container = name
-    async with aclosing(bench.runtime.logs(task_id, wanted)) as lines:
+    log_options = options(follow=True)
+    log_options.container = name
+    async with aclosing(bench.runtime.logs(task_id, log_options)) as lines:
         line = await anext(lines)
     assert (line.data, line.container) == (UP.encode(), name)
 
@@ -53,9 +53,9 @@ async def first_line(bench: Bench, task_id: str, name: str) -> None:
 async def each_container_has_its_own_life(bench: Bench) -> None:
     task = pod(bench, web=Behaviour(), log=Behaviour(), init=Behaviour(exit_code=0))
     await bench.runtime.prepare(task, NOTHING)
-    made = await bench.runtime.inspect_pod(task.id)
-    assert set(made) - {SANDBOX} == {"web", "log", "init"}
-    assert {(one.running, one.exit, one.run_id) for one in made.values()} == {(False, None, "")}
+    created = await bench.runtime.inspect_pod(task.id)
+    assert set(created) - {SANDBOX} == {"web", "log", "init"}
+    assert {(one.running, one.exit, one.run_id) for one in created.values()} == {(False, None, "")}
     await bench.runtime.start(task.id, "init")
     assert (await bench.runtime.wait(task.id, "init")).code == 0
     await up(bench, task, "web")
@@ -74,7 +74,7 @@ async def the_ports_are_the_pods(bench: Bench) -> None:
     await up(bench, task, "web", "log")
     found = await bench.runtime.inspect_pod(task.id)
     ports, *others = [one.ports for one in found.values() if one.ports]
-    assert all(told == ports for told in others)
+    assert all(other == ports for other in others)
     assert [port.target for port in ports] == [8080, 9090]
     await bench.runtime.stop(task.id, GRACE_S, "web")
     await bench.runtime.restart(task.id, "web")
@@ -87,14 +87,14 @@ async def a_container_is_restarted_in_place(bench: Bench) -> None:
     task_id = await up(bench, task, "web", "log")
     before = await bench.runtime.inspect_pod(task_id)
     await bench.runtime.stop(task_id, GRACE_S, "web")
-    ended = (await bench.runtime.inspect_pod(task_id))["web"]
-    assert ended.exit is not None
-    assert (ended.running, ended.run_id) == (False, before["web"].run_id)
+    stopped = (await bench.runtime.inspect_pod(task_id))["web"]
+    assert stopped.exit is not None
+    assert (stopped.running, stopped.run_id) == (False, before["web"].run_id)
     assert not (await bench.runtime.start(task_id, "web")).running, "start must not restart"
-    again = await bench.runtime.restart(task_id, "web")
-    assert again.running
-    assert again.run_id not in {"", before["web"].run_id}
-    assert await bench.runtime.restart(task_id, "web") == again, "must be a no-op if running"
+    restarted = await bench.runtime.restart(task_id, "web")
+    assert restarted.running
+    assert restarted.run_id not in {"", before["web"].run_id}
+    assert await bench.runtime.restart(task_id, "web") == restarted, "must be a no-op if running"
     after = await bench.runtime.inspect_pod(task_id)
     assert after["log"] == before["log"]
     assert after["web"].address == before["web"].address

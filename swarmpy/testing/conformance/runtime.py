@@ -68,8 +68,8 @@ class Bench:
 
     async def run(self, task_id: str, *argv: str, stdin: bytes | None = None) -> tuple[bytes, int]:
         """Execute argv in the container and return its stdout and exit code."""
-        given = None if stdin is None else typed(stdin)
-        outputs = [one async for one in self.runtime.exec(task_id, argv, given, tty=False)]
+        input_stream = None if stdin is None else typed(stdin)
+        outputs = [one async for one in self.runtime.exec(task_id, argv, input_stream, tty=False)]
         assert [one.exited for one in outputs].index(True) == len(outputs) - 1
         return b"".join(one.stdout for one in outputs), outputs[-1].exit_code
 
@@ -90,27 +90,32 @@ async def refuses(error: type[SwarmPyError], work: Awaitable[object]) -> None:
     try:
         await work
     except error as raised:
-        said = raised.message
+        message = raised.message
     else:
         raise AssertionError(f"{error.__name__} was not raised")
-    assert said, "the error must have a message"
+    assert message, "the error must have a message"
 
 
 async def it_says_what_it_is(bench: Bench) -> None:
     await bench.runtime.check()
-    said = await bench.runtime.describe()
-    assert said.platform.os == "linux"
-    assert said.platform.architecture in {"amd64", "arm64", "arm", "386", "riscv64"}
-    assert said.resources.nano_cpus >= 1_000_000_000
-    assert said.resources.memory_bytes > 0
-    assert said.hostname
-    assert said.engine
+    description = await bench.runtime.describe()
+    assert description.platform.os == "linux"
+    assert description.platform.architecture in {"amd64", "arm64", "arm", "386", "riscv64"}
+    assert description.resources.nano_cpus >= 1_000_000_000
+    assert description.resources.memory_bytes > 0
+    assert description.hostname
+    assert description.engine
 
 
 async def a_container_is_made_first_and_started_later(bench: Bench) -> None:
     task_id = await bench.prepared(Behaviour())
-    made = await bench.seen(task_id)
-    assert (made.task_id, made.running, made.exit, made.pid) == (task_id, False, None, 0)
+    created = await bench.seen(task_id)
+    assert (created.task_id, created.running, created.exit, created.pid) == (
+        task_id,
+        False,
+        None,
+        0,
+    )
     started = await bench.runtime.start(task_id)
     assert started.running
     assert started.pid
@@ -163,12 +168,12 @@ async def an_exit_code_is_told_and_the_container_stays(bench: Bench) -> None:
     task_id = await bench.prepared(Behaviour(exit_code=3))
     await bench.runtime.start(task_id)
     assert (await bench.runtime.wait(task_id)).code == 3
-    ended = await bench.seen(task_id)
-    assert not ended.running
-    assert ended.exit is not None
-    assert ended.exit.code == 3
-    assert ended.ports == ()
-    assert await bench.runtime.start(task_id) == ended, "must not restart after an exit"
+    exited = await bench.seen(task_id)
+    assert not exited.running
+    assert exited.exit is not None
+    assert exited.exit.code == 3
+    assert exited.ports == ()
+    assert await bench.runtime.start(task_id) == exited, "must not restart after an exit"
     assert await bench.runtime.usage(task_id) == Usage(0.0, 0, 0)
 
 
@@ -194,9 +199,9 @@ async def who_waits_for_what_is_removed_is_told(bench: Bench) -> None:
 
 
 async def the_stop_signal_comes_before_force(bench: Bench) -> None:
-    willing = await bench.running(Behaviour())
-    await bench.runtime.stop(willing, GRACE_S)
-    assert (await bench.runtime.wait(willing)).code == 143
+    graceful = await bench.running(Behaviour())
+    await bench.runtime.stop(graceful, GRACE_S)
+    assert (await bench.runtime.wait(graceful)).code == 143
     stubborn = await bench.running(Behaviour(stubborn=True))
     await bench.runtime.stop(stubborn, SOON_S)
     assert (await bench.runtime.wait(stubborn)).code == KILLED
@@ -213,25 +218,25 @@ async def health_is_told_as_it_changes(bench: Bench) -> None:
     for check, healthy in (("passes", True), ("fails", False)):
         task_id = await bench.prepared(Behaviour(check=check))  # type: ignore[arg-type]
         await bench.runtime.start(task_id)
-        told: list[tuple[bool | None, bool]] = []
+        updates: list[tuple[bool | None, bool]] = []
         async with aclosing(bench.runtime.health(task_id)) as changes:
             async for container in changes:
-                told.append((container.healthy, container.unhealthy))
-                if told[-1] != (False, False):
+                updates.append((container.healthy, container.unhealthy))
+                if updates[-1] != (False, False):
                     break
-        assert told == [(False, False), (healthy, not healthy)]
+        assert updates == [(False, False), (healthy, not healthy)]
         await bench.runtime.remove(task_id)
 
 
 async def health_ends_with_the_container(bench: Bench) -> None:
     task_id = await bench.running(Behaviour(check="passes"))
-    told = bench.runtime.health(task_id)
-    while not (await anext(told)).healthy:
+    updates = bench.runtime.health(task_id)
+    while not (await anext(updates)).healthy:
         pass
     await bench.runtime.stop(task_id, GRACE_S)
-    assert [container async for container in told] == []
-    ended = await bench.seen(task_id)
-    assert (ended.healthy, ended.unhealthy) == (False, False), "stopped is not unhealthy"
+    assert [container async for container in updates] == []
+    exited = await bench.seen(task_id)
+    assert (exited.healthy, exited.unhealthy) == (False, False), "stopped is not unhealthy"
 
 
 async def logs_can_be_chosen_and_followed(bench: Bench) -> None:

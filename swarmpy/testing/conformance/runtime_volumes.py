@@ -13,12 +13,12 @@ from swarmpy.testing.conformance.runtime import GRACE_S, Bench, Promise, refuses
 async def a_volume_outlives_its_task_and_goes_only_when_asked(bench: Bench) -> None:
     volume = Volume(id=f"{bench.node_id}v", spec=VolumeSpec(name="data-db-0"))
     volume.spec.scope = VOLUME_SCOPE_SLOT
-    needs = Dependencies({}, {}, {}, {"data": volume})
+    dependencies = Dependencies({}, {}, {}, {"data": volume})
     tasks = [bench.task(Behaviour()) for _ in range(2)]
     for task in tasks:
         task.spec.containers[0].mounts.add(source="data", target="/data")
         task.volumes["data"] = volume.id
-        await bench.runtime.prepare(task, needs)
+        await bench.runtime.prepare(task, dependencies)
         await bench.runtime.start(task.id)
     await bench.runtime.stop(tasks[0].id, GRACE_S)
     await bench.runtime.remove(tasks[0].id)
@@ -51,14 +51,14 @@ async def removing_a_volume_kills_no_other_container_of_a_pod(bench: Bench) -> N
 async def running_containers_of_the_slot_with_the_same_volume_conflict(bench: Bench) -> None:
     name = f"{bench.node_id}data"
     volume = Volume(id=f"{bench.node_id}v", spec=VolumeSpec(name=name))
-    needs = Dependencies({}, {}, {}, {name: volume})
+    dependencies = Dependencies({}, {}, {}, {name: volume})
     old, new, other_slot, other_service, no_volume = (bench.task(Behaviour()) for _ in range(5))
     other_slot.slot, other_service.service_name = 2, "other"
     for task in (old, new, other_slot, other_service):
         task.spec.containers[0].mounts.add(source=name, target="/data")
         task.volumes[name] = volume.id
     for task in (old, new, other_slot, other_service, no_volume):
-        await bench.runtime.prepare(task, needs)
+        await bench.runtime.prepare(task, dependencies)
     assert await bench.runtime.mount_conflicts(new.id) == [], "nothing runs yet"
     await bench.runtime.start(old.id)
     [conflict] = await bench.runtime.mount_conflicts(new.id)

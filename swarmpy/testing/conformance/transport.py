@@ -25,7 +25,7 @@ from swarmpy.pb.dispatcher_pb2_grpc import (
     DispatcherStub,
     add_DispatcherServicer_to_server,
 )
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.testing.conformance.echo_servicer import Servicer, new_servicer
 from swarmpy.testing.rpc_frames import END_OF_STREAM
 
@@ -67,7 +67,7 @@ async def serving(ends: Ends) -> AsyncIterator[tuple[Servicer, grpc.aio.Channel]
 async def raised_by(call: Awaitable[Any]) -> SwarmPyError:
     """Await a call and return the SwarmPyError that it raises."""
     try:
-        with errors_from_the_wire():
+        with convert_grpc_errors():
             await call
     except SwarmPyError as error:
         return error
@@ -128,8 +128,8 @@ async def requests_stream_in_order_and_are_answered_once(ends: Ends) -> None:
             yield LogChunk(request_id=str(n))
 
     async with serving(ends) as (_, channel):
-        answer = await DispatcherStub(channel).PublishLogs(chunks())
-        assert answer == PublishLogsResponse()
+        response = await DispatcherStub(channel).PublishLogs(chunks())
+        assert response == PublishLogsResponse()
 
 
 async def both_ways_stream_at_once(ends: Ends) -> None:
@@ -139,9 +139,9 @@ async def both_ways_stream_at_once(ends: Ends) -> None:
             message = AgentMessage()
             message.heartbeat.sent_at_ms = n
             await call.write(message)
-            answer = await call.read()
-            assert isinstance(answer, ManagerMessage)
-            assert answer.acknowledged.sequence == n
+            response = await call.read()
+            assert isinstance(response, ManagerMessage)
+            assert response.acknowledged.sequence == n
         await call.done_writing()
         assert await call.read() is END_OF_STREAM
 
@@ -152,8 +152,8 @@ async def a_handler_may_write_instead_of_yielding(ends: Ends) -> None:
             yield ExecOutput(stdout=data)
 
     async with serving(ends) as (_, channel):
-        answers = [got.stdin async for got in DispatcherStub(channel).AttachExec(outputs())]
-        assert answers == [b"a", b"b"]
+        responses = [got.stdin async for got in DispatcherStub(channel).AttachExec(outputs())]
+        assert responses == [b"a", b"b"]
 
 
 async def a_deadline_ends_a_call_on_both_sides(ends: Ends) -> None:

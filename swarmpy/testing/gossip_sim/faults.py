@@ -23,9 +23,9 @@ class Faults:
     def __init__(self, swarm: GossipSwarm, tasks: Tasks, story: GossipStory) -> None:
         self._swarm = swarm
         self._tasks = tasks
-        self._story = story
+        self._trace = story
         self._rng = swarm.rng("faults")
-        self._is_over = False
+        self._healed = False
         kinds: tuple[Callable[[Machine], None], ...] = (
             self._crash,
             self._blink,
@@ -39,8 +39,8 @@ class Faults:
             self._burst,
             self._leave,
         )
-        self._diet = self._rng.sample(kinds, self._rng.randint(*DIET))
-        names = sorted(kind.__name__.strip("_") for kind in self._diet)
+        self._enabled_faults = self._rng.sample(kinds, self._rng.randint(*DIET))
+        names = sorted(kind.__name__.strip("_") for kind in self._enabled_faults)
         story.tell(0.0, "DIET", kinds=" ".join(names), size=len(swarm.machines))
         for machine in swarm.machines:
             machine.offset_s = self._rng.choice((0.0, 1e3, 1e7)) * self._rng.random()
@@ -55,7 +55,7 @@ class Faults:
 
     def heal(self) -> None:
         """Stop all faults and restart the nodes that are down."""
-        self._is_over = True
+        self._healed = True
         swarm = self._swarm
         swarm.weather.loss = 0.0
         swarm.weather.delay_s = (0.0003, 0.002)
@@ -68,12 +68,12 @@ class Faults:
                 self._restart(machine)
             else:
                 swarm.settle(machine)
-        self._story.tell(swarm.now, "HEALED")
+        self._trace.tell(swarm.now, "HEALED")
 
     # --- scheduling
 
     def _next_task(self) -> None:
-        if self._is_over:
+        if self._healed:
             return
         machine = pick(self._rng, self._running())
         if machine is not None:
@@ -81,12 +81,12 @@ class Faults:
         self._after(self._rng.uniform(*FREQUENT_S), self._next_task)
 
     def _next_fault(self) -> None:
-        if self._is_over:
+        if self._healed:
             return
         machine = pick(self._rng, self._running())
         if machine is not None:
-            kind = self._rng.choice(self._diet)
-            self._tell(kind.__name__.strip("_"), machine)
+            kind = self._rng.choice(self._enabled_faults)
+            self._record(kind.__name__.strip("_"), machine)
             kind(machine)
         self._after(self._rng.uniform(*BETWEEN_S), self._next_fault)
 
@@ -95,14 +95,14 @@ class Faults:
         return [m for m in self._swarm.up() if m.paused_until <= now and not m.is_leaving]
 
     def _after(self, seconds: float, act: Callable[..., object], *args: object) -> None:
-        self._swarm.at(self._swarm.now + seconds, self._unless_over, act, args)
+        self._swarm.at(self._swarm.now + seconds, self._unless_healed, act, args)
 
-    def _unless_over(self, act: Callable[..., object], args: tuple[object, ...]) -> None:
-        if not self._is_over:
+    def _unless_healed(self, act: Callable[..., object], args: tuple[object, ...]) -> None:
+        if not self._healed:
             act(*args)
 
-    def _tell(self, event: str, machine: Machine) -> None:
-        self._story.tell(self._swarm.now, event.upper(), node=machine.index)
+    def _record(self, event: str, machine: Machine) -> None:
+        self._trace.tell(self._swarm.now, event.upper(), node=machine.index)
 
     # --- kinds of fault; the method names appear in the trace
 
@@ -127,7 +127,7 @@ class Faults:
         others = [other for other in self._swarm.up() if other is not machine]
         contacts = self._rng.sample(others, min(CONTACTS, len(others)))
         self._swarm.restart(machine, contacts)
-        self._tell("restarted", machine)
+        self._record("restarted", machine)
         self._tasks.restore(machine)
 
     def _pause(self, machine: Machine) -> None:
@@ -154,11 +154,11 @@ class Faults:
         """Cut some of a node's links in one direction."""
         cuts = self._swarm.weather.cuts
         others = [other.index for other in self._swarm.machines if other is not machine]
-        some = self._rng.sample(others, self._rng.randint(1, len(others)))
-        way = self._rng.random() < 0.5
-        made = {(machine.index, other) if way else (other, machine.index) for other in some}
-        cuts |= made
-        self._after(20 * self._rng.random(), cuts.difference_update, made)
+        peers = self._rng.sample(others, self._rng.randint(1, len(others)))
+        outbound = self._rng.random() < 0.5
+        links = {(machine.index, other) if outbound else (other, machine.index) for other in peers}
+        cuts |= links
+        self._after(20 * self._rng.random(), cuts.difference_update, links)
 
     def _lose(self, _machine: Machine) -> None:
         self._swarm.weather.loss = self._rng.choice((0.05, 0.25, 0.6))
@@ -166,8 +166,8 @@ class Faults:
 
     def _delay(self, _machine: Machine) -> None:
         self._swarm.weather.delay_s = (0.02, self._rng.choice((0.2, 1.5)))
-        calm = (0.0003, 0.002)
-        self._after(10 * self._rng.random(), setattr, self._swarm.weather, "delay_s", calm)
+        normal = (0.0003, 0.002)
+        self._after(10 * self._rng.random(), setattr, self._swarm.weather, "delay_s", normal)
 
     def _slow(self, machine: Machine) -> None:
         machine.lag_s = self._rng.choice((0.5, 4, 16))

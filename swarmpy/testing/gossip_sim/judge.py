@@ -17,7 +17,7 @@ class Judge:
 
     def __init__(self, swarm: GossipSwarm, story: GossipStory) -> None:
         self._swarm = swarm
-        self._story = story
+        self._trace = story
         self._written: dict[tuple[Key, Version], bytes] = {}
         self._seen: dict[tuple[int, int, Key], Version] = {}
         """The last version seen, by (node index, epoch, key)."""
@@ -27,28 +27,28 @@ class Judge:
 
     def _watch(self, now: float, machine: Machine, event: Event) -> None:
         if isinstance(event, EndpointChanged):
-            self._look_at(now, machine, event.endpoint)
+            self._check_endpoint(now, machine, event.endpoint)
         elif isinstance(event, MemberDead):
             self.deaths.append((now, machine.index, event.node_id))
             certain = event.certain
-            self._story.tell(now, "DEAD", node=event.node_id, by=machine.index, certain=certain)
+            self._trace.tell(now, "DEAD", node=event.node_id, by=machine.index, certain=certain)
         else:
-            self._story.tell(now, type(event).__name__, by=machine.index)
+            self._trace.tell(now, type(event).__name__, by=machine.index)
 
-    def _look_at(self, now: float, machine: Machine, endpoint: GossipEndpoint) -> None:
+    def _check_endpoint(self, now: float, machine: Machine, endpoint: GossipEndpoint) -> None:
         key = (endpoint.network_id, endpoint.task_id)
         version = (endpoint.version.epoch, endpoint.version.sequence)
         content = endpoint.SerializeToString(deterministic=True)
-        who = f"node {machine.index}"
+        node = f"node {machine.index}"
         if endpoint.owner_id == machine.node_id:
             before = self._written.setdefault((key, version), content)
             if before != content:
-                self._story.blame(now, f"{who} wrote {key} twice in version {version}")
+                self._trace.blame(now, f"{node} wrote {key} twice in version {version}")
         elif self._written.get((key, version)) != content:
-            self._story.blame(now, f"{who} has a value for {key} that its owner never wrote")
+            self._trace.blame(now, f"{node} has a value for {key} that its owner never wrote")
         seen = (machine.index, machine.epoch, key)
         if self._seen.get(seen, version) > version:
-            self._story.blame(now, f"{who} rolled {key} back to version {version}")
+            self._trace.blame(now, f"{node} rolled {key} back to version {version}")
         self._seen[seen] = version
 
 

@@ -53,7 +53,7 @@ class Machine:
         """The simulated time of its next scheduled wakeup."""
         self.bytes_sent = 0
         self.packets_sent = 0
-        self.gossip = self._born(0.0)
+        self.gossip = self._new_gossip(0.0)
 
     def said(self) -> GossipMember:
         """Return its member record for the current epoch."""
@@ -63,7 +63,7 @@ class Machine:
         """Restart with a new epoch and empty state."""
         self.epoch += 1
         self.is_up, self.is_host_up, self.is_leaving = True, True, False
-        self.gossip = self._born(true_s)
+        self.gossip = self._new_gossip(true_s)
 
     def local_s(self, true_s: float) -> float:
         """Convert simulated time to this node's clock."""
@@ -73,5 +73,5 @@ class Machine:
         """Convert this node's clock to simulated time."""
         return (local_s - self.offset_s) / self.drift
 
-    def _born(self, true_s: float) -> Gossip:
+    def _new_gossip(self, true_s: float) -> Gossip:
         return Gossip(self.said(), self.profile, self.rng, self.local_s(true_s))

@@ -21,26 +21,26 @@ TRUE_S = 5.0
 
 def run_gossip_seed(seed: int) -> Outcome:
     """Run one seed and return its outcome."""
-    began_s = time.perf_counter()
-    story = GossipStory()
+    started_s = time.perf_counter()
+    trace = GossipStory()
     swarm = GossipSwarm(SIZES[seed % len(SIZES)], seed, acquainted=False)
     tasks = Tasks(swarm)
-    faults = Faults(swarm, tasks, story)
-    Judge(swarm, story)
+    faults = Faults(swarm, tasks, trace)
+    Judge(swarm, trace)
     swarm.acquaint()
     faults.begin()
     rng = swarm.rng("length")
     swarm.run(rng.choice(TROUBLE_S) * (0.5 + rng.random() / 2))
     faults.heal()
-    _judge(swarm, tasks, story)
+    _check_convergence(swarm, tasks, trace)
     return Outcome(
         seed=seed,
-        digest=story.digest,
+        digest=trace.digest,
         events=swarm.steps,
         virtual_s=swarm.now,
-        real_s=time.perf_counter() - began_s,
-        fault=next(iter(story.faults), ""),
-        story=story.lines(),
+        real_s=time.perf_counter() - started_s,
+        fault=next(iter(trace.faults), ""),
+        story=trace.lines(),
     )
 
 
@@ -49,23 +49,23 @@ def healed_after_s(outcome: Outcome) -> float:
 
     The result is at least SETTLED_S, because restarted nodes rediscover their tasks until then.
     """
-    said = outcome.story[-1].partition("equal_s=")[2]
-    return float(said.partition(" ")[0])
+    text = outcome.story[-1].partition("equal_s=")[2]
+    return float(text.partition(" ")[0])
 
 
-def _judge(swarm: GossipSwarm, tasks: Tasks, story: GossipStory) -> None:
+def _check_convergence(swarm: GossipSwarm, tasks: Tasks, trace: GossipStory) -> None:
     healed_s = swarm.now
     swarm.run(healed_s + SETTLED_S)
     equal_s = swarm.run_until(lambda: not unequal(swarm), CONVERGED_S - SETTLED_S)
-    wrong = unequal(swarm)
-    if wrong:
-        story.blame(swarm.now, f"{wrong} {swarm.now - healed_s:.1f} s after healing")
+    problem = unequal(swarm)
+    if problem:
+        trace.blame(swarm.now, f"{problem} {swarm.now - healed_s:.1f} s after healing")
         return
     true_s = swarm.run_until(lambda: not untrue(swarm, tasks), healed_s + TRUE_S - swarm.now)
-    wrong = untrue(swarm, tasks)
-    if wrong:
-        story.blame(swarm.now, f"{wrong} {swarm.now - healed_s:.1f} s after healing")
+    problem = untrue(swarm, tasks)
+    if problem:
+        trace.blame(swarm.now, f"{problem} {swarm.now - healed_s:.1f} s after healing")
         return
-    story.tell(
+    trace.tell(
         swarm.now, "JUDGED", equal_s=f"{equal_s - healed_s:.2f}", true_s=f"{true_s - healed_s:.2f}"
     )

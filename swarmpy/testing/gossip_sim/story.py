@@ -29,8 +29,8 @@ class GossipStory:
 
     def tell(self, at_s: float, event: str, **fields: object) -> None:
         """Record an event."""
-        said = " ".join(f"{name}={value}" for name, value in sorted(fields.items()))
-        line = f"{at_s:10.4f} {event} {said}"
+        details = " ".join(f"{name}={value}" for name, value in sorted(fields.items()))
+        line = f"{at_s:10.4f} {event} {details}"
         self.events += 1
         self._hash.update(line.encode())
         self._lines.append(line)

@@ -86,9 +86,9 @@ class GossipSwarm:
 
     def acquaint(self) -> None:
         """Introduce all nodes to each other and start them."""
-        everybody = [machine.said() for machine in self.machines]
+        members = [machine.said() for machine in self.machines]
         for machine in self.machines:
-            machine.gossip.join(everybody, machine.local_s(self.now), ask=False)
+            machine.gossip.join(members, machine.local_s(self.now), sync=False)
             machine.gossip.events()
         for machine in self.machines:
             self.settle(machine)
@@ -185,23 +185,23 @@ class GossipSwarm:
             at = machine.paused_until + 0.001
             self.at(at, partial(self._deliver_frame, opens=opens), machine, sender, frame)
             return
-        answers = machine.gossip.receive_stream(frame, machine.local_s(self.now))
-        for count, answer in enumerate(answers):
-            self._stream(machine, sender.index, answer, opens=False, after_s=count * 0.001)
+        responses = machine.gossip.receive_stream(frame, machine.local_s(self.now))
+        for count, response in enumerate(responses):
+            self._stream(machine, sender.index, response, opens=False, after_s=count * 0.001)
         self.settle(machine)
 
     def _refuse(self, machine: Machine, sender: Machine, frame: GossipFrame) -> None:
         """Simulate a refused connection from a host whose process is down."""
         delay_s = self.weather.stream_s(machine.index, sender.index, opens=False)
         if delay_s is not None:
-            self.at(self.now + delay_s, self._take_refusal, sender, sender.gossip, frame)
+            self.at(self.now + delay_s, self._deliver_refusal, sender, sender.gossip, frame)
 
-    def _take_refusal(self, machine: Machine, gossip: Gossip, frame: GossipFrame) -> None:
+    def _deliver_refusal(self, machine: Machine, gossip: Gossip, frame: GossipFrame) -> None:
         if machine.gossip is not gossip or not machine.is_up:
             return
         if machine.paused_until > self.now:
             at = machine.paused_until + 0.001
-            self.at(at, self._take_refusal, machine, gossip, frame)
+            self.at(at, self._deliver_refusal, machine, gossip, frame)
             return
         gossip.refused(frame, machine.local_s(self.now))
         self.settle(machine)

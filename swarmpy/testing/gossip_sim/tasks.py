@@ -51,18 +51,18 @@ class Tasks:
 
     def change(self, machine: Machine) -> None:
         """Start, change or stop a task."""
-        mine = self.truth[machine.index]
-        if not mine or (len(mine) < TASKS_MOST and self._rng.random() < 0.5):
+        owned = self.truth[machine.index]
+        if not owned or (len(owned) < TASKS_MOST and self._rng.random() < 0.5):
             self._number += 1
             self._put(machine, endpoint(self._number))
         elif self._rng.random() < 0.5:
             changed = GossipEndpoint()
-            changed.CopyFrom(mine[self._rng.choice(sorted(mine))])
+            changed.CopyFrom(owned[self._rng.choice(sorted(owned))])
             changed.health = self._rng.choice(HEALTHS)
             self._put(machine, changed)
         else:
-            key = self._rng.choice(sorted(mine))
-            del mine[key]
+            key = self._rng.choice(sorted(owned))
+            del owned[key]
             machine.gossip.remove(key, machine.local_s(self._swarm.now))
             self._swarm.settle(machine)
 
@@ -70,20 +70,20 @@ class Tasks:
         """Simulate a restart: some tasks are lost, and the node rediscovers the others
         one by one.
         """
-        mine = self.truth[machine.index]
-        for key in sorted(mine):
+        owned = self.truth[machine.index]
+        for key in sorted(owned):
             if self._rng.random() < 0.3:
-                del mine[key]
-        for key in sorted(mine):
+                del owned[key]
+        for key in sorted(owned):
             after_s = self._rng.random() * RESTORED_S
-            self._swarm.at(self._swarm.now + after_s, self._find, machine, machine.epoch, key)
+            self._swarm.at(self._swarm.now + after_s, self._rediscover, machine, machine.epoch, key)
         self._swarm.at(self._swarm.now + RESTORED_S, self._settle, machine, machine.epoch)
 
     def all_of(self, machines: list[Machine]) -> dict[Key, GossipEndpoint]:
         """Return the ground truth for these nodes."""
         return {key: put for m in machines for key, put in self.truth[m.index].items()}
 
-    def _find(self, machine: Machine, epoch: int, key: Key) -> None:
+    def _rediscover(self, machine: Machine, epoch: int, key: Key) -> None:
         if machine.is_up and machine.epoch == epoch and key in self.truth[machine.index]:
             self._put(machine, self.truth[machine.index][key])
 

@@ -32,7 +32,7 @@ class Clients:
         self.done: dict[float, Operation] = {}
         """Operations by invocation time. Those still in flight have an unknown outcome."""
         self._quorum = quorum
-        self._moments = itertools.count(1)
+        self._timestamps = itertools.count(1)
         self._numbers = itertools.count(1)
         self._clients = [_Client(self, quorum, number) for number in range(count)]
 
@@ -48,8 +48,8 @@ class Clients:
         done = []
         for key in KEYS:
             number = self.number()
-            done.append(await client.one(Operation("write", key, number), number, leader))
-            done.append(await client.one(Operation("read", key), number, leader))
+            done.append(await client.execute(Operation("write", key, number), number, leader))
+            done.append(await client.execute(Operation("read", key), number, leader))
         return all(done)
 
     @property
@@ -57,7 +57,7 @@ class Clients:
         return list(self.done.values())
 
     def moment(self) -> float:
-        return float(next(self._moments))
+        return float(next(self._timestamps))
 
     def number(self) -> int:
         return next(self._numbers)
@@ -78,53 +78,57 @@ class _Client:
             async with TaskGroup() as tasks:
                 for _ in range(self._rng.choice(AT_ONCE)):
                     number = self._clients.number()
-                    tasks.create_task(self.one(self._choose(number), number, self._target()))
+                    tasks.create_task(self.execute(self._choose(number), number, self._target()))
 
-    async def one(self, operation: Operation, number: int, target: SimulatedMember) -> bool:
+    async def execute(self, operation: Operation, number: int, target: SimulatedMember) -> bool:
         """Run one operation on a member and record it. Return False if it definitely failed."""
         moment = self._clients.moment()
         done = self._clients.done
         done[moment] = replace(operation, invoked=moment)
-        answer = await self._ask(operation, number, target)
-        if isinstance(answer, NEVER_HAPPENED):
+        response = await self._send_request(operation, number, target)
+        if isinstance(response, NEVER_HAPPENED):
             del done[moment]
-            self._leader = answer.leader.partition(":")[0] if isinstance(answer, NotLeader) else ""
+            self._leader = (
+                response.leader.partition(":")[0] if isinstance(response, NotLeader) else ""
+            )
             return False
-        if not isinstance(answer, _Met):
+        if not isinstance(response, _Observed):
             self._leader = ""
-        done[moment] = self._as_answered(done[moment], answer)
+        done[moment] = self._with_response(done[moment], response)
         self._quorum.story.tell("DID", what=str(done[moment]))
         return True
 
-    def _as_answered(self, operation: Operation, answer: object) -> Operation:
-        if not isinstance(answer, _Met):
+    def _with_response(self, operation: Operation, response: object) -> Operation:
+        if not isinstance(response, _Observed):
             return operation
-        self._last_seen[operation.key] = answer.value
-        return replace(operation, seen=answer.value, completed=self._clients.moment())
+        self._last_seen[operation.key] = response.value
+        return replace(operation, seen=response.value, completed=self._clients.moment())
 
-    async def _ask(self, operation: Operation, number: int, target: SimulatedMember) -> object:
+    async def _send_request(
+        self, operation: Operation, number: int, target: SimulatedMember
+    ) -> object:
         """Return the result, an error, or None if no response arrived."""
         await asyncio.sleep(self._rng.uniform(*NETWORK_S))
         if self._rng.random() < LOSS:
             return None
-        work = target.serve(lambda node: self._work(operation, number, target, node))
+        work = target.serve(lambda node: self._handle(operation, number, target, node))
         await asyncio.wait([work], timeout=self._rng.uniform(*PATIENCE_S))
         if not work.done() or work.cancelled() or self._rng.random() < LOSS:
             return None
         await asyncio.sleep(self._rng.uniform(*NETWORK_S))
         return work.result()
 
-    async def _work(
+    async def _handle(
         self, operation: Operation, number: int, target: SimulatedMember, node: RaftNode
-    ) -> _Met:
+    ) -> _Observed:
         """Execute the operation inside the member's process."""
         if operation.kind == "read":
             await node.read_barrier()
-            return _Met(target.machine.get(operation.key))
+            return _Observed(target.machine.get(operation.key))
         entry = entry_of(operation, number)
         index = await node.propose(entry)
         self._quorum.judge.acknowledged(node, index, entry, self._quorum.nodes)
-        return _Met(target.machine.met[index])
+        return _Observed(target.machine.met[index])
 
     # --- random choices
 
@@ -145,7 +149,7 @@ class _Client:
         return members[self._rng.choice(sorted(members))]
 
 
-class _Met:
+class _Observed:
     """The register value that an operation observed."""
 
     def __init__(self, value: Value) -> None:

@@ -19,18 +19,18 @@ class DriftingClock:
         self._rate = 1.0
         self._since = (loop.time(), 0.0)
         """The loop time and the `monotonic` reading at the last rate change."""
-        self._goes_on = asyncio.Event()
-        self._goes_on.set()
+        self._running = asyncio.Event()
+        self._running.set()
 
     @property
     def is_paused(self) -> bool:
-        return not self._goes_on.is_set()
+        return not self._running.is_set()
 
     def pause(self) -> None:
-        self._goes_on.clear()
+        self._running.clear()
 
     def resume(self) -> None:
-        self._goes_on.set()
+        self._running.set()
 
     def drift(self, rate: float) -> None:
         """Make this clock advance `rate` seconds per simulated second."""
@@ -46,8 +46,8 @@ class DriftingClock:
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds / self._rate)
-        await self._goes_on.wait()
+        await self._running.wait()
 
     async def goes_on(self) -> None:
         """Wait until the clock is not paused."""
-        await self._goes_on.wait()
+        await self._running.wait()

@@ -65,10 +65,10 @@ class Judge:
             self._story.blame(f"commit index of {name} decreased from {seen} to {commit_index}")
         if commit_index > seen:
             self._commit_seen[name] = commit_index
-            self._note_commits(name, node, seen, commit_index)
+            self._check_commits(name, node, seen, commit_index)
         term = core_of(node).term
         if leads(node) and self._leaders.get(term) != name:
-            self._note_leader(name, node, term)
+            self._check_leader(name, node, term)
 
     def changed(self, name: str, index: int, entry: bytes | None, digest: int) -> None:
         """Check a state machine that applied an entry or was restored to an index."""
@@ -85,8 +85,8 @@ class Judge:
         if term is None:
             return
         holders = {name for name, node in all_.items() if holds_durably(node, index, term)}
-        electorates = (raft_log.members, raft_log.members_at(core_of(leader).commit_index))
-        if not any(len(holders & set(e)) * 2 > len(e) for e in electorates):
+        voter_sets = (raft_log.members, raft_log.members_at(core_of(leader).commit_index))
+        if not any(len(holders & set(e)) * 2 > len(e) for e in voter_sets):
             self._story.blame(f"entry {index} was acknowledged but is durable only on {holders}")
 
     def came_back(self, name: str, before: RaftNode | None, node: RaftNode) -> None:
@@ -119,15 +119,15 @@ class Judge:
         for index, entry in sorted(self._acknowledged.items()):
             if self._applied.get(index) != entry:
                 yield f"{entry!r} was acknowledged at entry {index} but was lost"
-        places: dict[bytes, int] = {}
+        first_index_of: dict[bytes, int] = {}
         for index, entry in sorted(self._applied.items()):
-            if entry in places:
-                yield f"{entry!r} was applied at entry {places[entry]} and again at {index}"
-            places[entry] = index
+            if entry in first_index_of:
+                yield f"{entry!r} was applied at entry {first_index_of[entry]} and again at {index}"
+            first_index_of[entry] = index
 
     # --- internals
 
-    def _note_commits(self, name: str, node: RaftNode, seen: int, commit_index: int) -> None:
+    def _check_commits(self, name: str, node: RaftNode, seen: int, commit_index: int) -> None:
         raft_log = log_of(node)
         term_now = core_of(node).term
         for index in range(max(seen, raft_log.first_index) + 1, commit_index + 1):
@@ -143,14 +143,14 @@ class Judge:
                     f"{name} committed entry {index}, but others applied a different one"
                 )
 
-    def _note_leader(self, name: str, node: RaftNode, term: int) -> None:
+    def _check_leader(self, name: str, node: RaftNode, term: int) -> None:
         other = self._leaders.setdefault(term, name)
         if other != name:
             self._story.blame(f"{name} and {other} are both leader in term {term}")
         raft_log = log_of(node)
         for index, (entry_term, _, seen_in) in self._committed.items():
-            is_due = seen_in < term and index >= raft_log.first_index
-            if is_due and raft_log.term_at(index) != entry_term:
+            is_required = seen_in < term and index >= raft_log.first_index
+            if is_required and raft_log.term_at(index) != entry_term:
                 self._story.blame(f"{name} is leader in term {term} without entry {index}")
                 return
 

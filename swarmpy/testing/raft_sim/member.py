@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 from swarmpy.errors import StorageCorrupt, SwarmPyError, Unavailable
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.raft_sim.clock import DriftingClock
@@ -65,7 +65,7 @@ class SimulatedMember:
         self.disk = FaultyDisk(quorum.rng(f"disk {name}"), self.clock, SYNC_S)
         self.disk.garbles = True
         rng = quorum.rng(f"sealing {name}")
-        self.sealing = Sealing(CLUSTER_ID, DataKeys.create(rng), rng)
+        self.encryption = Encryption(CLUSTER_ID, DataKeys.create(rng), rng)
         self.may_fail = False
         """Set while its disk is failing, when an exit is expected."""
         self.is_lost = False
@@ -99,7 +99,7 @@ class SimulatedMember:
         self.machine = Registers(
             lambda index, entry, digest: judge.changed(self.name, index, entry, digest)
         )
-        self._peers = HostilePeers(self._quorum.network, self.name, self._speaks)
+        self._peers = HostilePeers(self._quorum.network, self.name, self._before_send)
         node = RaftNode(
             self.name,
             self.machine,
@@ -108,7 +108,7 @@ class SimulatedMember:
             DIRECTORY,
             self.clock,
             random.Random(self._rng.random()),
-            self.sealing,
+            self.encryption,
             SETTINGS,
         )
         judge.came_back(self.name, None, node)
@@ -120,7 +120,7 @@ class SimulatedMember:
         judge.came_back(self.name, before, node)
         self.node = node
         self._running = asyncio.get_running_loop().create_task(self._run(node))
-        self._running.add_done_callback(self._ended)
+        self._running.add_done_callback(self._on_exit)
         self._quorum.story.tell("START", member=self.name)
 
     async def crash(self) -> None:
@@ -138,10 +138,10 @@ class SimulatedMember:
         if running is None or self.node is None:
             return
         self._quorum.story.tell("DOWN", member=self.name)
-        ending = [running, *self._serving]
-        for task in ending:
+        tasks = [running, *self._serving]
+        for task in tasks:
             task.cancel()
-        await asyncio.wait(ending)
+        await asyncio.wait(tasks)
         await self.node.close()
 
     def pause(self) -> None:
@@ -185,12 +185,12 @@ class SimulatedMember:
             if not self.may_fail:
                 self._quorum.story.blame(f"{self.name} exited: {error}")
 
-    def _ended(self, running: asyncio.Task[None]) -> None:
+    def _on_exit(self, running: asyncio.Task[None]) -> None:
         error = None if running.cancelled() else running.exception()
         if error is not None:
             self._quorum.story.blame_error(f"{self.name} crashed", error)
 
-    def _speaks(self) -> None:
+    def _before_send(self) -> None:
         if self.node is not None:
             self._quorum.judge.spoke(self.name, self.node)
 

@@ -60,10 +60,10 @@ class HostileNetwork:
         self.in_order = in_order
         self._rng = rng
         self._ends: dict[str, End] = {}
-        self._ways: dict[tuple[str, str], Way] = {}
+        self._directions: dict[tuple[str, str], Way] = {}
         self._links: dict[tuple[str, str], int] = {}
         """(lower name, higher name) -> serial number of the current link."""
-        self._made = 0
+        self._link_count = 0
 
     # --- endpoint API
 
@@ -85,7 +85,7 @@ class HostileNetwork:
                 self.break_link(*pair)
             elif pair not in self._links:
                 delay_s = self._rng.uniform(*LINK_S)
-                asyncio.get_running_loop().call_later(delay_s, self._make_link, pair)
+                asyncio.get_running_loop().call_later(delay_s, self._establish_link, pair)
 
     def send(self, source: str, target: str, frame: bytes) -> bool:
         """Send a frame. Return False if there is no link."""
@@ -102,13 +102,13 @@ class HostileNetwork:
         for _ in range(copies):
             delay_s = self._delay_s(way)
             loop = asyncio.get_running_loop()
-            loop.call_later(delay_s, self._arrive, source, target, frame)
+            loop.call_later(delay_s, self._deliver, source, target, frame)
         return True
 
     # --- fault injection
 
     def way(self, source: str, target: str) -> Way:
-        return self._ways.setdefault((source, target), Way())
+        return self._directions.setdefault((source, target), Way())
 
     def cut(self, source: str, target: str) -> None:
         """Block one direction. The link breaks if the partition lasts."""
@@ -116,7 +116,7 @@ class HostileNetwork:
         pair = _pair(source, target)
         link = self._links.get(pair)
         loop = asyncio.get_running_loop()
-        loop.call_later(self._rng.uniform(0.2, 2.0), self._notice, pair, link)
+        loop.call_later(self._rng.uniform(0.2, 2.0), self._break_if_still_cut, pair, link)
 
     def mend(self, source: str, target: str) -> None:
         way = self.way(source, target)
@@ -127,7 +127,7 @@ class HostileNetwork:
         self.review(source)
 
     def mend_all(self) -> None:
-        for source, target in list(self._ways):
+        for source, target in list(self._directions):
             self.mend(source, target)
 
     def break_link(self, a: str, b: str) -> None:
@@ -150,16 +150,16 @@ class HostileNetwork:
         wanted = a.wants(b.name) and b.wants(a.name)
         return wanted and (a.knows(b.name) or b.knows(a.name))
 
-    def _make_link(self, pair: tuple[str, str]) -> None:
+    def _establish_link(self, pair: tuple[str, str]) -> None:
         blocked = self.way(*pair).cut or self.way(*pair[::-1]).cut
         if blocked or pair in self._links or not self._is_wanted(pair):
             return
-        self._made += 1
-        self._links[pair] = self._made
+        self._link_count += 1
+        self._links[pair] = self._link_count
         for name, other in (pair, pair[::-1]):
             self._ends[name].link_changed(other, up=True)
 
-    def _notice(self, pair: tuple[str, str], link: int | None) -> None:
+    def _break_if_still_cut(self, pair: tuple[str, str], link: int | None) -> None:
         still_cut = self.way(*pair).cut or self.way(*pair[::-1]).cut
         if link is not None and still_cut and self._links.get(pair) == link:
             self.break_link(*pair)
@@ -179,15 +179,15 @@ class HostileNetwork:
         while not way.cut and way.timers < len(way.queue):
             way.timers += 1
             way.last_at_s = max(way.last_at_s, loop.time() + self._delay_s(way))
-            loop.call_at(way.last_at_s, self._next_arrives, source, target)
+            loop.call_at(way.last_at_s, self._deliver_next, source, target)
 
-    def _next_arrives(self, source: str, target: str) -> None:
+    def _deliver_next(self, source: str, target: str) -> None:
         way = self.way(source, target)
         way.timers -= 1
         if way.queue and not way.cut:
-            self._arrive(source, target, way.queue.popleft())
+            self._deliver(source, target, way.queue.popleft())
 
-    def _arrive(self, source: str, target: str, frame: bytes) -> None:
+    def _deliver(self, source: str, target: str, frame: bytes) -> None:
         end = self._ends.get(target)
         if end is not None:
             end.arrived(source, frame)

@@ -51,11 +51,11 @@ class Operators:
     async def _add(self) -> None:
         """Add a new member, or retry an addition whose outcome was unknown."""
         known = self._members()
-        strangers = [m for name, m in self._quorum.members.items() if name not in known]
-        newcomer = strangers[0] if strangers else self._quorum.add()
+        non_members = [m for name, m in self._quorum.members.items() if name not in known]
+        newcomer = non_members[0] if non_members else self._quorum.add()
         if newcomer.node is None:
             await newcomer.start()
-        await self._do(
+        await self._run_on_leader(
             f"add {newcomer.name}", lambda node: node.add_member(newcomer.name, newcomer.address)
         )
 
@@ -69,16 +69,16 @@ class Operators:
 
     async def _remove(self, name: str) -> bool:
         """Remove a member and stop it, once the removal is known to be committed."""
-        done = await self._do(f"remove {name}", lambda node: node.remove_member(name))
+        done = await self._run_on_leader(f"remove {name}", lambda node: node.remove_member(name))
         if done and name in self._quorum.members:
             await asyncio.sleep(self._rng.uniform(0.0, 0.5))
             await self._quorum.retire(name)
         return done
 
     async def _transfer(self) -> None:
-        await self._do("transfer", lambda node: node.transfer_leadership())
+        await self._run_on_leader("transfer", lambda node: node.transfer_leadership())
 
-    async def _do(self, what: str, work: Callable[[RaftNode], Awaitable[None]]) -> bool:
+    async def _run_on_leader(self, what: str, work: Callable[[RaftNode], Awaitable[None]]) -> bool:
         """Run a request on the leader. Return False if it failed or its outcome is unknown."""
         leader = self._quorum.leader()
         if leader is None:
@@ -86,10 +86,10 @@ class Operators:
         serving = leader.serve(work)
         await asyncio.wait([serving], timeout=PATIENCE_S)
         known = serving.done() and not serving.cancelled()
-        answer = serving.result() if known else "unknown"
-        said = type(answer).__name__ if isinstance(answer, SwarmPyError) else answer
-        self._quorum.story.tell("OPERATOR", what=what, leader=leader.name, answer=said)
-        return answer is None
+        result = serving.result() if known else "unknown"
+        summary = type(result).__name__ if isinstance(result, SwarmPyError) else result
+        self._quorum.story.tell("OPERATOR", what=what, leader=leader.name, answer=summary)
+        return result is None
 
     def _members(self) -> list[str]:
         """Return the leader's member list, or all simulated members if there is no leader."""

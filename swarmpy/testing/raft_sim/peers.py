@@ -20,7 +20,7 @@ class HostilePeers:
         self._on_link: Callable[[str, bool], None] = lambda _peer, _up: None
         self._peers: Mapping[str, str] | None = None
         self._open_to_others = False
-        self._waiting: list[Callable[[], None]] | None = None
+        self._buffered: list[Callable[[], None]] | None = None
         """Events buffered during a pause; None when not paused."""
 
     @property
@@ -60,31 +60,31 @@ class HostilePeers:
         return self._peers is not None and peer in self._peers
 
     def arrived(self, peer: str, frame: bytes) -> None:
-        self._let_in(lambda: self._on_frames(peer, [frame]))
+        self._deliver(lambda: self._on_frames(peer, [frame]))
 
     def link_changed(self, peer: str, *, up: bool) -> None:
-        self._let_in(lambda: self._on_link(peer, up))
+        self._deliver(lambda: self._on_link(peer, up))
 
     # --- pauses
 
     def pause(self) -> None:
-        if self._waiting is None:
-            self._waiting = []
+        if self._buffered is None:
+            self._buffered = []
 
     def resume(self, delay_s: float) -> None:
         """Deliver the buffered events after a delay.
 
         A resumed process may run timers and serve clients before it reads its peers' messages.
         """
-        asyncio.get_running_loop().call_later(delay_s, self._let_all_in)
+        asyncio.get_running_loop().call_later(delay_s, self._deliver_buffered)
 
-    def _let_all_in(self) -> None:
-        waiting, self._waiting = self._waiting or [], None
+    def _deliver_buffered(self) -> None:
+        waiting, self._buffered = self._buffered or [], None
         for event in waiting:
             event()
 
-    def _let_in(self, event: Callable[[], None]) -> None:
-        if self._waiting is None:
+    def _deliver(self, event: Callable[[], None]) -> None:
+        if self._buffered is None:
             event()
         else:
-            self._waiting.append(event)
+            self._buffered.append(event)

@@ -54,8 +54,8 @@ class Quorum:
 
     @property
     def nodes(self) -> dict[str, RaftNode]:
-        everybody = {**self.members, **self.gone}
-        return {name: m.node for name, m in everybody.items() if m.node is not None}
+        all_members = {**self.members, **self.gone}
+        return {name: m.node for name, m in all_members.items() if m.node is not None}
 
     async def start(self) -> None:
         for _ in range(self._size):

@@ -24,7 +24,7 @@ HANDOVER_S = 2.0
 
 def run_raft_seed(seed: int, *, trouble_s: float = TROUBLE_S) -> Outcome:
     """Run a seed. Failures are reported in the outcome instead of being raised."""
-    began_s = time.perf_counter()
+    started_s = time.perf_counter()
     quorums: list[Quorum] = []
 
     async def main(_rng: random.Random) -> float:
@@ -32,66 +32,66 @@ def run_raft_seed(seed: int, *, trouble_s: float = TROUBLE_S) -> Outcome:
             quorum = Quorum(seed, tasks)
             quorums.append(quorum)
             with quorum.story.listening():
-                await _until_broken(quorum, trouble_s)
+                await _run_until_violation(quorum, trouble_s)
                 await quorum.stop()
         return asyncio.get_running_loop().time()
 
-    stuck, virtual_s = "", 0.0
+    deadlock, virtual_s = "", 0.0
     try:
         virtual_s = run(main, seed)
     except Deadlock as error:
-        stuck = str(error).partition("\n")[0]
+        deadlock = str(error).partition("\n")[0]
     story = quorums[0].story
     return Outcome(
         seed=seed,
         digest=story.digest,
         events=story.events,
         virtual_s=virtual_s,
-        real_s=time.perf_counter() - began_s,
-        fault=next(iter(story.faults), stuck),
+        real_s=time.perf_counter() - started_s,
+        fault=next(iter(story.faults), deadlock),
         story=tuple(story.lines()),
     )
 
 
-async def _until_broken(quorum: Quorum, trouble_s: float) -> None:
-    async with TaskGroup() as fates:
-        life = fates.create_task(_live(quorum, trouble_s))
-        broken = fates.create_task(quorum.story.broken.wait())
-        await asyncio.wait([life, broken], return_when=asyncio.FIRST_COMPLETED)
-        life.cancel()
+async def _run_until_violation(quorum: Quorum, trouble_s: float) -> None:
+    async with TaskGroup() as group:
+        scenario = group.create_task(_run_scenario(quorum, trouble_s))
+        broken = group.create_task(quorum.story.broken.wait())
+        await asyncio.wait([scenario, broken], return_when=asyncio.FIRST_COMPLETED)
+        scenario.cancel()
         broken.cancel()
 
 
-async def _live(quorum: Quorum, trouble_s: float) -> None:
+async def _run_scenario(quorum: Quorum, trouble_s: float) -> None:
     await quorum.start()
     clients = Clients(quorum, CLIENTS)
     operators = Operators(quorum)
-    async with TaskGroup() as fates:
+    async with TaskGroup() as group:
         busy = [
-            fates.create_task(quorum.watch_logs()),
-            fates.create_task(clients.run()),
-            fates.create_task(operators.run()),
+            group.create_task(quorum.watch_logs()),
+            group.create_task(clients.run()),
+            group.create_task(operators.run()),
         ]
         await Faults(quorum).run(trouble_s)
         for task in busy:
             task.cancel()
     quorum.story.tell("QUIET")
-    await _judge(quorum, clients, operators)
+    await _check_final_state(quorum, clients, operators)
 
 
-async def _judge(quorum: Quorum, clients: Clients, operators: Operators) -> None:
+async def _check_final_state(quorum: Quorum, clients: Clients, operators: Operators) -> None:
     """Clear all faults, then check that the cluster works and has lost nothing."""
     await quorum.heal()
-    if not await _works(quorum, clients, operators):
+    if not await _recovers(quorum, clients, operators):
         quorum.story.blame("the cluster did not recover after all faults were cleared")
         return
     await _survives_full_leader(quorum, clients)
     quorum.judge.compare_logs(quorum.nodes)
-    for wrong in quorum.judge.lost():
-        quorum.story.blame(wrong)
-    wrong = why_not_linearizable(clients.history)
-    if wrong:
-        quorum.story.blame(wrong)
+    for violation in quorum.judge.lost():
+        quorum.story.blame(violation)
+    violation = why_not_linearizable(clients.history)
+    if violation:
+        quorum.story.blame(violation)
     quorum.story.tell("JUDGED", operations=len(clients.history), **quorum.judge.counts)
 
 
@@ -117,7 +117,7 @@ async def _survives_full_leader(quorum: Quorum, clients: Clients) -> None:
         quorum.story.blame(f"{full.name} did not catch up after its disk had space again")
 
 
-async def _works(quorum: Quorum, clients: Clients, operators: Operators) -> bool:
+async def _recovers(quorum: Quorum, clients: Clients, operators: Operators) -> bool:
     """Return whether lost members can be removed, all registers work, and members converge."""
     for _ in range(TRIES):
         leader = await quorum.settled()

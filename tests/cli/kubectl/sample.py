@@ -72,7 +72,7 @@ MINUTE_MS = 60_000
 def sample_picture() -> Picture:
     """Return a snapshot of the sample swarm, as a watch would deliver it."""
     control = FakeControl()
-    stock(control)
+    populate(control)
     picture = Picture()
     rows = tuple(row for table in control.rows.values() for row in table.values())
     picture.take(Changes(1, True, rows, ()))
@@ -99,9 +99,11 @@ class Sample:
         self.put("revisions", revision, minutes)
         return service
 
-    def task(self, service: Service, end: str, state: Any, minutes: float, **fields: Any) -> Any:
+    def task(
+        self, service: Service, id_suffix: str, state: Any, minutes: float, **fields: Any
+    ) -> Any:
         slot = len(self._control.tasks_of(service)) + 1
-        task = builders.task(f"task{end}", of=service, slot=slot, state=state)
+        task = builders.task(f"task{id_suffix}", of=service, slot=slot, state=state)
         task.status.since_ms = task.status.started_at_ms = NOON_MS - round(minutes * MINUTE_MS)
         task.node_id = "n2" if state > TASK_STATE_PENDING else ""
         for name, value in fields.items():
@@ -112,7 +114,7 @@ class Sample:
         return self.put("tasks", task, minutes)
 
 
-def stock(control: FakeControl) -> None:
+def populate(control: FakeControl) -> None:
     """Add the sample objects."""
     sample = Sample(control)
     _nodes(sample)
@@ -155,8 +157,8 @@ def _deployments(sample: Sample, shop_id: str) -> None:
         name="webserver", state=CONTAINER_STATE_ENDED, exited=True, exit_code=1, restarts=4
     )
     crashing.failures, crashing.back_off_until_ms = 4, NOON_MS + MINUTE_MS
-    for end, minutes in (("aaaaa", 95), ("bbbbb", 2.5)):
-        task = sample.task(blue, end, TASK_STATE_RUNNING, minutes)
+    for id_suffix, minutes in (("aaaaa", 95), ("bbbbb", 2.5)):
+        task = sample.task(blue, id_suffix, TASK_STATE_RUNNING, minutes)
         task.status.containers.extend(running)
     task = sample.task(blue, "ccccc", TASK_STATE_RUNNING, 60 * 5.5, unready=True)
     task.status.containers.append(crashing)
@@ -251,8 +253,8 @@ def _access(sample: Sample, shop_id: str) -> None:
     role = RoleSpec(name="shop_viewer")
     role.rules.add(verbs=["get", "list"], groups=[""], resources=["pods"])
     sample.put("roles", Role(spec=role, stack_id=shop_id), 50)
-    bound = RoleBindingSpec(name="shop_viewer", role="shop_viewer")
-    bound.users.append("system:serviceaccount:shop:viewer")
-    sample.put("role_bindings", RoleBinding(spec=bound, stack_id=shop_id), 50)
-    bound = RoleBindingSpec(name="all-see", role="view", groups=["system:authenticated"])
-    sample.put("role_bindings", RoleBinding(spec=bound), 50)
+    binding = RoleBindingSpec(name="shop_viewer", role="shop_viewer")
+    binding.users.append("system:serviceaccount:shop:viewer")
+    sample.put("role_bindings", RoleBinding(spec=binding, stack_id=shop_id), 50)
+    binding = RoleBindingSpec(name="all-see", role="view", groups=["system:authenticated"])
+    sample.put("role_bindings", RoleBinding(spec=binding), 50)

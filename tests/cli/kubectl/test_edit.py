@@ -30,9 +30,9 @@ def test_an_object_is_edited(
     service = control.store_service(web("web", replicas=2))
     monkeypatch.setenv("KUBE_EDITOR", editor)
     assert run("kubectl", "edit", "deploy", "web").stdout == output
-    row = control.rows["services"][service.id]
-    assert row.spec.replicated.replicas == replicas
-    assert row.spec.task.containers == service.spec.task.containers
+    stored = control.rows["services"][service.id]
+    assert stored.spec.replicated.replicas == replicas
+    assert stored.spec.task.containers == service.spec.task.containers
 
 
 def test_an_invalid_edit_is_saved_to_a_file(
@@ -41,6 +41,6 @@ def test_an_invalid_edit_is_saved_to_a_file(
     control.store_service(web("web"))
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("KUBE_EDITOR", "sed -i s/containers:/contaners:/")
-    done = run("kubectl", "edit", "deploy", "web")
-    assert done.exit_code == 1
-    assert f"your changes were saved to {tmp_path}" in done.stderr
+    result = run("kubectl", "edit", "deploy", "web")
+    assert result.exit_code == 1
+    assert f"your changes were saved to {tmp_path}" in result.stderr

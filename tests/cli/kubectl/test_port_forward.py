@@ -20,7 +20,7 @@ from tests.manager.tenants import tenants
 POD = {"status": {"hostIP": "127.0.0.1"}}
 
 
-async def shout(reader, writer):
+async def echo_uppercase(reader, writer):
     writer.write((await reader.read()).upper())
     await writer.drain()
     writer.close()
@@ -29,7 +29,10 @@ async def shout(reader, writer):
 @asynccontextmanager
 async def running_pod():
     """Yield the swarm, a client of its leader, a task in stack b, and the task's server."""
-    async with tenants() as swarm, await asyncio.start_server(shout, "127.0.0.1", 0) as server:
+    async with (
+        tenants() as swarm,
+        await asyncio.start_server(echo_uppercase, "127.0.0.1", 0) as server,
+    ):
         node = builders.node("w9")
         node.status.address = "127.0.0.1"
         task = builders.task("t1", of=swarm.service("b_web"), on="w9", state=TASK_STATE_RUNNING)
@@ -41,8 +44,8 @@ async def running_pod():
             yield swarm, client, task, server
 
 
-async def exchange(ends, data):
-    reader, writer = ends
+async def exchange(streams, data):
+    reader, writer = streams
     writer.write(data)
     writer.write_eof()
     try:
@@ -58,8 +61,8 @@ async def test_a_megabyte_arrives_and_the_reply_follows_the_half_close(capsys):
         )
         while not (found := re.search(r"from 127\.0\.0\.1:(\d+) -> 80\n", capsys.readouterr().out)):
             await asyncio.sleep(0.01)
-        ends = await asyncio.open_connection("127.0.0.1", int(found[1]))
-        assert await exchange(ends, b"hello" * 200_000) == b"HELLO" * 200_000
+        streams = await asyncio.open_connection("127.0.0.1", int(found[1]))
+        assert await exchange(streams, b"hello" * 200_000) == b"HELLO" * 200_000
         forwarding.cancel()
         await asyncio.gather(forwarding, return_exceptions=True)
 
@@ -76,8 +79,10 @@ async def test_an_undeclared_port_and_a_closed_one_are_errors():
 async def test_an_account_needs_the_permission_in_the_pods_namespace():
     async with running_pod() as (swarm, _, task, _):
         [account] = swarm.store.view.accounts
-        who = [("who", f"account:{account.id}")]
-        connection = Connection([swarm.managers.addresses["m1"]], insecure_channel, metadata=who)
+        metadata = [("who", f"account:{account.id}")]
+        connection = Connection(
+            [swarm.managers.addresses["m1"]], insecure_channel, metadata=metadata
+        )
         async with Client(connection) as ed, pod_ports(ed, POD, task) as ports:
             with pytest.raises(PermissionDenied, match="may not create pods/portforward"):
                 await ports.connect(80)

@@ -33,9 +33,9 @@ def run_with_web(run: Run, control: FakeControl) -> Run:
     ids=" ".join,
 )
 def test_equivalent_spellings_give_the_same_result(run_with_web: Run, words: list[str]) -> None:
-    said = run_with_web(*words)
-    assert said.exit_code == 0, said.output
-    assert said.stdout.count("pod/web-") == 2
+    result = run_with_web(*words)
+    assert result.exit_code == 0, result.output
+    assert result.stdout.count("pod/web-") == 2
 
 
 def test_a_long_dash_is_treated_as_two_hyphens_with_a_warning(run_with_web: Run) -> None:
@@ -43,8 +43,8 @@ def test_a_long_dash_is_treated_as_two_hyphens_with_a_warning(run_with_web: Run)
 
 
 def test_arguments_after_the_double_dash_are_unchanged(run_with_web: Run) -> None:
-    said = run_with_web("kubectl", "exec", "deploy/web", "--", "x", "-o=a", "—b", "--c=true")
-    assert said.stdout == "x -o=a —b --c=true\n"
+    result = run_with_web("kubectl", "exec", "deploy/web", "--", "x", "-o=a", "—b", "--c=true")
+    assert result.stdout == "x -o=a —b --c=true\n"
 
 
 @pytest.mark.parametrize(

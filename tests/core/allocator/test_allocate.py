@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.allocator.addresses import HeldAddresses
-from swarmpy.core.allocator.allocate import Holdings, allocate
+from swarmpy.core.allocator.allocate import AllocatorInput, allocate
 from swarmpy.core.model.actions import (
     Action,
     AllocatePorts,
@@ -16,7 +16,7 @@ from swarmpy.core.model.actions import (
     AllocateVxlanId,
     SetPendingReason,
 )
-from swarmpy.core.model.events import Tell
+from swarmpy.core.model.events import RecordEvent
 from swarmpy.pb.objects_pb2 import Network, Service, Task
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_FAILED,
@@ -45,11 +45,11 @@ def allocated(
 ) -> list[Action]:
     return list(
         allocate(
-            Holdings(
+            AllocatorInput(
                 services={row.id: row for row in services},
                 networks={row.id: row for row in networks},
                 tasks=tasks,
-                waiting=[row for row in tasks if row.status.state == TASK_STATE_NEW],
+                new_tasks=[row for row in tasks if row.status.state == TASK_STATE_NEW],
                 held=HeldAddresses(
                     lambda network_id: [
                         row
@@ -116,9 +116,9 @@ def test_a_missing_network_is_a_reason_to_wait() -> None:
 
 
 def test_a_network_without_a_subnet_gives_a_pending_reason_and_an_event() -> None:
-    networks = [network("a", subnet="10.5.0.0/24"), network("back", asks="10.5.0.0/16")]
+    networks = [network("a", subnet="10.5.0.0/24"), network("back", requested="10.5.0.0/16")]
     warning, reason = allocated([new("t", "back")], networks)
-    assert isinstance(warning, Tell)
+    assert isinstance(warning, RecordEvent)
     assert isinstance(reason, SetPendingReason)
     assert reason.reason == warning.event.message
     assert "overlaps" in reason.reason
@@ -136,7 +136,7 @@ def test_a_full_network_gives_pending_reasons_and_one_event() -> None:
     assert first.addresses[0].address == "10.5.0.61/26"
     why = "network back has no free address: all 61 assignable addresses in 10.5.0.0/26 are in use"
     assert [second, third] == [SetPendingReason("t2", why), SetPendingReason("t3", why)]
-    assert isinstance(warning, Tell)
+    assert isinstance(warning, RecordEvent)
     assert (warning.event.reason, warning.event.object_name) == ("NoAddress", "back")
 
 
@@ -171,7 +171,7 @@ def test_the_subnet_of_a_removed_network_is_not_given_while_tasks_live_in_it() -
 def test_a_port_conflict_records_an_event() -> None:
     services = [service("db", mesh(80), holds=[mesh(80)]), service("web", mesh(80))]
     _, warning = allocated([], services=services)
-    assert isinstance(warning, Tell)
+    assert isinstance(warning, RecordEvent)
     assert warning.event.message == "port 80/tcp is already published by service db"
 
 

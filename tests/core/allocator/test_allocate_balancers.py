@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.core.allocator.addresses import HeldAddresses
-from swarmpy.core.allocator.allocate import Holdings, allocate
+from swarmpy.core.allocator.allocate import AllocatorInput, allocate
 from swarmpy.core.model.actions import AllocateBalancer
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Service
 from swarmpy.pb.specs_pb2 import (
@@ -24,11 +24,11 @@ def balancer(name: str, *ports: BalancedPort) -> LoadBalancer:
 def allocated(rows: list[LoadBalancer], *services: Service) -> dict[str, AllocateBalancer]:
     """Run the allocator, apply its actions to the load balancers, and return them."""
     front = Network(id="f", spec=NetworkSpec(name="front", driver="bridge"), subnet="10.5.0.0/24")
-    holdings = Holdings(
+    holdings = AllocatorInput(
         services={row.id: row for row in services},
         networks={"f": front},
         tasks=(),
-        waiting=(),
+        new_tasks=(),
         held=HeldAddresses(lambda _: ()),
         balancers=rows,
     )
@@ -67,7 +67,7 @@ def test_no_service_gets_the_port_of_a_load_balancer() -> None:
     row = balancer("a", BalancedPort(port=80, published=8080))
     allocated([row])
     late = service("web", mesh(8080))
-    front = Holdings({"web": late}, {}, (), (), HeldAddresses(lambda _: ()), balancers=[row])
+    front = AllocatorInput({"web": late}, {}, (), (), HeldAddresses(lambda _: ()), balancers=[row])
     assert "load balancer a" in str(list(allocate(front)))
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.allocator.ports import DYNAMIC, allocate_ports, holders_of, is_allocated
+from swarmpy.core.allocator.ports import DYNAMIC_PORTS, allocate_ports, holders_of, is_allocated
 from swarmpy.core.model.actions import AllocatePorts
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import PROTOCOL_UDP, PortConfig
@@ -117,7 +117,7 @@ def test_an_update_to_a_taken_port_keeps_what_the_service_had() -> None:
 
 
 def test_an_exhausted_dynamic_range_is_reported() -> None:
-    full = service("full", *map(mesh, DYNAMIC), holds=list(map(mesh, DYNAMIC)))
+    full = service("full", *map(mesh, DYNAMIC_PORTS), holds=list(map(mesh, DYNAMIC_PORTS)))
     action = written(full, service("web", mesh()))["web"]
     assert action.error == "no port from 30000 to 32767 is free for port 80"
 

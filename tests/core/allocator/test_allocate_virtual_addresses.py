@@ -5,10 +5,10 @@ from collections.abc import Sequence
 import pytest
 
 from swarmpy.core.allocator.addresses import HeldAddresses
-from swarmpy.core.allocator.allocate import Holdings, allocate
+from swarmpy.core.allocator.allocate import AllocatorInput, allocate
 from swarmpy.core.model.actions import AllocateVirtualAddresses
-from swarmpy.core.model.events import Tell
-from swarmpy.core.scheduler.explain import Situation, explain_service
+from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.scheduler.explain import ExplainInput, explain_service
 from swarmpy.pb.objects_pb2 import Network, Service, Task
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
@@ -30,12 +30,12 @@ def on(*networks: str, name: str = "web", held: dict[str, str] | None = None) ->
 
 def allocated(
     services: Sequence[Service], networks: Sequence[Network], tasks: Sequence[Task] = ()
-) -> list[AllocateVirtualAddresses | Tell]:
-    holdings = Holdings(
+) -> list[AllocateVirtualAddresses | RecordEvent]:
+    holdings = AllocatorInput(
         services={row.id: row for row in services},
         networks={row.id: row for row in networks},
         tasks=tasks,
-        waiting=(),
+        new_tasks=(),
         held=HeldAddresses(
             lambda network_id: [
                 row for row in tasks if any(one.network_id == network_id for one in row.addresses)
@@ -45,11 +45,11 @@ def allocated(
     return [
         action
         for action in allocate(holdings)
-        if isinstance(action, AllocateVirtualAddresses | Tell)
+        if isinstance(action, AllocateVirtualAddresses | RecordEvent)
     ]
 
 
-def given(actions: Sequence[AllocateVirtualAddresses | Tell]) -> dict[str, dict[str, str]]:
+def given(actions: Sequence[AllocateVirtualAddresses | RecordEvent]) -> dict[str, dict[str, str]]:
     return {
         action.service_id: {one.network_id: one.address for one in action.addresses}
         for action in actions
@@ -112,13 +112,13 @@ def test_a_full_network_is_recorded_once_and_shown_by_why() -> None:
     assert isinstance(write, AllocateVirtualAddresses)
     why = "network small has no free address: all 61 assignable addresses in 10.7.0.0/26 are in use"
     assert (write.addresses, write.error) == ((), why)
-    assert isinstance(warning, Tell)
+    assert isinstance(warning, RecordEvent)
     assert (warning.event.object_name, warning.event.reason) == ("web", "NoVirtualAddress")
 
     row.virtual_address_error = write.error
     again = allocated([row], [SMALL], crowd)
     assert [action for action in again if isinstance(action, AllocateVirtualAddresses)] == []
-    shown = explain_service(row, Situation([], [row], [crowd[0]], now_ms=0))
+    shown = explain_service(row, ExplainInput([], [row], [crowd[0]], now_ms=0))
     assert shown.summary.endswith(f"no virtual address, so its name resolves to its tasks: {why}")
 
     assert given(allocated([row], [SMALL], crowd[:-1])) == {"web": {"id-small": "10.7.0.61"}}

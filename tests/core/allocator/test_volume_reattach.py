@@ -18,9 +18,9 @@ from swarmpy.pb.types_pb2 import (
 )
 
 
-def node(node_id, machine, joined_ms, state=NODE_STATE_READY):
+def node(node_id, hostname, joined_ms, state=NODE_STATE_READY):
     row = Node(id=node_id, created_at_ms=joined_ms)
-    row.description.hostname = row.status.address = machine
+    row.description.hostname = row.status.address = hostname
     row.status.state = state
     return row
 

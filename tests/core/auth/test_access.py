@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.auth.rbac import EVERYTHING, USER, allows, grants_to, rule_for
+from swarmpy.core.auth.rbac import EVERYTHING, USER_PREFIX, allows, grants_to, rule_for
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule, RoleBindingSpec
 
-VIEWER = f"{USER}shop:viewer"
+VIEWER = f"{USER_PREFIX}shop:viewer"
 PODS = AccessRule(verbs=["get", "list"], groups=[""], resources=["pods"])
 ROLES = {
     "shop_viewer": [PODS],
@@ -60,7 +60,7 @@ def test_a_role_allows_what_its_rules_say_where_it_is_bound(
     ("binding", "is_bound"),
     [
         (RoleBindingSpec(users=[VIEWER]), True),
-        (RoleBindingSpec(users=[f"{USER}blog:viewer"]), False),
+        (RoleBindingSpec(users=[f"{USER_PREFIX}blog:viewer"]), False),
         (RoleBindingSpec(groups=["system:serviceaccounts:shop"]), True),
         (RoleBindingSpec(groups=["system:serviceaccounts:blog"]), False),
         (RoleBindingSpec(groups=["system:authenticated"]), True),

@@ -11,9 +11,9 @@ from swarmpy.core.auth.pod_security import (
     violations,
     volume_violations,
 )
-from swarmpy.core.scheduler.filters.base import Need
-from swarmpy.core.scheduler.filters.pipeline import NODE_FILTERS, asked, pass_all
-from swarmpy.core.scheduler.node_info import NodeTally
+from swarmpy.core.scheduler.filters.base import TaskRequirements
+from swarmpy.core.scheduler.filters.pipeline import NODE_FILTERS, applicable_filters, pass_all
+from swarmpy.core.scheduler.node_info import NodeInfo
 from swarmpy.errors import TaskRefused
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.objects_pb2 import Task
@@ -29,7 +29,7 @@ def pod_violations(level, pod=None, context=None, **container):
     container |= {"name": "c", "image": "x", "securityContext": CONFINED | (context or {})}
     spec = {"securityContext": NON_ROOT, "containers": [container], **(pod or {})}
     text = json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": spec})
-    request = load_objects([("pod", text)]).asked.request()
+    request = load_objects([("pod", text)]).builder.request()
     [stack] = request.stacks
     return violations(stack.services[0], level, request.networks, stack.volumes)
 
@@ -188,5 +188,7 @@ def test_a_task_is_placed_only_where_its_level_holds(level, engine, is_released,
     node.description.ClearField("protocols")
     if not is_released:
         node.description.protocols.add(protocol="dispatcher")
-    need = Need.of(Task(pod_security=level, spec={"containers": [{"run_as_non_root": True}]}))
-    assert pass_all(asked(NODE_FILTERS, need), need, NodeTally(node)) is fits
+    need = TaskRequirements.of(
+        Task(pod_security=level, spec={"containers": [{"run_as_non_root": True}]})
+    )
+    assert pass_all(applicable_filters(NODE_FILTERS, need), need, NodeInfo(node)) is fits

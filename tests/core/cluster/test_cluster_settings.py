@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.cluster.settings import take_over
+from swarmpy.core.cluster.settings import merge_settings
 from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import ClusterSpec
@@ -15,7 +15,7 @@ def test_merging_replaces_set_fields_and_keeps_the_rest() -> None:
         address_pools=["10.1.0.0/16", "10.2.0.0/16"],
         rebalance=RebalancePolicy(automatic=True, moves_at_once=3),
     )
-    take_over(spec, ClusterSpec(address_pools=["10.3.0.0/16"], rebalance=RebalancePolicy()))
+    merge_settings(spec, ClusterSpec(address_pools=["10.3.0.0/16"], rebalance=RebalancePolicy()))
     assert spec == ClusterSpec(
         heartbeat_s=2, address_pools=["10.3.0.0/16"], rebalance=RebalancePolicy()
     )

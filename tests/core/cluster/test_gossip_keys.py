@@ -6,10 +6,10 @@ from hypothesis import strategies as st
 from swarmpy.core.cluster.keyring import (
     KEY_BYTES,
     KEYS_MAX,
-    ROTATE_EVERY_MS,
-    SPREAD_MS,
-    SPREAD_SOON_MS,
-    distrusted,
+    PROPAGATION_MS,
+    ROTATION_INTERVAL_MS,
+    URGENT_PROPAGATION_MS,
+    distrust_keys,
     due_at_ms,
     first_ring,
     next_ring,
@@ -59,19 +59,19 @@ def test_nothing_happens_before_a_step_is_due() -> None:
 def test_steps_of_a_rotation_are_minutes_apart_and_rotations_half_a_day() -> None:
     waits = [b.changed_at_ms - a.changed_at_ms for a, b in itertools.pairwise(steps(8))]
     assert waits == [
-        ROTATE_EVERY_MS,
-        SPREAD_MS,
-        ROTATE_EVERY_MS,
-        SPREAD_MS,
-        SPREAD_MS,
-        ROTATE_EVERY_MS,
-        SPREAD_MS,
-        SPREAD_MS,
+        ROTATION_INTERVAL_MS,
+        PROPAGATION_MS,
+        ROTATION_INTERVAL_MS,
+        PROPAGATION_MS,
+        PROPAGATION_MS,
+        ROTATION_INTERVAL_MS,
+        PROPAGATION_MS,
+        PROPAGATION_MS,
     ]
 
 
 def test_when_a_node_is_removed_no_key_that_it_may_know_outlasts_three_steps() -> None:
-    rings, waits = [distrusted(steps(2)[-1])], []
+    rings, waits = [distrust_keys(steps(2)[-1])], []
     for number in range(3):
         before = rings[-1]
         after = next_ring(before, fresh(200 + number), due_at_ms(before))
@@ -84,8 +84,8 @@ def test_when_a_node_is_removed_no_key_that_it_may_know_outlasts_three_steps() -
         ([1, 2, 3], 3),
         ([3], 3),
     ]
-    assert waits == [0, SPREAD_SOON_MS, SPREAD_SOON_MS]
-    assert due_at_ms(rings[-1]) == rings[-1].changed_at_ms + ROTATE_EVERY_MS
+    assert waits == [0, URGENT_PROPAGATION_MS, URGENT_PROPAGATION_MS]
+    assert due_at_ms(rings[-1]) == rings[-1].changed_at_ms + ROTATION_INTERVAL_MS
 
 
 @given(st.integers(0, 8), st.lists(st.booleans(), min_size=1, max_size=30))
@@ -95,7 +95,7 @@ def test_removals_complete_their_rotation_and_lock_no_node_out(
     ring, number = steps(count)[-1], 1000
     for is_removed in [*removals, *[False] * 8]:
         if is_removed:
-            ring = distrusted(ring)
+            ring = distrust_keys(ring)
         before, number = ring, number + 1
         after = next_ring(before, fresh(number), due_at_ms(before))
         assert after is not None
@@ -109,11 +109,11 @@ def test_removals_complete_their_rotation_and_lock_no_node_out(
 def test_continuous_removals_do_not_stall_rotation() -> None:
     ring = first_ring(fresh(1), T0)
     for number in range(20):
-        after = next_ring(distrusted(ring), fresh(100 + number), due_at_ms(distrusted(ring)))
+        after = next_ring(distrust_keys(ring), fresh(100 + number), due_at_ms(distrust_keys(ring)))
         assert after is not None
         ring = after
     assert ring.keys[0].id > 5
-    assert ring.changed_at_ms - T0 <= 20 * SPREAD_SOON_MS
+    assert ring.changed_at_ms - T0 <= 20 * URGENT_PROPAGATION_MS
 
 
 def test_a_swarm_without_keys_gets_one_at_once() -> None:

@@ -1,6 +1,6 @@
 import pytest
 
-from swarmpy.core.container.messages import how_it_ended, how_it_stopped
+from swarmpy.core.container.messages import describe_exit, describe_stop
 from swarmpy.core.container.state import Exit
 
 
@@ -23,11 +23,11 @@ from swarmpy.core.container.state import Exit
     ids=lambda value: str(value)[:30],
 )
 def test_exit_messages(ended: Exit, message: str) -> None:
-    assert how_it_ended(ended) == message
+    assert describe_exit(ended) == message
 
 
 def test_stop_messages_distinguish_a_graceful_stop_from_a_kill() -> None:
-    assert how_it_stopped(Exit(137)) == "killed after its stop grace period expired"
-    assert how_it_stopped(Exit(137, oom_killed=True)) == how_it_ended(Exit(137, oom_killed=True))
-    assert how_it_stopped(Exit(1)) == how_it_ended(Exit(1))
-    assert how_it_stopped(Exit(143)) == "stopped gracefully"
+    assert describe_stop(Exit(137)) == "killed after its stop grace period expired"
+    assert describe_stop(Exit(137, oom_killed=True)) == describe_exit(Exit(137, oom_killed=True))
+    assert describe_stop(Exit(1)) == describe_exit(Exit(1))
+    assert describe_stop(Exit(143)) == "stopped gracefully"

@@ -6,7 +6,7 @@ import pytest
 
 from swarmpy.core.container.images import (
     digests_for,
-    pinned,
+    pinned_reference,
     pins_after,
     registry_name,
     registry_of,
@@ -51,7 +51,7 @@ def test_registry_and_repository(image: str, registry: str, repository: str) -> 
 )
 def test_a_pinned_image_is_run_by_its_digest(image: str, expected: str) -> None:
     digests = {"r.example:5/app:1": D1, "app": D1, f"app@{D2}": D1}
-    assert pinned(image, digests) == expected
+    assert pinned_reference(image, digests) == expected
 
 
 @pytest.mark.parametrize(

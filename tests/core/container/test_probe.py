@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.container.probe import Kind, ProbeState, probe_of
+from swarmpy.core.container.probe import ProbeKind, ProbeState, probe_of
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import Probe, TcpAction
 
@@ -15,7 +15,7 @@ def after(probe: Probe, results: str) -> ProbeState:
     """Return the state after attempts that passed (+) or did not (-), a second apart."""
     state = ProbeState("run 1")
     for at_s, result in enumerate(results):
-        state = state.after(probe, passed=result == "+", why=f"why {at_s}", now_ms=at_s * 1000)
+        state = state.after(probe, passed=result == "+", error=f"why {at_s}", now_ms=at_s * 1000)
     return state
 
 
@@ -37,12 +37,12 @@ def after(probe: Probe, results: str) -> ProbeState:
 )
 def test_thresholds(thresholds: dict[str, int], results: str, verdict: bool | None) -> None:
     probe = Probe(tcp_socket=TCP, **thresholds)  # type: ignore[arg-type]
-    assert after(probe, results).verdict is verdict
+    assert after(probe, results).passing is verdict
 
 
 def test_the_reason_is_that_of_the_attempt_that_decided() -> None:
-    assert after(Probe(tcp_socket=TCP), "------").why == "why 2", "so it is reported once"
-    assert after(Probe(tcp_socket=TCP), "---+").why == ""
+    assert after(Probe(tcp_socket=TCP), "------").error == "why 2", "so it is reported once"
+    assert after(Probe(tcp_socket=TCP), "---+").error == ""
 
 
 def test_attempts_come_a_period_apart_and_the_first_after_its_delay() -> None:
@@ -63,7 +63,7 @@ def test_setting_the_clock_back_delays_no_attempt() -> None:
 
 def test_a_container_has_the_probes_that_it_names() -> None:
     spec = ContainerSpec(liveness_probe=Probe(tcp_socket=TCP))
-    assert [probe_of(spec, kind) is not None for kind in Kind] == [False, False, True]
+    assert [probe_of(spec, kind) is not None for kind in ProbeKind] == [False, False, True]
 
 
 @given(st.text("+-", max_size=40), st.integers(1, 4), st.integers(1, 4))
@@ -77,4 +77,4 @@ def test_the_last_streak_that_reaches_a_threshold_decides(
             expected = True
         elif results[:end].endswith("-" * failures):
             expected = False
-    assert after(probe, results).verdict is expected
+    assert after(probe, results).passing is expected

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.container.projected_files import expanded, shown_files
+from swarmpy.core.container.projected_files import expand_task, projected_files
 from swarmpy.core.container.template import values_of
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import NodeDescription, Task
@@ -29,16 +29,16 @@ def find(kind: str, reference: FileReference) -> ConfigSpec | SecretSpec | None:
     return CONFIGS.get(reference.name) if kind == "config" else SECRETS.get(reference.name)
 
 
-def shown(*configs: FileReference, **more: object) -> list[tuple[str, bytes, str]]:
+def project(*configs: FileReference, **more: object) -> list[tuple[str, bytes, str]]:
     container = ContainerSpec(configs=configs, **more)  # type: ignore[arg-type]
-    files = shown_files(container, find, VALUES)
+    files = projected_files(container, find, VALUES)
     return [(one.target, one.data, one.directory) for one in files]
 
 
 def test_one_file_one_key_or_a_directory_of_keys() -> None:
-    assert shown(FileReference(name="page", target="/p")) == [("/p", b"hello", "")]
-    assert shown(FileReference(name="app", target="/p", key="b")) == [("/p", b"two", "")]
-    assert shown(FileReference(name="app", target="/etc/app")) == [
+    assert project(FileReference(name="page", target="/p")) == [("/p", b"hello", "")]
+    assert project(FileReference(name="app", target="/p", key="b")) == [("/p", b"two", "")]
+    assert project(FileReference(name="app", target="/etc/app")) == [
         ("/etc/app/a.conf", b"1", "/etc/app"),
         ("/etc/app/b", b"two", "/etc/app"),
     ]
@@ -46,11 +46,11 @@ def test_one_file_one_key_or_a_directory_of_keys() -> None:
 
 def test_a_live_file_is_mounted_with_its_directory() -> None:
     live = FileReference(name="page", target="/etc/x/p", on_change=FILE_CHANGE_LIVE)
-    assert shown(live) == [("/etc/x/p", b"hello", "/etc/x")]
+    assert project(live) == [("/etc/x/p", b"hello", "/etc/x")]
 
 
 def test_a_template_can_read_the_variables_and_files_of_its_container() -> None:
-    files = shown(
+    files = project(
         FileReference(name="template", target="/t"),
         FileReference(name="page", target="/p"),
         secrets=[FileReference(name="key", target="/run/secrets/key")],
@@ -69,14 +69,14 @@ def test_a_template_can_read_the_variables_and_files_of_its_container() -> None:
 )
 def test_an_unresolvable_file_is_rejected(reference: FileReference, message: str) -> None:
     with pytest.raises(TaskRefused, match=message):
-        shown(reference)
+        project(reference)
 
 
 def source(kind: str, name: str, key: str = "", **fields: object) -> EnvironmentSource:
-    made = EnvironmentSource(**fields)  # type: ignore[arg-type]
-    reference = made.config if kind == "config" else made.secret
+    result = EnvironmentSource(**fields)  # type: ignore[arg-type]
+    reference = result.config if kind == "config" else result.secret
     reference.name, reference.key = name, key
-    return made
+    return result
 
 
 def task(**fields: object) -> Task:
@@ -99,13 +99,13 @@ def task(**fields: object) -> Task:
 def test_environment_comes_out_of_configs_and_secrets(
     of: EnvironmentSource, environment: dict[str, str]
 ) -> None:
-    container = expanded(task(environment_from=[of]), find, VALUES).spec.containers[0]
+    container = expand_task(task(environment_from=[of]), find, VALUES).spec.containers[0]
     assert dict(container.environment) == environment
 
 
 def test_explicit_variables_take_precedence() -> None:
-    given = task(environment={"user": "you"}, environment_from=[source("secret", "db")])
-    container = expanded(given, find, VALUES).spec.containers[0]
+    original = task(environment={"user": "you"}, environment_from=[source("secret", "db")])
+    container = expand_task(original, find, VALUES).spec.containers[0]
     assert dict(container.environment) == {"user": "you"}
 
 
@@ -120,19 +120,19 @@ def test_explicit_variables_take_precedence() -> None:
 )
 def test_an_invalid_variable_source_is_rejected(of: EnvironmentSource, message: str) -> None:
     with pytest.raises(TaskRefused, match=message):
-        expanded(task(environment_from=[of]), find, VALUES)
+        expand_task(task(environment_from=[of]), find, VALUES)
 
 
 def test_environment_host_name_and_mounts_are_templates() -> None:
-    given = task(
+    original = task(
         environment={"WHO": "{{.Task.Slot}}@{{.Node.Hostname}}"},
         hostname="web-{{.Task.Slot}}",
         mounts=[Mount(source="data-{{.Task.Slot}}", target="/data")],
     )
-    container = expanded(given, find, VALUES).spec.containers[0]
+    container = expand_task(original, find, VALUES).spec.containers[0]
     assert container.environment["WHO"] == "2@alpha"
     assert (container.hostname, container.mounts[0].source) == ("web-2", "data-2")
-    assert given.spec.containers[0].hostname == "web-{{.Task.Slot}}", "it is a copy"
+    assert original.spec.containers[0].hostname == "web-{{.Task.Slot}}", "it is a copy"
 
 
 def test_variable_references_are_expanded_only_if_enabled() -> None:
@@ -144,19 +144,21 @@ def test_variable_references_are_expanded_only_if_enabled() -> None:
         ],
         expands=True,
     )
-    task = expanded(Task(spec=TaskSpec(containers=[container])), find, VALUES)
+    task = expand_task(Task(spec=TaskSpec(containers=[container])), find, VALUES)
     assert task.spec.containers[0].command[1] == "me@db"
     container.expands = False
-    task = expanded(Task(spec=TaskSpec(containers=[container])), find, VALUES)
+    task = expand_task(Task(spec=TaskSpec(containers=[container])), find, VALUES)
     assert task.spec.containers[0].command[1] == "$(DB)"
 
 
 def test_a_command_can_refer_to_the_job_completion_index() -> None:
     container = ContainerSpec(command=["sum", "$(JOB_COMPLETION_INDEX)"], expands=True)
-    given = Task(spec=TaskSpec(containers=[container]), environment={"JOB_COMPLETION_INDEX": "4"})
-    task = expanded(given, find, VALUES)
+    original = Task(
+        spec=TaskSpec(containers=[container]), environment={"JOB_COMPLETION_INDEX": "4"}
+    )
+    task = expand_task(original, find, VALUES)
     assert task.spec.containers[0].command[1] == "4"
 
 
 def test_a_missing_optional_file_is_skipped() -> None:
-    assert shown(FileReference(name="nothing", target="/n", optional=True)) == []
+    assert project(FileReference(name="nothing", target="/n", optional=True)) == []

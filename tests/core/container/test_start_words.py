@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.container.messages import why_refused
+from swarmpy.core.container.messages import describe_start_error
 
 RUNC = (
     "could not start the container: failed to create shim task: OCI runtime create failed: runc "
@@ -34,4 +34,4 @@ RUNC = (
     ],
 )  # fmt: skip
 def test_start_errors(message: str, meaning: str) -> None:
-    assert why_refused(message) == meaning
+    assert describe_start_error(message) == meaning

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.container.template import expand, expand_all
+from swarmpy.core.container.template import expand_environment, expand_variables
 
 
 @pytest.mark.parametrize(
@@ -17,12 +17,12 @@ from swarmpy.core.container.template import expand, expand_all
     ],
 )
 def test_only_defined_variables_are_expanded(text: str, expected: str) -> None:
-    assert expand(text, {"A": "1", "B": "2"}) == expected
+    assert expand_variables(text, {"A": "1", "B": "2"}) == expected
 
 
 def test_variables_may_refer_to_each_other_and_not_to_themselves() -> None:
     environment = {"URL": "http://$(HOST)", "HOST": "$(NAME).example", "NAME": "a", "I": "$(I)"}
-    assert expand_all(environment) == {
+    assert expand_environment(environment) == {
         "URL": "http://a.example",
         "HOST": "a.example",
         "NAME": "a",
@@ -31,4 +31,4 @@ def test_variables_may_refer_to_each_other_and_not_to_themselves() -> None:
 
 
 def test_circular_references_terminate() -> None:
-    assert set(expand_all({"A": "$(B)", "B": "$(A)"})) == {"A", "B"}
+    assert set(expand_environment({"A": "$(B)", "B": "$(A)"})) == {"A", "B"}

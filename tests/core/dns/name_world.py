@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.dns.records import Asker
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.records import ClientScope
+from swarmpy.core.dns.zone import Zone
 from swarmpy.pb.dispatcher_pb2 import Frontend, ServiceEndpoints, ServiceMember, ServiceNetwork
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 from swarmpy.pb.types_pb2 import PROTOCOL_SCTP, PROTOCOL_UDP, PortConfig
@@ -37,10 +37,10 @@ def service(
         networks=[
             ServiceNetwork(
                 network_id=key,
-                virtual_address=f"{NETS[key]}{own}" if own else "",
+                virtual_address=f"{NETS[key]}{vip}" if vip else "",
                 aliases=aliases,
             )
-            for key, own in networks.items()
+            for key, vip in networks.items()
         ],
         members=[
             ServiceMember(
@@ -81,11 +81,11 @@ SERVICES = (
     service("asleep", "", {"front": 206}),
     service("secret", "", {"far": 207}, [61]),
 )
-BOOK = Book(SERVICES)
+ZONE = Zone(SERVICES)
 
-SHOP = Asker(("front", "back"), "shop")
-BLOG = Asker(("front",), "blog")
-ALONE = Asker(("front",))
+SHOP = ClientScope(("front", "back"), "shop")
+BLOG = ClientScope(("front",), "blog")
+STACKLESS = ClientScope(("front",))
 
 
 def task(number: int, *, service_id: str = "id-shop_web", network: str = "front") -> Task:

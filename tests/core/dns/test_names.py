@@ -7,26 +7,26 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.dns.answer import answer
-from swarmpy.core.dns.query import address_in, reverse_name
+from swarmpy.core.dns.query import parse_reverse_name, reverse_name
 from swarmpy.core.dns.records import (
-    NO_SUCH_NAME,
+    NXDOMAIN,
     AddressRecord,
     Answer,
-    Asker,
+    ClientScope,
     PointerRecord,
     ServiceRecord,
 )
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.zone import Zone
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
-from tests.core.dns.name_world import ALONE, BLOG, BOOK, NETS, SERVICES, SHOP, service, task
+from tests.core.dns.name_world import BLOG, NETS, SERVICES, SHOP, STACKLESS, ZONE, service, task
 
 BALANCER = service("shop_web", "shop", {"front": 240}, [13])
 """Has the same name as a service, and selects one of its tasks."""
 BALANCER.balancer.ports.add(name="http", port=80, targets={"shop_web-13": 8080})
-NOT_OURS = None
-NOTHING = Answer()
+FORWARDED = None
+NODATA = Answer()
 
 
 def a(*addresses: str) -> Answer:
@@ -44,10 +44,10 @@ DB_TASKS = a("10.1.0.21", "10.1.0.22")
         pytest.param(BLOG, "web", a("10.1.0.202"), id="the same name in another stack"),
         pytest.param(BLOG, "web.shop", a("10.1.0.200"), id="with its stack"),
         pytest.param(BLOG, "shop_web", a("10.1.0.200"), id="full name"),
-        pytest.param(ALONE, "lone", a("10.1.0.205"), id="stackless"),
-        pytest.param(ALONE, "lone.default", a("10.1.0.205"), id="stackless, qualified"),
+        pytest.param(STACKLESS, "lone", a("10.1.0.205"), id="stackless"),
+        pytest.param(STACKLESS, "lone.default", a("10.1.0.205"), id="stackless, qualified"),
         pytest.param(SHOP, "lone", a("10.1.0.205"), id="stackless, from a stack"),
-        pytest.param(ALONE, "web", a("10.1.0.202", "10.1.0.200"), id="ambiguous: all matches"),
+        pytest.param(STACKLESS, "web", a("10.1.0.202", "10.1.0.200"), id="ambiguous: all matches"),
         pytest.param(SHOP, "WeB.ShOp", a("10.1.0.200"), id="mixed case"),
         pytest.param(SHOP, "tasks.web", WEB_TASKS, id="its tasks"),
         pytest.param(BLOG, "tasks.web.shop", WEB_TASKS, id="its tasks, with its stack"),
@@ -68,43 +68,43 @@ DB_TASKS = a("10.1.0.21", "10.1.0.22")
         pytest.param(BLOG, "db-0.db.shop.svc.cluster.local", a("10.1.0.21"), id="a pod by name"),
         pytest.param(BLOG, "10-1-0-11.web.shop.svc.cluster.local", a("10.1.0.11"), id="a pod"),
         pytest.param(BLOG, "10-1-0-11.shop.pod.cluster.local", a("10.1.0.11"), id="by address"),
-        pytest.param(ALONE, "idle", NOTHING, id="without any ready task"),
-        pytest.param(ALONE, "asleep", a("10.1.0.206"), id="VIP without tasks"),
-        pytest.param(SHOP, "cluster.local", NOTHING, id="the domain itself"),
-        pytest.param(SHOP, "shop.svc.cluster.local", NOTHING, id="a namespace"),
-        pytest.param(SHOP, "nosuch.svc.cluster.local", NO_SUCH_NAME, id="no such namespace"),
-        pytest.param(SHOP, "no.shop.svc.cluster.local", NO_SUCH_NAME, id="no such service"),
-        pytest.param(SHOP, "web.cluster.local", NO_SUCH_NAME, id="not a Kubernetes form"),
-        pytest.param(BLOG, "10-1-0-11.blog.pod.cluster.local", NO_SUCH_NAME, id="wrong stack"),
-        pytest.param(SHOP, "web.shop.svc.cluster.local.example", NOT_OURS, id="another domain"),
-        pytest.param(SHOP, "secret", NOT_OURS, id="on another network"),
-        pytest.param(BLOG, "store", NOT_OURS, id="alias on another network"),
-        pytest.param(SHOP, "secret.default.svc.cluster.local", NO_SUCH_NAME, id="unreachable FQDN"),
-        pytest.param(SHOP, "example.com", NOT_OURS, id="external name"),
-        pytest.param(SHOP, "tasks.example", NOT_OURS, id="tasks of an unknown service"),
-        pytest.param(SHOP, "", NOT_OURS, id="the root"),
-        pytest.param(SHOP, ".", NOT_OURS, id="only a dot"),
-        pytest.param(SHOP, "a." * 200, NO_SUCH_NAME, id="too long"),
+        pytest.param(STACKLESS, "idle", NODATA, id="without any ready task"),
+        pytest.param(STACKLESS, "asleep", a("10.1.0.206"), id="VIP without tasks"),
+        pytest.param(SHOP, "cluster.local", NODATA, id="the domain itself"),
+        pytest.param(SHOP, "shop.svc.cluster.local", NODATA, id="a namespace"),
+        pytest.param(SHOP, "nosuch.svc.cluster.local", NXDOMAIN, id="no such namespace"),
+        pytest.param(SHOP, "no.shop.svc.cluster.local", NXDOMAIN, id="no such service"),
+        pytest.param(SHOP, "web.cluster.local", NXDOMAIN, id="not a Kubernetes form"),
+        pytest.param(BLOG, "10-1-0-11.blog.pod.cluster.local", NXDOMAIN, id="wrong stack"),
+        pytest.param(SHOP, "web.shop.svc.cluster.local.example", FORWARDED, id="another domain"),
+        pytest.param(SHOP, "secret", FORWARDED, id="on another network"),
+        pytest.param(BLOG, "store", FORWARDED, id="alias on another network"),
+        pytest.param(SHOP, "secret.default.svc.cluster.local", NXDOMAIN, id="unreachable FQDN"),
+        pytest.param(SHOP, "example.com", FORWARDED, id="external name"),
+        pytest.param(SHOP, "tasks.example", FORWARDED, id="tasks of an unknown service"),
+        pytest.param(SHOP, "", FORWARDED, id="the root"),
+        pytest.param(SHOP, ".", FORWARDED, id="only a dot"),
+        pytest.param(SHOP, "a." * 200, NXDOMAIN, id="too long"),
     ],
 )  # fmt: skip
-def test_name_resolution(scope: Asker, name: str, expected: Answer | None) -> None:
-    assert answer(BOOK, scope, name, "A") == expected
+def test_name_resolution(scope: ClientScope, name: str, expected: Answer | None) -> None:
+    assert answer(ZONE, scope, name, "A") == expected
 
 
 @pytest.mark.parametrize("kind", ["AAAA", "MX", "TXT", "PTR", "SRV"])
 def test_an_existing_name_has_no_records_of_other_types(kind: str) -> None:
-    assert answer(BOOK, SHOP, "web", kind) == NOTHING
+    assert answer(ZONE, SHOP, "web", kind) == NODATA
 
 
 def test_the_clients_first_shared_network_is_used() -> None:
-    turned = Asker(("back", "front"), "shop")
-    assert answer(BOOK, turned, "tasks.db", "A") == a("10.2.0.21", "10.2.0.22")
+    back_first = ClientScope(("back", "front"), "shop")
+    assert answer(ZONE, back_first, "tasks.db", "A") == a("10.2.0.21", "10.2.0.22")
 
 
 def test_the_cluster_domain_is_configurable() -> None:
-    book = Book(SERVICES, domain="Swarm.Example.")
-    assert answer(book, BLOG, "web.shop.svc.swarm.example", "A") == a("10.1.0.200")
-    assert answer(book, BLOG, "web.shop.svc.cluster.local", "A") is NOT_OURS
+    zone = Zone(SERVICES, domain="Swarm.Example.")
+    assert answer(zone, BLOG, "web.shop.svc.swarm.example", "A") == a("10.1.0.200")
+    assert answer(zone, BLOG, "web.shop.svc.cluster.local", "A") is FORWARDED
 
 
 # --- SRV records
@@ -130,19 +130,19 @@ def srv(port: int, *names: str) -> tuple[ServiceRecord, ...]:
     ],
 )  # fmt: skip
 def test_srv_records(name: str, expected: tuple[ServiceRecord, ...] | None) -> None:
-    said = answer(BOOK, SHOP, name, "SRV")
-    assert said == NO_SUCH_NAME if expected is None else said is not None
-    assert said is not None
-    assert said.records == (expected or ())
+    response = answer(ZONE, SHOP, name, "SRV")
+    assert response == NXDOMAIN if expected is None else response is not None
+    assert response is not None
+    assert response.records == (expected or ())
 
 
 def test_srv_answers_include_the_target_addresses() -> None:
-    said = answer(BOOK, SHOP, "_http._tcp.db", "SRV")
-    assert said is not None
-    for name, record in said.further:
-        assert answer(BOOK, SHOP, name, "A") == Answer((record,))
-    assert [name for name, _ in said.further] == [
-        record.name for record in said.records if isinstance(record, ServiceRecord)
+    response = answer(ZONE, SHOP, "_http._tcp.db", "SRV")
+    assert response is not None
+    for name, record in response.additional:
+        assert answer(ZONE, SHOP, name, "A") == Answer((record,))
+    assert [name for name, _ in response.additional] == [
+        record.name for record in response.records if isinstance(record, ServiceRecord)
     ]
 
 
@@ -155,61 +155,63 @@ def test_srv_answers_include_the_target_addresses() -> None:
         (SHOP, "10.1.0.200", "web.shop.svc.cluster.local"),
         (SHOP, "10.1.0.12", "10-1-0-12.web.shop.svc.cluster.local"),
         (SHOP, "10.2.0.22", "db-1.db.shop.svc.cluster.local"),
-        (ALONE, "10.1.0.51", "10-1-0-51.lone.default.svc.cluster.local"),
+        (STACKLESS, "10.1.0.51", "10-1-0-51.lone.default.svc.cluster.local"),
     ],
     ids=["a service", "a task", "a task with a name", "stackless"],
 )
-def test_ptr_records(scope: Asker, address: str, expected: str) -> None:
-    said = answer(BOOK, scope, reverse_name(address), "PTR")
-    assert said == Answer((PointerRecord(expected),))
+def test_ptr_records(scope: ClientScope, address: str, expected: str) -> None:
+    response = answer(ZONE, scope, reverse_name(address), "PTR")
+    assert response == Answer((PointerRecord(expected),))
 
 
 @pytest.mark.parametrize(
     ("scope", "name", "expected"),
     [
-        pytest.param(SHOP, "99.0.1.10.in-addr.arpa", NO_SUCH_NAME, id="unassigned, own network"),
-        pytest.param(SHOP, "61.0.3.10.in-addr.arpa", NOT_OURS, id="on another network"),
-        pytest.param(SHOP, "1.1.1.1.in-addr.arpa", NOT_OURS, id="external"),
-        pytest.param(SHOP, "1.10.in-addr.arpa", NOT_OURS, id="half an address"),
-        pytest.param(SHOP, "300.0.1.10.in-addr.arpa", NOT_OURS, id="no address"),
-        pytest.param(SHOP, "b.a.ip6.arpa", NOT_OURS, id="half an IPv6 address"),
+        pytest.param(SHOP, "99.0.1.10.in-addr.arpa", NXDOMAIN, id="unassigned, own network"),
+        pytest.param(SHOP, "61.0.3.10.in-addr.arpa", FORWARDED, id="on another network"),
+        pytest.param(SHOP, "1.1.1.1.in-addr.arpa", FORWARDED, id="external"),
+        pytest.param(SHOP, "1.10.in-addr.arpa", FORWARDED, id="half an address"),
+        pytest.param(SHOP, "300.0.1.10.in-addr.arpa", FORWARDED, id="no address"),
+        pytest.param(SHOP, "b.a.ip6.arpa", FORWARDED, id="half an IPv6 address"),
     ],
 )
-def test_reverse_names_without_a_record(scope: Asker, name: str, expected: Answer | None) -> None:
-    assert answer(BOOK, scope, name, "PTR") == expected
+def test_reverse_names_without_a_record(
+    scope: ClientScope, name: str, expected: Answer | None
+) -> None:
+    assert answer(ZONE, scope, name, "PTR") == expected
 
 
 @given(st.ip_addresses())
 def test_reverse_names_round_trip(address: object) -> None:
-    assert address_in(reverse_name(str(address))) == str(address)
+    assert parse_reverse_name(reverse_name(str(address))) == str(address)
 
 
 # --- client scopes
 
 
 def test_a_local_task_is_identified_by_its_address() -> None:
-    book = Book(SERVICES, [task(90), task(91, service_id="id-lone")])
-    assert book.asker("front", "10.1.0.90") == Asker(("front",), "shop")
-    assert book.asker("front", "10.1.0.91") == Asker(("front",))
+    zone = Zone(SERVICES, [task(90), task(91, service_id="id-lone")])
+    assert zone.client_scope("front", "10.1.0.90") == ClientScope(("front",), "shop")
+    assert zone.client_scope("front", "10.1.0.91") == ClientScope(("front",))
 
 
 def test_a_task_of_another_node_on_the_same_engine_is_identified() -> None:
-    assert BOOK.asker("front", "10.1.0.21") == Asker(("front", "back"), "shop")
+    assert ZONE.client_scope("front", "10.1.0.21") == ClientScope(("front", "back"), "shop")
 
 
 def test_an_unknown_client_on_a_network_sees_only_that_network() -> None:
-    assert BOOK.asker("front", "10.1.0.77") == Asker(("front",))
+    assert ZONE.client_scope("front", "10.1.0.77") == ClientScope(("front",))
 
 
 def test_a_client_outside_the_network_has_no_scope() -> None:
-    assert BOOK.asker("front", "192.168.7.7") is None
-    assert BOOK.asker("unknown", "10.1.0.77") is None
+    assert ZONE.client_scope("front", "192.168.7.7") is None
+    assert ZONE.client_scope("unknown", "10.1.0.77") is None
 
 
 def test_an_exited_task_loses_its_scope() -> None:
     ended = task(90)
     ended.status.CopyFrom(TaskStatus(state=TASK_STATE_FAILED))
-    assert Book(SERVICES, [ended]).asker("front", "10.1.0.90") == Asker(("front",))
+    assert Zone(SERVICES, [ended]).client_scope("front", "10.1.0.90") == ClientScope(("front",))
 
 
 # --- properties
@@ -222,7 +224,7 @@ NETWORKS = st.sets(st.sampled_from(sorted(NETS)), max_size=3)
 @st.composite
 def swarms(draw: st.DrawFn) -> list[ServiceEndpoints]:
     numbers = iter(range(1, 250))
-    made = {}
+    services = {}
     for _ in range(draw(st.integers(0, 6))):
         stack, short = draw(STACKS), draw(NAMES)
         name = f"{stack}_{short}" if stack else short
@@ -230,12 +232,12 @@ def swarms(draw: st.DrawFn) -> list[ServiceEndpoints]:
         tasks = [next(numbers) for _ in range(draw(st.integers(0, 3)))]
         stateful = draw(st.booleans())
         aliases = draw(st.lists(NAMES, max_size=2))
-        made[name] = service(name, stack, networks, tasks, aliases=aliases, stateful=stateful)
-    return list(made.values())
+        services[name] = service(name, stack, networks, tasks, aliases=aliases, stateful=stateful)
+    return list(services.values())
 
 
-ASKERS = st.builds(Asker, NETWORKS.map(tuple), STACKS)
-ASKED = st.one_of(
+SCOPES = st.builds(ClientScope, NETWORKS.map(tuple), STACKS)
+QUERIES = st.one_of(
     NAMES,
     st.builds("{}.{}".format, NAMES, st.one_of(NAMES, STACKS)),
     st.builds("tasks.{}".format, NAMES),
@@ -244,46 +246,46 @@ ASKED = st.one_of(
 )
 
 
-def _addresses(said: Answer | None) -> list[str]:
-    records = said.records if said else ()
+def _addresses(response: Answer | None) -> list[str]:
+    records = response.records if response else ()
     return [record.address for record in records if isinstance(record, AddressRecord)]
 
 
-@given(swarms(), ASKERS, ASKED)
+@given(swarms(), SCOPES, QUERIES)
 def test_answers_contain_only_addresses_on_the_clients_networks(
-    services: list[ServiceEndpoints], scope: Asker, name: str
+    services: list[ServiceEndpoints], scope: ClientScope, name: str
 ) -> None:
-    for address in _addresses(answer(Book(services), scope, name, "A")):
+    for address in _addresses(answer(Zone(services), scope, name, "A")):
         assert any(address.startswith(NETS[key]) for key in scope.networks)
 
 
-@given(swarms(), ASKERS, ASKED)
+@given(swarms(), SCOPES, QUERIES)
 def test_names_are_case_insensitive(
-    services: list[ServiceEndpoints], scope: Asker, name: str
+    services: list[ServiceEndpoints], scope: ClientScope, name: str
 ) -> None:
-    book = Book(services)
-    assert answer(book, scope, name.upper(), "A") == answer(book, scope, name, "A")
+    zone = Zone(services)
+    assert answer(zone, scope, name.upper(), "A") == answer(zone, scope, name, "A")
 
 
-@given(swarms(), ASKERS, ASKED)
+@given(swarms(), SCOPES, QUERIES)
 def test_ptr_names_resolve_back_to_their_address(
-    services: list[ServiceEndpoints], scope: Asker, name: str
+    services: list[ServiceEndpoints], scope: ClientScope, name: str
 ) -> None:
-    book = Book(services)
-    for address in _addresses(answer(book, scope, name, "A")):
-        called = answer(book, scope, reverse_name(address), "PTR")
-        assert called is not None
-        [pointer] = called.records
+    zone = Zone(services)
+    for address in _addresses(answer(zone, scope, name, "A")):
+        reverse = answer(zone, scope, reverse_name(address), "PTR")
+        assert reverse is not None
+        [pointer] = reverse.records
         assert isinstance(pointer, PointerRecord)
-        assert address in _addresses(answer(book, scope, pointer.name, "A"))
+        assert address in _addresses(answer(zone, scope, pointer.name, "A"))
 
 
 def test_a_load_balancer_takes_precedence_over_a_service_with_the_same_name() -> None:
-    book = Book([*SERVICES, BALANCER])
+    zone = Zone([*SERVICES, BALANCER])
     for name in ("web", "web.shop", "shop_web", "web.shop.svc.cluster.local"):
-        assert answer(book, SHOP, name, "A") == a("10.1.0.240")
-    assert answer(book, SHOP, "tasks.web", "A") == a("10.1.0.13")
-    assert book.asker("front", "10.1.0.13") == Asker(("front",), "shop")
+        assert answer(zone, SHOP, name, "A") == a("10.1.0.240")
+    assert answer(zone, SHOP, "tasks.web", "A") == a("10.1.0.13")
+    assert zone.client_scope("front", "10.1.0.13") == ClientScope(("front",), "shop")
 
 
 @pytest.mark.parametrize(("own", "expected"), [("10.1.0.240", 80), ("", 8080)])
@@ -293,7 +295,7 @@ def test_srv_uses_the_load_balancer_port_with_a_vip_and_the_target_port_without(
     balancer = ServiceEndpoints()
     balancer.CopyFrom(BALANCER)
     balancer.networks[0].virtual_address = own
-    found = answer(Book([balancer]), SHOP, "_http._tcp.web", "SRV")
+    found = answer(Zone([balancer]), SHOP, "_http._tcp.web", "SRV")
     assert found is not None
     assert [record.port for record in found.records if isinstance(record, ServiceRecord)] == [
         expected
@@ -303,9 +305,9 @@ def test_srv_uses_the_load_balancer_port_with_a_vip_and_the_target_port_without(
 @pytest.mark.parametrize(
     ("target", "expected"),
     [
-        ("db.example.com", Answer(instead="db.example.com")),
+        ("db.example.com", Answer(cname="db.example.com")),
         ("web.shop.svc.cluster.local.", a("10.1.0.200")),
-        ("alias.shop", Answer(instead="alias.shop")),
+        ("alias.shop", Answer(cname="alias.shop")),
     ],
     ids=["external", "in-cluster", "itself"],
 )
@@ -313,4 +315,4 @@ def test_external_names_are_aliases(target: str, expected: Answer) -> None:
     alias = service("shop_alias", "shop", {"front": 0})
     alias.balancer.SetInParent()
     alias.external_name = target
-    assert answer(Book([*SERVICES, alias]), SHOP, "alias", "A") == expected
+    assert answer(Zone([*SERVICES, alias]), SHOP, "alias", "A") == expected

@@ -9,15 +9,15 @@ from hypothesis import strategies as st
 from swarmpy.core.model.file_versions import (
     contents,
     family_of,
-    followed,
+    follow_newest,
     newest_of,
     next_number,
-    number_of,
-    outdated,
     refers_to,
     same_content,
+    unused_versions,
+    version_number,
 )
-from swarmpy.core.model.references import Names, resolve_references
+from swarmpy.core.model.references import NameIndex, resolve_references
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, ServiceSpec, TaskSpec
@@ -36,8 +36,8 @@ def service(*references: FileReference) -> ServiceSpec:
     return ServiceSpec(name="web", task=TaskSpec(containers=[ContainerSpec(configs=references)]))
 
 
-def names(*rows: Config) -> Names:
-    return Names.of((), rows, ())
+def names(*rows: Config) -> NameIndex:
+    return NameIndex.of((), rows, ())
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def names(*rows: Config) -> Names:
 def test_family_and_version_number_come_from_the_stored_name(
     row: Config, family: str, number: int
 ) -> None:
-    assert (family_of(row), number_of(row)) == (family, number)
+    assert (family_of(row), version_number(row)) == (family, number)
 
 
 def test_the_next_number_skips_names_that_are_taken() -> None:
@@ -177,9 +177,9 @@ def test_only_references_that_follow_the_newest_version_are_updated(
     reference: FileReference, moves: bool
 ) -> None:
     spec = service(reference)
-    assert followed(spec, "config", {"motd1"}, version(2)) is moves
+    assert follow_newest(spec, "config", {"motd1"}, version(2)) is moves
     assert (spec.task.containers[0].configs[0].id == "motd2") is moves
-    assert not followed(spec, "config", {"motd1"}, version(2)), "once is enough"
+    assert not follow_newest(spec, "config", {"motd1"}, version(2)), "once is enough"
 
 
 def test_a_live_reference_needs_every_version_of_its_family_and_no_other() -> None:
@@ -194,11 +194,11 @@ FAMILIES = st.lists(st.integers(1, 9), unique=True, max_size=6).map(
 
 @given(FAMILIES, st.sets(st.sampled_from([f"motd{n}" for n in range(1, 10)])))
 def test_only_unused_old_versions_are_collected(rows: list[Config], used: set[str]) -> None:
-    over = outdated(rows, used)
+    over = unused_versions(rows, used)
     gone = {row.id for row in over}
     assert gone.isdisjoint(used)
     newest = newest_of(rows)
     assert newest is None or newest.id not in gone
     left = [row for row in rows if row.id not in gone]
-    assert outdated(left, used) == [], "and what is left stays"
+    assert unused_versions(left, used) == [], "and what is left stays"
     assert all(row.id in used or row is newest for row in left), "nothing else is kept"

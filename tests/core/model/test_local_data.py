@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.model.volumes import begin_anew
+from swarmpy.core.model.volumes import volumes_empty_elsewhere
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VOLUME_SCOPE_SLOT, VolumeSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
 from swarmpy.testing import builders
 
-OWN = VolumeSpec(name="data")
+NODE_SCOPED = VolumeSpec(name="data")
 
 
-def user(**changes: int) -> Task:
+def task_with_volume(**changes: int) -> Task:
     row = builders.task(on="n1", state=TASK_STATE_RUNNING)
     row.spec.containers[0].mounts.add(source="data", target="/d")
     row.volumes["data"] = "v1"
@@ -23,7 +23,7 @@ def user(**changes: int) -> Task:
 
 
 def undeclared() -> Task:
-    row = user()
+    row = task_with_volume()
     row.volumes.clear()
     return row
 
@@ -31,15 +31,15 @@ def undeclared() -> Task:
 @pytest.mark.parametrize(
     ("spec", "task", "expected"),
     [
-        (OWN, user(), {"data": "web"}),
+        (NODE_SCOPED, task_with_volume(), {"data": "web"}),
         (VolumeSpec(name="other"), undeclared(), {"data": "web"}),
-        (VolumeSpec(name="data", options={"type": "nfs"}), user(), {}),
-        (VolumeSpec(name="data", driver="rexray"), user(), {}),
-        (VolumeSpec(name="data", scope=VOLUME_SCOPE_PINNED), user(), {}),
-        (VolumeSpec(name="data-db-0", scope=VOLUME_SCOPE_SLOT), user(), {}),
-        (OWN, builders.task(on="n1"), {}),
-        (OWN, user(slot=0), {}),
-        (OWN, user(desired_state=TASK_STATE_SHUTDOWN), {}),
+        (VolumeSpec(name="data", options={"type": "nfs"}), task_with_volume(), {}),
+        (VolumeSpec(name="data", driver="rexray"), task_with_volume(), {}),
+        (VolumeSpec(name="data", scope=VOLUME_SCOPE_PINNED), task_with_volume(), {}),
+        (VolumeSpec(name="data-db-0", scope=VOLUME_SCOPE_SLOT), task_with_volume(), {}),
+        (NODE_SCOPED, builders.task(on="n1"), {}),
+        (NODE_SCOPED, task_with_volume(slot=0), {}),
+        (NODE_SCOPED, task_with_volume(desired_state=TASK_STATE_SHUTDOWN), {}),
     ],
     ids=["declared", "undeclared", "nfs", "another driver", "pinned", "slot", "unused",
          "global", "stopping"],
@@ -47,4 +47,6 @@ def undeclared() -> Task:
 def test_volumes_that_would_be_empty_elsewhere(
     spec: VolumeSpec, task: Task, expected: dict[str, str]
 ) -> None:
-    assert begin_anew([Volume(id="v1", spec=spec, node_ids=["n1"])], [task]) == expected
+    assert (
+        volumes_empty_elsewhere([Volume(id="v1", spec=spec, node_ids=["n1"])], [task]) == expected
+    )

@@ -30,7 +30,7 @@ STATES = st.sampled_from(list(TaskState.values()))
 def test_observed_states_only_advance_and_terminal_states_are_final(
     now: TaskState.ValueType, following: TaskState.ValueType
 ) -> None:
-    if task_model.may_become(now, following):
+    if task_model.is_valid_transition(now, following):
         assert following >= now
         assert following != TASK_STATE_REMOVE
         assert now <= TASK_STATE_RUNNING or following == now
@@ -41,7 +41,7 @@ def test_a_task_reaches_at_most_one_terminal_state(states: list[TaskState.ValueT
     life = TASK_STATE_NEW
     ends = set()
     for state in states:
-        if task_model.may_become(life, state):
+        if task_model.is_valid_transition(life, state):
             life = state
         if life > TASK_STATE_RUNNING:
             ends.add(life)
@@ -73,11 +73,11 @@ def test_predicates_follow_from_the_two_states(
     stops: bool,
 ) -> None:
     row = task(state=observed, desired=desired)
-    assert task_model.is_ended(row) is ended
+    assert task_model.is_terminated(row) is ended
     assert task_model.is_live(row) is not ended
-    assert task_model.keeps_slot(row) is keeps
-    assert task_model.wants_to_run(row) is wants
-    assert task_model.counts_for_service(row) is counts
+    assert task_model.occupies_slot(row) is keeps
+    assert task_model.should_run(row) is wants
+    assert task_model.is_serving(row) is counts
     assert task_model.is_being_stopped(row) is stops
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.model.events import concerns, of_node, of_service, of_task
+from swarmpy.core.model.events import event_matches, node_event, service_event, task_event
 from swarmpy.testing.builders import node, service, service_spec, task
 
 WEB = service("s1", service_spec("web"))
-OF_TASK = of_task(task("t1", of=WEB, slot=2), "TaskFailed", "").event
-OF_SERVICE = of_service(WEB, "RolloutPaused", "").event
-OF_NODE = of_node(node("n1"), "NodeDown", "").event
+OF_TASK = task_event(task("t1", of=WEB, slot=2), "TaskFailed", "").event
+OF_SERVICE = service_event(WEB, "RolloutPaused", "").event
+OF_NODE = node_event(node("n1"), "NodeDown", "").event
 
 
 @pytest.mark.parametrize(
@@ -28,4 +28,4 @@ OF_NODE = of_node(node("n1"), "NodeDown", "").event
 def test_events_are_found_by_id_by_name_and_by_the_service_of_their_task(
     reference: str, found: list[object]
 ) -> None:
-    assert [e for e in (OF_TASK, OF_SERVICE, OF_NODE) if concerns(e, reference)] == found
+    assert [e for e in (OF_TASK, OF_SERVICE, OF_NODE) if event_matches(e, reference)] == found

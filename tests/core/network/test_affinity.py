@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.network.session_affinity import SLOTS, by_client
+from swarmpy.core.network.session_affinity import SLOTS, affinity_table
 
 TASKS = st.sets(st.integers(0, 50), min_size=2, max_size=12)
 
@@ -13,12 +13,12 @@ TASKS = st.sets(st.integers(0, 50), min_size=2, max_size=12)
 @given(TASKS)
 def test_only_clients_of_a_removed_task_move(tasks: set[int]) -> None:
     left = min(tasks)
-    before, after = by_client(tasks), by_client(tasks - {left})
+    before, after = affinity_table(tasks), affinity_table(tasks - {left})
     assert all(was in (now, left) for was, now in zip(before, after, strict=True))
 
 
 @given(TASKS)
 def test_every_task_gets_a_share_of_clients(tasks: set[int]) -> None:
-    shares = [by_client(tasks).count(task) for task in tasks]
+    shares = [affinity_table(tasks).count(task) for task in tasks]
     assert sum(shares) == SLOTS
     assert min(shares) > SLOTS / len(tasks) / 4

@@ -6,13 +6,13 @@ import pytest
 
 from swarmpy.core.network.balancer import (
     balancer_endpoints,
+    balancer_problem,
     has_labels,
-    is_asked,
+    receives_traffic,
     target_of,
-    trouble,
 )
-from swarmpy.core.network.routing import Here, Listener, Virtual, VirtualPort, routing_table
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.network.routing import Listener, LocalNode, Vip, VirtualPort, routing_table
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.network import check_balancer
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Task, VirtualAddress
 from swarmpy.pb.specs_pb2 import (
@@ -33,7 +33,7 @@ from swarmpy.pb.types_pb2 import (
 )
 
 FRONT = Network(id="f", spec=NetworkSpec(name="front", driver="overlay"), subnet="10.5.0.0/24")
-HERE = Here("n1", {"f": FRONT})
+HERE = LocalNode("n1", {"f": FRONT})
 NODES = {f"n{number}": Node(id=f"n{number}") for number in (1, 2)}
 ADDRESS = "10.5.0.99"
 
@@ -47,7 +47,7 @@ def task(
     unready: bool = False,
 ) -> Task:
     """Return a task on node n1 or n2 with a port named http."""
-    row = Task(
+    result = Task(
         id=f"t{number}",
         node_id=f"n{number % 2 + 1}",
         service_name=color,
@@ -55,12 +55,12 @@ def task(
         desired_state=TASK_STATE_RUNNING,
         ports=[PortConfig(name="http", target=http)],
     )
-    row.spec.labels.update({"app": "web", "color": color})
-    row.addresses.add(network_id="f", address=f"10.5.0.{number}/24")
-    row.status.state = state
-    row.status.unready = unready
-    row.status.ports.append(PortBinding(target=http, host_port=30000 + number))
-    return row
+    result.spec.labels.update({"app": "web", "color": color})
+    result.addresses.add(network_id="f", address=f"10.5.0.{number}/24")
+    result.status.state = state
+    result.status.unready = unready
+    result.status.ports.append(PortBinding(target=http, host_port=30000 + number))
+    return result
 
 
 def balancer(*ports: BalancedPort, **selector: str) -> LoadBalancer:
@@ -102,7 +102,7 @@ def test_only_ready_tasks_get_traffic_unless_unready_is_set() -> None:
         (LoadBalancerSpec(), [False, False, False]),
         (LoadBalancerSpec(unready=True), [True, False, False]),
     ):
-        assert [is_asked(spec, one) for one in (unready, leaving, starting)] == expected
+        assert [receives_traffic(spec, one) for one in (unready, leaving, starting)] == expected
 
 
 @pytest.mark.parametrize(
@@ -122,9 +122,9 @@ def test_a_port_maps_to_a_target_port(port: BalancedPort, expected: int) -> None
 def test_a_named_target_port_is_resolved_per_task() -> None:
     tasks = [task(1), task(2, http=9090)]
     dns = BalancedPort(port=53, protocol=PROTOCOL_UDP)
-    told = balancer_endpoints(balancer(HTTP, dns, app="web"), tasks, NODES, lambda _: FRONT)
-    table = routing_table([told], HERE)
-    assert table.virtual == {Virtual(ADDRESS, "10.5.0.0/24"): ()}
+    service = balancer_endpoints(balancer(HTTP, dns, app="web"), tasks, NODES, lambda _: FRONT)
+    table = routing_table([service], HERE)
+    assert table.virtual == {Vip(ADDRESS, "10.5.0.0/24"): ()}
     assert table.ports == {
         VirtualPort(ADDRESS, Listener("tcp", 80)): (("10.5.0.1", 8080), ("10.5.0.2", 9090)),
         VirtualPort(ADDRESS, Listener("udp", 53)): (("10.5.0.1", 53), ("10.5.0.2", 53)),
@@ -136,8 +136,8 @@ def test_a_named_target_port_is_resolved_per_task() -> None:
 def test_a_published_port_maps_to_the_node_ports_of_tasks() -> None:
     published = BalancedPort(port=80, target_name="http", published=8000)
     row = balancer(published, app="web")
-    told = balancer_endpoints(row, [task(1), task(2, http=9090)], NODES, lambda _: None)
-    [endpoints] = routing_table([told]).endpoints.values()
+    service = balancer_endpoints(row, [task(1), task(2, http=9090)], NODES, lambda _: None)
+    [endpoints] = routing_table([service]).endpoints.values()
     assert [(endpoint.task_id, endpoint.port) for endpoint in endpoints] == [
         ("t1", 30001),
         ("t2", 30002),
@@ -155,21 +155,21 @@ def test_endpoints_are_repeated_by_weight() -> None:
         (endpoints),
     ] = table.endpoints.values()
     assert sorted(endpoint.task_id for endpoint in endpoints) == ["t1", "t1", "t1", "t2"]
-    [leads] = table.ports.values()
-    assert leads == (*[("10.5.0.1", 8080)] * 3, ("10.5.0.2", 8080))
+    [targets] = table.ports.values()
+    assert targets == (*[("10.5.0.1", 8080)] * 3, ("10.5.0.2", 8080))
     del row.spec.ports[:]
-    [told] = routing_table(
+    [service] = routing_table(
         [balancer_endpoints(row, tasks, NODES, lambda _: FRONT)], HERE
     ).virtual.values()
-    assert told == (*["10.5.0.1"] * 3, "10.5.0.2")
+    assert service == (*["10.5.0.1"] * 3, "10.5.0.2")
 
 
 def test_local_only_uses_only_the_nodes_own_tasks() -> None:
     row = balancer(BalancedPort(port=80, target_name="http", published=8000), app="web")
     row.spec.client_address = CLIENT_ADDRESS_LOCAL_ONLY
     row.spec.affinity_s = 1
-    told = balancer_endpoints(row, [task(1), task(2)], NODES, lambda _: None)
-    table = routing_table([told], HERE)
+    service = balancer_endpoints(row, [task(1), task(2)], NODES, lambda _: None)
+    table = routing_table([service], HERE)
     [(listener, endpoints)] = table.endpoints.items()
     assert [endpoint.task_id for endpoint in endpoints] == ["t2"]
     assert table.by_client == {listener}
@@ -203,20 +203,20 @@ def test_local_only_uses_only_the_nodes_own_tasks() -> None:
 def test_missing_endpoints_are_explained(
     row: LoadBalancer, tasks: list[Task], expected: str
 ) -> None:
-    assert trouble(row, tasks, ["f"]) == expected
+    assert balancer_problem(row, tasks, ["f"]) == expected
 
 
 def test_zero_weights_are_explained() -> None:
     row = balancer(HTTP, app="web")
     row.spec.weights.add(label="color", value="blue", weight=0)
-    why = "no task with app=web receives connections (1 selected): blue.1 has weight 0"
-    assert trouble(row, [task(1)], ["f"]) == why
+    expected = "no task with app=web receives connections (1 selected): blue.1 has weight 0"
+    assert balancer_problem(row, [task(1)], ["f"]) == expected
 
 
 def test_tasks_on_other_networks_are_explained() -> None:
     row = balancer(HTTP, app="web")
     assert (
-        trouble(row, [task(1)], ["g"])
+        balancer_problem(row, [task(1)], ["g"])
         == "the tasks with app=web are not attached to any of its networks"
     )
 
@@ -224,12 +224,12 @@ def test_tasks_on_other_networks_are_explained() -> None:
 def test_external_addresses_use_the_load_balancers_port_number() -> None:
     published = BalancedPort(port=80, target=8080, published=30000, addresses=["203.0.113.7"])
     row = balancer(published, app="web")
-    told = balancer_endpoints(row, [task(1)], NODES, lambda _: FRONT)
-    table = routing_table([told], HERE)
-    everywhere, there = Listener("tcp", 30000), Listener("tcp", 80, "203.0.113.7")
-    assert table.endpoints.keys() == {everywhere, there}
-    assert len(table.endpoints[there]) == 1
-    assert table.endpoints[everywhere] == table.endpoints[there]
+    service = balancer_endpoints(row, [task(1)], NODES, lambda _: FRONT)
+    table = routing_table([service], HERE)
+    wildcard, external = Listener("tcp", 30000), Listener("tcp", 80, "203.0.113.7")
+    assert table.endpoints.keys() == {wildcard, external}
+    assert len(table.endpoints[external]) == 1
+    assert table.endpoints[wildcard] == table.endpoints[external]
 
 
 @pytest.mark.parametrize(
@@ -244,6 +244,6 @@ def test_external_addresses_use_the_load_balancers_port_number() -> None:
     ids=["long", "rooted", "empty label", "long label", "too long"],
 )
 def test_an_external_name_must_be_a_valid_dns_name(name: str, is_valid: bool) -> None:
-    faults = Faults()
+    faults = ErrorList()
     check_balancer(LoadBalancerSpec(name="db", external_name=name), faults)
     assert (not faults.lines) == is_valid

@@ -10,9 +10,9 @@ from swarmpy.core.allocator.subnets import allocate_subnets, overlap_of
 from swarmpy.core.dns.answer import answer
 from swarmpy.core.dns.query import reverse_name
 from swarmpy.core.dns.records import AddressRecord, Answer, PointerRecord
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.zone import Zone
 from swarmpy.core.model.actions import AllocateSubnet
-from swarmpy.core.network.dual_stack import DualStack, ipv6_subnet_of, twin_in
+from swarmpy.core.network.dual_stack import DualStack, ipv6_counterpart, ipv6_subnet_of
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import NetworkSpec
@@ -23,7 +23,7 @@ NETWORKS = DualStack.of([Network(subnet="10.2.0.0/24"), BOTH, Network()])
 
 
 def test_the_ipv6_address_has_the_same_offset() -> None:
-    assert twin_in("10.20.0.254", "10.20.0.0/24", "fd00:5::/64") == "fd00:5::fe"
+    assert ipv6_counterpart("10.20.0.254", "10.20.0.0/24", "fd00:5::/64") == "fd00:5::fe"
     assert NETWORKS.ipv6("10.1.0.7") == "fd00:1::7"
     assert NETWORKS.ipv6("10.2.0.7") == ""
     assert NETWORKS.ipv4("fd00:2::7") == ""
@@ -62,14 +62,14 @@ def test_no_two_networks_share_ipv6_addresses(
 
 
 def test_aaaa_records_exist_on_dual_stack_networks() -> None:
-    def said(name: str, kind: str = "AAAA") -> Answer | None:
-        return answer(Book(SERVICES, dual_stack=NETWORKS), SHOP, name, kind)
+    def resolve(name: str, kind: str = "AAAA") -> Answer | None:
+        return answer(Zone(SERVICES, dual_stack=NETWORKS), SHOP, name, kind)
 
     tasks = Answer(tuple(AddressRecord(f"fd00:1::{number}") for number in ("b", "c", "d")))
-    assert said("tasks.web") == tasks
-    assert said("web") == tasks, "VIPs are IPv4 only"
-    assert said("store") == Answer(), "on a network without IPv6"
-    assert said(reverse_name("fd00:1::15"), "PTR") == Answer(
+    assert resolve("tasks.web") == tasks
+    assert resolve("web") == tasks, "VIPs are IPv4 only"
+    assert resolve("store") == Answer(), "on a network without IPv6"
+    assert resolve(reverse_name("fd00:1::15"), "PTR") == Answer(
         (PointerRecord("db-0.db.shop.svc.cluster.local"),)
     )
 
@@ -88,7 +88,7 @@ def test_aaaa_records_exist_on_dual_stack_networks() -> None:
 )
 def test_policies_include_the_corresponding_ipv6_addresses(ipv4: str, ipv6: list[str]) -> None:
     guard = Guard(addresses=["10.1.0.1", "10.2.0.1"], ingress=[Opening(subnets=[ipv4])])
-    both = NETWORKS.guarded(guard)
+    both = NETWORKS.extend_guard(guard)
     assert both.addresses == ["10.1.0.1", "10.2.0.1", "fd00:1::1"]
     assert both.ingress[0].subnets == [ipv4, *ipv6]
-    assert DualStack().guarded(guard) == guard
+    assert DualStack().extend_guard(guard) == guard

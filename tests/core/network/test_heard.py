@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.network.gossip_endpoints import Heard, corrected, endpoint_of
+from swarmpy.core.network.gossip_endpoints import GossipedEndpoints, apply_gossip, endpoint_of
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,
     Frontend,
@@ -45,56 +45,60 @@ def endpoint(task: str, node: str, *, service: str = "s", target: int = 80) -> G
     )
 
 
-def heard(*endpoints: GossipEndpoint, **more: set[str]) -> Heard:
+def gossiped(*endpoints: GossipEndpoint, **more: set[str]) -> GossipedEndpoints:
     known: dict[str, list[GossipEndpoint]] = {}
     for entry in endpoints:
         known.setdefault(entry.task_id, []).append(entry)
     ever = more.pop("ever", set()) | known.keys()
-    return Heard(endpoints=known, hosts=HOSTS, ever=ever, **more)
+    return GossipedEndpoints(endpoints=known, hosts=HOSTS, ever_seen=ever, **more)
 
 
-def tasks(said: list[ServiceEndpoints]) -> list[str]:
-    return [backend.task_id for backend in said[0].frontends[0].backends]
+def tasks(result: list[ServiceEndpoints]) -> list[str]:
+    return [backend.task_id for backend in result[0].frontends[0].backends]
 
 
-TOLD = balancer(a="n1", b="n2")
+FROM_MANAGERS = balancer(a="n1", b="n2")
 
 
 @pytest.mark.parametrize(
     ("known", "expected"),
     [
-        pytest.param(Heard(), ["a", "b"], id="no gossip"),
-        pytest.param(heard(endpoint("a", "n1"), endpoint("b", "n2")), ["a", "b"], id="all agree"),
-        pytest.param(heard(endpoint("a", "n1")), ["a", "b"], id="one never gossiped"),
-        pytest.param(heard(endpoint("a", "n1"), ever={"b"}), ["a"], id="one has ended"),
-        pytest.param(heard(endpoint("a", "n1"), away={"n2"}), ["a"], id="a node is down"),
-        pytest.param(heard(ever={"a", "b"}), ["a", "b"], id="all gone: keep managers' list"),
-        pytest.param(heard(endpoint("c", "n3")), ["a", "b", "c"], id="one that is new"),
+        pytest.param(GossipedEndpoints(), ["a", "b"], id="no gossip"),
         pytest.param(
-            heard(endpoint("c", "n3"), listed={"c"}), ["a", "b"], id="removed by managers"
+            gossiped(endpoint("a", "n1"), endpoint("b", "n2")), ["a", "b"], id="all agree"
+        ),
+        pytest.param(gossiped(endpoint("a", "n1")), ["a", "b"], id="one never gossiped"),
+        pytest.param(gossiped(endpoint("a", "n1"), ever={"b"}), ["a"], id="one has ended"),
+        pytest.param(gossiped(endpoint("a", "n1"), away={"n2"}), ["a"], id="a node is down"),
+        pytest.param(gossiped(ever={"a", "b"}), ["a", "b"], id="all gone: keep managers' list"),
+        pytest.param(gossiped(endpoint("c", "n3")), ["a", "b", "c"], id="one that is new"),
+        pytest.param(
+            gossiped(endpoint("c", "n3"), listed={"c"}), ["a", "b"], id="removed by managers"
         ),
         pytest.param(
-            heard(endpoint("c", "n3", service="other")), ["a", "b"], id="one of another service"
+            gossiped(endpoint("c", "n3", service="other")), ["a", "b"], id="one of another service"
         ),
-        pytest.param(heard(endpoint("c", "n3", target=81)), ["a", "b"], id="one on another port"),
-        pytest.param(heard(endpoint("c", "n9")), ["a", "b"], id="one on a node without address"),
+        pytest.param(
+            gossiped(endpoint("c", "n3", target=81)), ["a", "b"], id="one on another port"
+        ),
+        pytest.param(gossiped(endpoint("c", "n9")), ["a", "b"], id="one on a node without address"),
     ],
 )
-def test_backends_follow_gossip(known: Heard, expected: list[str]) -> None:
-    assert tasks(corrected([TOLD], known)) == expected
+def test_backends_follow_gossip(known: GossipedEndpoints, expected: list[str]) -> None:
+    assert tasks(apply_gossip([FROM_MANAGERS], known)) == expected
 
 
 def test_endpoints_are_reused_if_gossip_agrees() -> None:
-    known = heard(endpoint("a", "n1"), endpoint("b", "n2"), listed={"a", "b"})
-    assert corrected([TOLD], known)[0] is TOLD
+    known = gossiped(endpoint("a", "n1"), endpoint("b", "n2"), listed={"a", "b"})
+    assert apply_gossip([FROM_MANAGERS], known)[0] is FROM_MANAGERS
 
 
 def test_a_task_unknown_to_managers_uses_its_gossiped_port() -> None:
-    [said] = corrected([TOLD], heard(endpoint("c", "n3")))
-    assert said.frontends[0].backends[-1] == Backend(
+    [result] = apply_gossip([FROM_MANAGERS], gossiped(endpoint("c", "n3")))
+    assert result.frontends[0].backends[-1] == Backend(
         task_id="c", node_id="n3", host="10.0.0.3", port=5000, target=80
     )
-    assert (said.id, said.name, said.frontends[0].port.published) == ("s", "web", 8080)
+    assert (result.id, result.name, result.frontends[0].port.published) == ("s", "web", 8080)
 
 
 @pytest.mark.parametrize(
@@ -113,10 +117,10 @@ def test_a_node_announces_tasks_that_are_running_and_desired_to_run(
     ports = [PortBinding(target=53, host_port=4053, protocol=PROTOCOL_UDP)]
     status = TaskStatus(state=state, ports=ports)
     task = Task(id="t", service_id="s", desired_state=desired, status=status)
-    told = endpoint_of(task)
-    assert (told is not None) is announced
-    if told is not None:
-        assert (told.task_id, told.service_id, list(told.ports)) == ("t", "s", ports)
+    reported = endpoint_of(task)
+    assert (reported is not None) is announced
+    if reported is not None:
+        assert (reported.task_id, reported.service_id, list(reported.ports)) == ("t", "s", ports)
 
 
 def test_a_task_without_ports_is_not_announced() -> None:
@@ -142,33 +146,37 @@ A, B = member("a", "n1", "10.5.0.1/24"), member("b", "n2", "10.5.0.2/24")
 @pytest.mark.parametrize(
     ("known", "expected"),
     [
-        pytest.param(Heard(), ["a", "b"], id="no gossip"),
-        pytest.param(heard(on_back("a", "n1", "10.5.0.1/24"), ever={"b"}), ["a"], id="one ended"),
-        pytest.param(heard(on_back("a", "n1", "10.5.0.1/24"), away={"n2"}), ["a"], id="away"),
-        pytest.param(heard(ever={"a", "b"}), ["a", "b"], id="all gone: keep managers' list"),
-        pytest.param(heard(on_back("c", "n3", "10.5.0.3/24")), ["a", "b", "c"], id="a new one"),
+        pytest.param(GossipedEndpoints(), ["a", "b"], id="no gossip"),
         pytest.param(
-            heard(on_back("c", "n3", "10.5.0.3/24"), listed={"c"}),
+            gossiped(on_back("a", "n1", "10.5.0.1/24"), ever={"b"}), ["a"], id="one ended"
+        ),
+        pytest.param(gossiped(on_back("a", "n1", "10.5.0.1/24"), away={"n2"}), ["a"], id="away"),
+        pytest.param(gossiped(ever={"a", "b"}), ["a", "b"], id="all gone: keep managers' list"),
+        pytest.param(gossiped(on_back("c", "n3", "10.5.0.3/24")), ["a", "b", "c"], id="a new one"),
+        pytest.param(
+            gossiped(on_back("c", "n3", "10.5.0.3/24"), listed={"c"}),
             ["a", "b"],
             id="removed by managers",
         ),
     ],
 )
-def test_members_follow_gossip(known: Heard, expected: list[str]) -> None:
+def test_members_follow_gossip(known: GossipedEndpoints, expected: list[str]) -> None:
     network = ServiceNetwork(network_id="back", virtual_address="10.5.0.9")
-    told = ServiceEndpoints(id="s", name="web", stack="shop", networks=[network], members=[A, B])
-    [said] = corrected([told], known)
-    assert [one.task_id for one in said.members] == expected
-    assert (said.name, said.stack, list(said.networks)) == ("web", "shop", [network])
+    reported = ServiceEndpoints(
+        id="s", name="web", stack="shop", networks=[network], members=[A, B]
+    )
+    [result] = apply_gossip([reported], known)
+    assert [one.task_id for one in result.members] == expected
+    assert (result.name, result.stack, list(result.networks)) == ("web", "shop", [network])
 
 
 def test_a_member_unknown_to_managers_has_all_its_addresses() -> None:
     front = GossipEndpoint(
         network_id="front", task_id="c", service_id="s", owner_id="n3", address="10.6.0.3/24"
     )
-    told = ServiceEndpoints(id="s", members=[A])
-    [said] = corrected([told], heard(on_back("c", "n3", "10.5.0.3/24"), front))
-    assert [(address.network_id, address.address) for address in said.members[1].addresses] == [
+    reported = ServiceEndpoints(id="s", members=[A])
+    [result] = apply_gossip([reported], gossiped(on_back("c", "n3", "10.5.0.3/24"), front))
+    assert [(address.network_id, address.address) for address in result.members[1].addresses] == [
         ("back", "10.5.0.3/24"),
         ("front", "10.6.0.3/24"),
     ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.network.ports import targets_of
+from swarmpy.core.network.ports import probe_targets
 from swarmpy.pb.objects_pb2 import ManagerStatus, Node
 
 
@@ -25,4 +25,4 @@ NODES = [manager("m1"), manager("m2"), Node(id="w1"), Node(id="w2")]
     ids=["a manager reaches the others' ports", "a worker calls all managers"],
 )
 def test_ports_to_reach(node: Node, expected: list[str]) -> None:
-    assert [target.address for target in targets_of(node, NODES)] == expected
+    assert [target.address for target in probe_targets(node, NODES)] == expected

@@ -6,7 +6,7 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from swarmpy.agent.network.locations import Whereabouts, addresses_told, found_at_start
+from swarmpy.agent.network.locations import PeerTable, address_announcements, existing_peers
 from swarmpy.core.network.gossip_endpoints import MESH
 from swarmpy.core.network.overlay import OverlayNetwork, gateway_of, mac_of, overlay_of, peer_of
 from swarmpy.pb.gossip_pb2 import (
@@ -96,23 +96,23 @@ def test_peers_are_the_tasks_of_other_nodes_on_this_network() -> None:
     assert peers == ["192.0.2.2", None, None, None, None, "192.0.2.5"]
 
 
-def after(*pictures: Sequence[GossipEndpoint], dead: Sequence[str] = ()) -> Whereabouts:
-    known = Whereabouts()
-    for heard in pictures:
-        known.find(entry for entry in heard if not entry.owner_id)
-        known.hear(
-            {(entry.network_id, entry.task_id): entry for entry in heard if entry.owner_id}, dead
+def after(*snapshots: Sequence[GossipEndpoint], dead: Sequence[str] = ()) -> PeerTable:
+    known = PeerTable()
+    for snapshot in snapshots:
+        known.add_existing(entry for entry in snapshot if not entry.owner_id)
+        known.apply_gossip(
+            {(entry.network_id, entry.task_id): entry for entry in snapshot if entry.owner_id}, dead
         )
     return known
 
 
-def believed(known: Whereabouts) -> list[GossipEndpoint]:
-    return [overlay for there in known.networks.values() for overlay in there.values()]
+def locations(known: PeerTable) -> list[GossipEndpoint]:
+    return [overlay for by_address in known.networks.values() for overlay in by_address.values()]
 
 
 KNOWN = at("10.128.0.1", "n2")
-THERE = OverlayNetwork(NET, 4097, "10.128.0.254/24", 0, {"10.128.0.1": "192.0.2.2"})
-FOUND = next(iter(found_at_start(THERE)))
+INSTALLED = OverlayNetwork(NET, 4097, "10.128.0.254/24", 0, {"10.128.0.1": "192.0.2.2"})
+FOUND = next(iter(existing_peers(INSTALLED)))
 
 
 @pytest.mark.parametrize(
@@ -140,16 +140,16 @@ def test_which_peer_locations_are_kept(
     expected: Sequence[GossipEndpoint],
 ) -> None:
     dead = [node_id for node_id, state in states.items() if state == GOSSIP_STATE_DEAD]
-    assert believed(after(before, heard, dead=dead)) == expected
+    assert locations(after(before, heard, dead=dead)) == expected
 
 
 def test_a_reassigned_address_moves_to_its_new_node() -> None:
     moved = at("10.128.0.1", "n3")
     moved.task_id = "another"
     for between in ([], [KNOWN, moved]):
-        assert believed(after([KNOWN], between, [moved], dead=["n2"])) == [moved]
-        assert believed(after([KNOWN], between, [moved], [], dead=["n2"])) == []
-    assert believed(after([KNOWN], [KNOWN, moved], [KNOWN])) == [KNOWN]
+        assert locations(after([KNOWN], between, [moved], dead=["n2"])) == [moved]
+        assert locations(after([KNOWN], between, [moved], [], dead=["n2"])) == []
+    assert locations(after([KNOWN], [KNOWN, moved], [KNOWN])) == [KNOWN]
 
 
 def test_the_live_nodes_key_wins_if_two_nodes_had_the_same_address() -> None:
@@ -173,8 +173,8 @@ def test_addresses_are_announced_from_assignment_until_exit(
     row = task("t", state=state)
     row.name = "db-0"
     row.addresses.add(network_id=NET, address="10.128.0.1/24")
-    told = addresses_told(row, "192.0.2.1")
+    announced = address_announcements(row, "192.0.2.1")
     assert [
-        (entry.network_id, entry.address, entry.vxlan_address, entry.health) for entry in told
+        (entry.network_id, entry.address, entry.vxlan_address, entry.health) for entry in announced
     ] == ([] if health is None else [(NET, "10.128.0.1", "192.0.2.1", health)])
-    assert {entry.name for entry in told} <= {"db-0"}
+    assert {entry.name for entry in announced} <= {"db-0"}

@@ -6,7 +6,13 @@ from typing import Any
 
 import pytest
 
-from swarmpy.core.network.policy import Groups, guard_of, is_guardable, limited, looks_at
+from swarmpy.core.network.policy import (
+    PolicyIndex,
+    compile_policy,
+    depends_on,
+    is_policy_subject,
+    restricted_services,
+)
 from swarmpy.pb.dispatcher_pb2 import Opening, OpenPort
 from swarmpy.pb.objects_pb2 import NetworkPolicy, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import (
@@ -29,11 +35,11 @@ def a_task(number: int, app: str, http: int = 8080) -> Task:
     return task
 
 
-EVERYBODY = Groups()
+ALL_TASKS = PolicyIndex()
 for one in (a_task(1, "web"), a_task(2, "web", http=9090), a_task(8, "db")):
-    EVERYBODY.join(one, SHOP)
-EVERYBODY.join(a_task(20, "web"), BLOG)
-EVERYBODY.join(a_task(33, "web"), None)
+    ALL_TASKS.add(one, SHOP)
+ALL_TASKS.add(a_task(20, "web"), BLOG)
+ALL_TASKS.add(a_task(33, "web"), None)
 
 
 def selector(**labels: str) -> LabelSelector:
@@ -49,7 +55,7 @@ def subnet_without(subnet: str, exception: str) -> PolicyPeer:
 def ingress(*peers: PolicyPeer, ports: Any = ()) -> list[Opening]:
     rule = PolicyRule(peers=peers, ports=ports)
     spec = NetworkPolicySpec(tasks=selector(app="web"), limits_ingress=True, ingress=[rule])
-    return list(guard_of(NetworkPolicy(stack_id="s", spec=spec), EVERYBODY).ingress)
+    return list(compile_policy(NetworkPolicy(stack_id="s", spec=spec), ALL_TASKS).ingress)
 
 
 @pytest.mark.parametrize(
@@ -101,7 +107,7 @@ def test_an_unknown_named_port_allows_nothing() -> None:
 
 def test_a_policy_applies_to_tasks_of_its_own_stack() -> None:
     spec = NetworkPolicySpec(limits_egress=True)
-    guard = guard_of(NetworkPolicy(stack_id="b", spec=spec), EVERYBODY)
+    guard = compile_policy(NetworkPolicy(stack_id="b", spec=spec), ALL_TASKS)
     assert list(guard.addresses) == ["10.5.0.20"]
     assert guard.limits_egress
     assert not guard.limits_ingress
@@ -112,18 +118,18 @@ def test_services_selected_by_an_ingress_policy_are_restricted() -> None:
     for service in services:
         service.spec.task.labels["app"] = service.id
     spec = NetworkPolicySpec(tasks=selector(app="web"), limits_ingress=True)
-    assert [*limited([NetworkPolicy(stack_id="s", spec=spec)], services)] == ["web"]
-    assert not [*limited([NetworkPolicy(stack_id="b", spec=spec)], services)]
+    assert [*restricted_services([NetworkPolicy(stack_id="s", spec=spec)], services)] == ["web"]
+    assert not [*restricted_services([NetworkPolicy(stack_id="b", spec=spec)], services)]
     spec.limits_ingress = False
-    assert not [*limited([NetworkPolicy(stack_id="s", spec=spec)], services)]
+    assert not [*restricted_services([NetworkPolicy(stack_id="s", spec=spec)], services)]
 
 
 def test_a_policy_applies_from_before_a_task_starts_until_it_exits() -> None:
     task = a_task(1, "web")
     task.status.state = TASK_STATE_PENDING
-    assert is_guardable(task)
+    assert is_policy_subject(task)
     task.status.state = TASK_STATE_FAILED
-    assert not is_guardable(task)
+    assert not is_policy_subject(task)
 
 
 @pytest.mark.parametrize(
@@ -143,7 +149,7 @@ def test_a_policy_depends_only_on_the_groups_it_needs(rule: PolicyRule, seen: se
     names = {"s": "", "b": "blog", "": ""}
     found = {
         names[group.stack_id] or (group.labels["app"] if group.stack_id else "")
-        for group in EVERYBODY
-        if looks_at(policy, group)
+        for group in ALL_TASKS
+        if depends_on(policy, group)
     }
     assert found == seen

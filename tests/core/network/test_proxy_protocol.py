@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.network.proxy_protocol import SIGNATURE, heard, told
-from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.network.proxy_protocol import SIGNATURE, encode_proxy_header, parse_proxy_header
+from swarmpy.core.routes.errors import MalformedMessage
 
 
 @pytest.mark.parametrize(
     ("header", "client"),
     [
-        (told("192.0.2.9", 5000, 80), ("192.0.2.9", 5000)),
-        (told("2001:db8::9", 5000, 443), ("2001:db8::9", 5000)),
+        (encode_proxy_header("192.0.2.9", 5000, 80), ("192.0.2.9", 5000)),
+        (encode_proxy_header("2001:db8::9", 5000, 443), ("2001:db8::9", 5000)),
         (b"PROXY TCP4 192.0.2.9 192.0.2.1 5000 80\r\n", ("192.0.2.9", 5000)),
         (b"PROXY TCP6 2001:db8::9 2001:db8::1 5000 80\r\n", ("2001:db8::9", 5000)),
         (b"PROXY UNKNOWN\r\n", ("", 0)),
@@ -24,8 +24,8 @@ from swarmpy.core.routes.errors import Malformed
 def test_a_header_is_parsed_only_once_it_is_complete(
     header: bytes, client: tuple[str, int]
 ) -> None:
-    assert heard(header + b"GET /") == (*client, len(header))
-    assert [heard(header[:end]) for end in range(len(header))] == [None] * len(header)
+    assert parse_proxy_header(header + b"GET /") == (*client, len(header))
+    assert [parse_proxy_header(header[:end]) for end in range(len(header))] == [None] * len(header)
 
 
 @pytest.mark.parametrize(
@@ -41,5 +41,5 @@ def test_a_header_is_parsed_only_once_it_is_complete(
     ids=["none", "no address", "too few fields", "no end", "another version", "too long"],
 )
 def test_invalid_headers_are_rejected(data: bytes) -> None:
-    with pytest.raises(Malformed):
-        heard(data)
+    with pytest.raises(MalformedMessage):
+        parse_proxy_header(data)

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.dns.zone import Book
+from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.connectivity import (
-    ANY_PORT,
-    CALLS_MAX,
+    CHECKS_MAX,
+    DISCARD_PORT,
     NAMES,
     NETWORKS_MAX,
     PUBLISHED,
     VIRTUAL,
-    End,
-    Traffic,
-    Trial,
-    trials_of,
+    CheckSource,
+    ConnectivityCheck,
+    NodeNetworkState,
+    plan_checks,
 )
 from swarmpy.core.network.routing import Endpoint, Listener
 from swarmpy.pb.dispatcher_pb2 import BalancerOptions, Guard, VirtualPort
@@ -23,57 +23,59 @@ from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.specs_pb2 import NetworkSpec
 from swarmpy.pb.types_pb2 import PROTOCOL_UDP, TASK_STATE_RUNNING, TASK_STATE_STARTING
 from tests.core.dns import name_world
-from tests.core.dns.name_world import BOOK, service
+from tests.core.dns.name_world import ZONE, service
 
 NETWORKS = {
     key: Network(id=key, subnet=f"{prefix}0/24", spec=NetworkSpec(name=f"shop_{key}"))
     for key, prefix in name_world.NETS.items()
 }
-BEHIND = (Endpoint("10.0.0.2", 32768, "shop_web-11"),)
+ENDPOINTS = (Endpoint("10.0.0.2", 32768, "shop_web-11"),)
 
 
 def task(number: int, network: str = "front", *, runs: bool = True) -> Task:
-    made = name_world.task(number, network=network)
-    made.status.state = TASK_STATE_RUNNING if runs else TASK_STATE_STARTING
-    return made
+    result = name_world.task(number, network=network)
+    result.status.state = TASK_STATE_RUNNING if runs else TASK_STATE_STARTING
+    return result
 
 
-def tried(traffic: Traffic, purpose: str) -> list[Trial]:
-    return [check for check in trials_of(traffic)[0] if check.purpose == purpose]
+def checks_for(state: NodeNetworkState, purpose: str) -> list[ConnectivityCheck]:
+    return [check for check in plan_checks(state)[0] if check.purpose == purpose]
 
 
 def test_each_network_with_a_running_task_gets_a_dns_check_from_that_task() -> None:
     tasks = [task(77), task(78), task(79, "far"), task(80, "back", runs=False)]
-    far, front = tried(Traffic(BOOK, tasks, NETWORKS), NAMES)
-    assert front == Trial(
+    far, front = checks_for(NodeNetworkState(ZONE, tasks, NETWORKS), NAMES)
+    assert front == ConnectivityCheck(
         NAMES,
         "10.1.0.254",
         53,
-        End("t77", "10.1.0.77"),
+        CheckSource("t77", "10.1.0.77"),
         "shop_front",
         "asleep.default.svc.cluster.local",
         frozenset({"10.1.0.206"}),
     )
-    assert (far.name, *far.means) == ("secret.default.svc.cluster.local", "10.3.0.207")
+    assert (far.name, *far.expected) == ("secret.default.svc.cluster.local", "10.3.0.207")
 
 
 def test_the_cluster_domain_is_queried_if_no_service_has_an_address() -> None:
-    [trial] = tried(Traffic(Book(), [task(77)], NETWORKS), NAMES)
-    assert (trial.name, trial.means) == ("cluster.local", frozenset())
+    [check] = checks_for(NodeNetworkState(Zone(), [task(77)], NETWORKS), NAMES)
+    assert (check.name, check.expected) == ("cluster.local", frozenset())
 
 
 def test_networks_without_dns_are_skipped() -> None:
-    assert not tried(Traffic(BOOK, [task(77)], NETWORKS, unnamed={"front"}), NAMES)
+    assert not checks_for(
+        NodeNetworkState(ZONE, [task(77)], NETWORKS, without_dns={"front"}), NAMES
+    )
 
 
 def test_vips_with_ready_tasks_are_checked() -> None:
-    called = tried(Traffic(BOOK, [task(77)], NETWORKS), VIRTUAL)
+    called = checks_for(NodeNetworkState(ZONE, [task(77)], NETWORKS), VIRTUAL)
     assert {check.about: (check.host, check.port) for check in called} == {
         "shop_web": ("10.1.0.200", 8080),
-        "blog_web": ("10.1.0.202", ANY_PORT),
-        "blog_green": ("10.1.0.203", ANY_PORT),
-        "blog_blue": ("10.1.0.204", ANY_PORT),
-        "lone": ("10.1.0.205", ANY_PORT),
+        "blog_web": ("10.1.0.202", DISCARD_PORT),
+        "blog_green": ("10.1.0.203", DISCARD_PORT),
+        "blog_blue": ("10.1.0.204", DISCARD_PORT),
+        "lone": ("10.1.0.205", DISCARD_PORT),
     }
 
 
@@ -90,47 +92,48 @@ def test_vips_with_ready_tasks_are_checked() -> None:
 def test_a_load_balancer_is_checked_on_a_tcp_port_with_endpoints(
     ports: list[VirtualPort], called: list[int]
 ) -> None:
-    door = service("door", "", {"front": 210}, [11])
-    door.balancer.CopyFrom(BalancerOptions(ports=ports))
+    balancer = service("door", "", {"front": 210}, [11])
+    balancer.balancer.CopyFrom(BalancerOptions(ports=ports))
     assert [
-        check.port for check in tried(Traffic(Book([door]), [task(77)], NETWORKS), VIRTUAL)
+        check.port
+        for check in checks_for(NodeNetworkState(Zone([balancer]), [task(77)], NETWORKS), VIRTUAL)
     ] == called
 
 
 def test_tasks_restricted_by_a_policy_are_neither_target_nor_source() -> None:
     guard = Guard(addresses=["10.1.0.77"], limits_egress=True)
-    limited = Traffic(
-        BOOK,
+    limited = NodeNetworkState(
+        ZONE,
         [task(77), task(78)],
         NETWORKS,
         guards=[guard],
         limited_ids=["id-shop_web"],
-        published={Listener("tcp", 8080): BEHIND},
+        published={Listener("tcp", 8080): ENDPOINTS},
     )
-    called = tried(limited, VIRTUAL)
+    called = checks_for(limited, VIRTUAL)
     assert "shop_web" not in {check.about for check in called}
-    assert {check.end for check in called} == {End("t78", "10.1.0.78")}
-    assert not tried(limited, PUBLISHED)
-    alone = Traffic(BOOK, [task(77)], NETWORKS, guards=[guard])
-    assert tried(alone, NAMES), "policies do not restrict traffic to the node"
-    assert not tried(alone, VIRTUAL)
+    assert {check.source for check in called} == {CheckSource("t78", "10.1.0.78")}
+    assert not checks_for(limited, PUBLISHED)
+    alone = NodeNetworkState(ZONE, [task(77)], NETWORKS, guards=[guard])
+    assert checks_for(alone, NAMES), "policies do not restrict traffic to the node"
+    assert not checks_for(alone, VIRTUAL)
 
 
 def test_load_balancers_with_unready_tasks_are_skipped() -> None:
     early = service("early", "", {"front": 210}, [11])
     early.balancer.unready = True
-    assert not tried(Traffic(Book([early]), [task(77)], NETWORKS), VIRTUAL)
+    assert not checks_for(NodeNetworkState(Zone([early]), [task(77)], NETWORKS), VIRTUAL)
 
 
 def test_published_ports_with_endpoints_are_checked() -> None:
     published = {
-        Listener("tcp", 8080): BEHIND,
+        Listener("tcp", 8080): ENDPOINTS,
         Listener("tcp", 8081): (),
-        Listener("tcp", 8082, "10.0.0.9"): BEHIND,
-        Listener("udp", 53): BEHIND,
+        Listener("tcp", 8082, "10.0.0.9"): ENDPOINTS,
+        Listener("udp", 53): ENDPOINTS,
     }
-    traffic = Traffic(published=published, host="10.0.0.1")
-    assert trials_of(traffic) == ([Trial(PUBLISHED, "10.0.0.1", 8080)], [])
+    state = NodeNetworkState(published=published, host="10.0.0.1")
+    assert plan_checks(state) == ([ConnectivityCheck(PUBLISHED, "10.0.0.1", 8080)], [])
 
 
 def test_checks_are_capped_and_the_skipped_ones_are_counted() -> None:
@@ -144,7 +147,7 @@ def test_checks_are_capped_and_the_skipped_ones_are_counted() -> None:
         running.status.state = TASK_STATE_RUNNING
         running.addresses.add(network_id=f"n{number}", address=f"10.{number}.0.7/24")
         tasks.append(running)
-    published = {Listener("tcp", 8000 + number): BEHIND for number in range(CALLS_MAX + 3)}
-    trials, left_out = trials_of(Traffic(Book(), tasks, networks, published=published))
-    assert len(trials) == NETWORKS_MAX + CALLS_MAX
+    published = {Listener("tcp", 8000 + number): ENDPOINTS for number in range(CHECKS_MAX + 3)}
+    checks, left_out = plan_checks(NodeNetworkState(Zone(), tasks, networks, published=published))
+    assert len(checks) == NETWORKS_MAX + CHECKS_MAX
     assert left_out == ["2 more networks", "3 more published ports"]

@@ -9,7 +9,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import SetReplicas
-from swarmpy.core.orchestrator.autoscale import Use, Wish, decide, is_autoscaled, window_ms, wish
+from swarmpy.core.orchestrator.autoscale import (
+    ResourceUsage,
+    ScaleRecommendation,
+    decide,
+    is_autoscaled,
+    recommend,
+    window_ms,
+)
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING, AutoscaleConfig
 from swarmpy.testing.builders import service, service_spec, task, task_spec
@@ -35,8 +42,8 @@ def running(of: Service, number: int, *, starting: int = 0) -> list[Task]:
     ]
 
 
-def using(tasks: Sequence[Task], cores: float, memory_bytes: int = 0) -> dict[str, Use]:
-    return {one.id: Use(cores * CORE, memory_bytes) for one in tasks}
+def using(tasks: Sequence[Task], cores: float, memory_bytes: int = 0) -> dict[str, ResourceUsage]:
+    return {one.id: ResourceUsage(cores * CORE, memory_bytes) for one in tasks}
 
 
 @pytest.mark.parametrize(
@@ -58,15 +65,15 @@ def test_the_recommendation_follows_average_usage(
 ) -> None:
     row = web(replicas, cpu_ratio=0.5)
     tasks = running(row, replicas)
-    assert wish(row, tasks, using(tasks, cores), NOW_MS).replicas == recommended
+    assert recommend(row, tasks, using(tasks, cores), NOW_MS).replicas == recommended
 
 
 def test_the_highest_recommendation_of_two_targets_wins() -> None:
     row = web(4, cpu_ratio=0.5, memory_ratio=0.5)
     tasks = running(row, 4)
-    newest = wish(row, tasks, using(tasks, 0.25, memory_bytes=100), NOW_MS)
+    newest = recommend(row, tasks, using(tasks, 0.25, memory_bytes=100), NOW_MS)
     assert newest.replicas == 8
-    assert newest.why == "memory utilization is 100%, target is 50%"
+    assert newest.reason == "memory utilization is 100%, target is 50%"
 
 
 @pytest.mark.parametrize(
@@ -75,17 +82,19 @@ def test_the_highest_recommendation_of_two_targets_wins() -> None:
 def test_tasks_without_metrics_only_dampen_a_change(cores: float, recommended: int) -> None:
     row = web(4, cpu_ratio=0.5)
     tasks = running(row, 2, starting=2)
-    assert wish(row, tasks, using(tasks[:2], cores), NOW_MS).replicas == recommended
+    assert recommend(row, tasks, using(tasks[:2], cores), NOW_MS).replicas == recommended
 
 
 def test_without_metrics_the_replica_count_stays() -> None:
     row = web(4, cpu_ratio=0.5)
-    assert wish(row, running(row, 4), {}, NOW_MS) == Wish(NOW_MS, 4)
+    assert recommend(row, running(row, 4), {}, NOW_MS) == ScaleRecommendation(NOW_MS, 4)
 
 
 def size(row: Service, *recommendations: tuple[int, int]) -> int | None:
     """Return the new replica count after recommendations given as (seconds ago, replicas)."""
-    every = [Wish(NOW_MS - ago_s * 1000, replicas) for ago_s, replicas in recommendations]
+    every = [
+        ScaleRecommendation(NOW_MS - ago_s * 1000, replicas) for ago_s, replicas in recommendations
+    ]
     for action in decide(row, every, NOW_MS).actions:
         if isinstance(action, SetReplicas):
             return action.replicas
@@ -142,7 +151,7 @@ def test_a_stateful_service_is_scaled_as_a_replicated_one() -> None:
     row = web(4, cpu_ratio=0.5)
     row.spec.stateful.replicas = 4
     tasks = running(row, 4)
-    newest = wish(row, tasks, using(tasks, 1.0), NOW_MS)
+    newest = recommend(row, tasks, using(tasks, 1.0), NOW_MS)
     assert is_autoscaled(row)
     assert size(row, (0, newest.replicas)) == 8
 

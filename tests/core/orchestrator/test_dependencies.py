@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.orchestrator.depends_on import unmet
+from swarmpy.core.orchestrator.depends_on import unmet_dependencies
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
@@ -51,16 +51,16 @@ COMPLETED = DEPENDENCY_CONDITION_COMPLETED
 EVERY = {STARTED, HEALTHY, COMPLETED}
 RUNNING, WANTED = TASK_STATE_RUNNING, TASK_STATE_RUNNING
 
-ENDED_WELL = (TASK_STATE_COMPLETE, TASK_STATE_COMPLETE)
+COMPLETED_TASK = (TASK_STATE_COMPLETE, TASK_STATE_COMPLETE)
 
 CASES = [
     ("running", db(), [(RUNNING, WANTED)], {STARTED, HEALTHY}),
     ("starting", db(), [(TASK_STATE_STARTING, WANTED)], {STARTED}),
     ("stopping", db(), [(RUNNING, TASK_STATE_SHUTDOWN)], set()),
     ("one of two", db(), [(TASK_STATE_FAILED, WANTED), (RUNNING, WANTED)], {STARTED, HEALTHY}),
-    ("completed", db(), [ENDED_WELL], {STARTED, COMPLETED}),
+    ("completed", db(), [COMPLETED_TASK], {STARTED, COMPLETED}),
     ("failed", db(), [(TASK_STATE_FAILED, TASK_STATE_COMPLETE)], set()),
-    ("one of two ended", db(replicas=2), [ENDED_WELL], {STARTED}),
+    ("one of two ended", db(replicas=2), [COMPLETED_TASK], {STARTED}),
     ("no task", db(), [], set()),
     ("zero replicas", db(replicas=0), [], EVERY),
     ("being removed", db(removing=True), [(RUNNING, WANTED)], set()),
@@ -88,7 +88,9 @@ def test_which_conditions_a_dependency_meets(
         task(f"t{i}", of=other, state=state, desired=desired)
         for i, (state, desired) in enumerate(states)
     ]
-    missing = unmet(service("s1", spec), {"db": other}.get, lambda _: tasks, lambda _: node("w1"))
+    missing = unmet_dependencies(
+        service("s1", spec), {"db": other}.get, lambda _: tasks, lambda _: node("w1")
+    )
     assert [wait.service for wait in missing] == ([] if condition in holding else ["db"])
 
 
@@ -97,7 +99,7 @@ def test_a_task_on_a_node_that_is_down_is_not_up_but_may_have_completed() -> Non
     spec.depends_on.add(service="db", condition=STARTED)
 
     def waits_for(*tasks: Task) -> tuple[Dependency, ...]:
-        return unmet(
+        return unmet_dependencies(
             service("s1", spec),
             {"db": db()}.get,
             lambda _: tasks,

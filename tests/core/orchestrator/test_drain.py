@@ -15,7 +15,7 @@ from swarmpy.pb.types_pb2 import (
     UpdateConfig,
 )
 from swarmpy.testing.builders import service_spec
-from tests.core.toy_world import ToyWorld
+from tests.core.toy_world import ToyCluster
 
 BATCHES = st.builds(
     UpdateConfig,
@@ -29,7 +29,7 @@ SIZES = st.one_of(
 BUDGETS = st.builds(UpdateConfig, max_surge=SIZES, max_unavailable=SIZES)
 
 
-def most_missing(config: UpdateConfig, size: int) -> int:
+def max_unavailable(config: UpdateConfig, size: int) -> int:
     if config.HasField("max_surge"):
         return budgets(config, size)[1]
     return 0 if config.order == UPDATE_ORDER_START_FIRST else config.parallelism
@@ -44,19 +44,19 @@ def most_missing(config: UpdateConfig, size: int) -> int:
 def test_a_drain_respects_the_update_budget_and_finishes(
     replicas: int, update: UpdateConfig, drained: set[str]
 ) -> None:
-    world, spec = ToyWorld(), service_spec("web", replicas=replicas)
+    cluster, spec = ToyCluster(), service_spec("web", replicas=replicas)
     spec.update.CopyFrom(update)
-    world.deploy(spec)
-    world.settle(10_000)
-    least = replicas - most_missing(update, replicas)
+    cluster.deploy(spec)
+    cluster.settle(10_000)
+    least = replicas - max_unavailable(update, replicas)
 
-    def enough_serve(world: ToyWorld) -> None:
-        assert len({task.slot for task in world.running()}) >= least
+    def enough_serve(cluster: ToyCluster) -> None:
+        assert len({task.slot for task in cluster.running()}) >= least
 
-    world.watch = enough_serve
+    cluster.on_commit = enough_serve
     for node_id in drained:
-        with world.node(node_id) as row:
+        with cluster.node(node_id) as row:
             row.spec.availability = AVAILABILITY_DRAIN
-    world.settle()
-    assert not [task for task in world.tasks() if task.node_id in drained and is_live(task)]
-    assert len(world.running()) == replicas
+    cluster.settle()
+    assert not [task for task in cluster.tasks() if task.node_id in drained and is_live(task)]
+    assert len(cluster.running()) == replicas

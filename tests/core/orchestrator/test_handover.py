@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.core.model.actions import StartAt
-from swarmpy.core.orchestrator.stop_first import limit_ms, starts
+from swarmpy.core.orchestrator.stop_first import start_steps, stop_deadline_ms
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,
@@ -61,12 +61,14 @@ def pair(
 def test_the_new_task_starts_once_the_old_one_is_stopped_or_unreachable(
     rows: list[Task], started: bool
 ) -> None:
-    assert list(starts(rows, NODES, NOW_MS)) == ([(StartAt("new", NOW_MS),)] if started else [])
+    assert list(start_steps(rows, NODES, NOW_MS)) == (
+        [(StartAt("new", NOW_MS),)] if started else []
+    )
 
 
 def test_the_wait_is_limited_by_how_long_the_old_task_may_take_to_stop() -> None:
     slow, plain = task("slow"), task("plain")
     slow.spec.containers[0].stop_grace_s = 100
     slow.drain_s = 5
-    assert limit_ms([plain], NOW_MS) == NOW_MS + 70_000
-    assert limit_ms([plain, slow], NOW_MS) == NOW_MS + 165_000
+    assert stop_deadline_ms([plain], NOW_MS) == NOW_MS + 70_000
+    assert stop_deadline_ms([plain, slow], NOW_MS) == NOW_MS + 165_000

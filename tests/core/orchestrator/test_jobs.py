@@ -22,7 +22,7 @@ from swarmpy.pb.types_pb2 import (
     RestartPolicy,
 )
 from swarmpy.testing.builders import service_spec, task_spec
-from tests.core.toy_world import Fate, ToyWorld, exits
+from tests.core.toy_world import TaskBehavior, ToyCluster, exits
 
 
 def job(
@@ -43,18 +43,18 @@ def job(
     return spec
 
 
-def state_of(world: ToyWorld) -> JobState.ValueType:
-    return world.service().job.state
+def state_of(cluster: ToyCluster) -> JobState.ValueType:
+    return cluster.service().job.state
 
 
-class Busiest:
+class PeakLiveTasks:
     """Records the peak number of live tasks."""
 
     def __init__(self) -> None:
         self.live = 0
 
-    def __call__(self, world: ToyWorld) -> None:
-        self.live = max(self.live, sum(is_live(task) for task in world.tasks()))
+    def __call__(self, cluster: ToyCluster) -> None:
+        self.live = max(self.live, sum(is_live(task) for task in cluster.tasks()))
 
 
 @given(completions=st.integers(0, 9), parallelism=st.integers(0, 4))
@@ -62,43 +62,43 @@ class Busiest:
 def test_each_completion_happens_once_within_the_parallelism_limit(
     completions: int, parallelism: int
 ) -> None:
-    world = ToyWorld(fates={"job:1": exits(1000, code=0)})
-    world.watch = busiest = Busiest()
-    world.deploy(job(completions, parallelism))
-    world.settle()
-    done = [task.slot for task in world.tasks() if task.status.state == TASK_STATE_COMPLETE]
+    cluster = ToyCluster(behaviors={"job:1": exits(1000, code=0)})
+    cluster.on_commit = peak = PeakLiveTasks()
+    cluster.deploy(job(completions, parallelism))
+    cluster.settle()
+    done = [task.slot for task in cluster.tasks() if task.status.state == TASK_STATE_COMPLETE]
     assert sorted(done) == list(range(1, completions + 1))
-    assert busiest.live <= (parallelism or completions)
-    assert state_of(world) == JOB_STATE_COMPLETE
-    assert not world.decide()
+    assert peak.live <= (parallelism or completions)
+    assert state_of(cluster) == JOB_STATE_COMPLETE
+    assert not cluster.decide()
 
 
 def test_retries_keep_the_completion_index() -> None:
-    world = ToyWorld(fates={"job:1": exits(10)})
-    world.deploy(job(3, 1))
-    world.settle(5000)
-    assert len(world.tasks()) > 3
-    for task in world.tasks():
+    cluster = ToyCluster(behaviors={"job:1": exits(10)})
+    cluster.deploy(job(3, 1))
+    cluster.settle(5000)
+    assert len(cluster.tasks()) > 3
+    for task in cluster.tasks():
         assert task.environment == {"JOB_COMPLETION_INDEX": str(task.slot - 1)}
 
 
 def test_scaling_up_runs_only_the_missing_completions() -> None:
-    world = ToyWorld(fates={"job:1": exits(1000, code=0)})
-    world.deploy(job(2))
-    world.settle()
-    first = {task.id for task in world.tasks()}
-    with world.change() as tx, tx.services.edit("s1") as service:
+    cluster = ToyCluster(behaviors={"job:1": exits(1000, code=0)})
+    cluster.deploy(job(2))
+    cluster.settle()
+    first = {task.id for task in cluster.tasks()}
+    with cluster.change() as tx, tx.services.edit("s1") as service:
         resize(service.spec, 5)
-    world.settle()
-    assert state_of(world) == JOB_STATE_COMPLETE
-    assert {task.slot for task in world.tasks() if task.id not in first} == {3, 4, 5}
+    cluster.settle()
+    assert state_of(cluster) == JOB_STATE_COMPLETE
+    assert {task.slot for task in cluster.tasks() if task.id not in first} == {3, 4, 5}
 
 
 def test_a_job_is_running_until_its_last_completion() -> None:
-    world = ToyWorld(fates={"job:1": exits(1000, code=0)})
-    world.deploy(job(2, 1))
-    world.settle(1500)
-    assert state_of(world) == JOB_STATE_RUNNING
+    cluster = ToyCluster(behaviors={"job:1": exits(1000, code=0)})
+    cluster.deploy(job(2, 1))
+    cluster.settle(1500)
+    assert state_of(cluster) == JOB_STATE_RUNNING
 
 
 @pytest.mark.parametrize(
@@ -112,18 +112,18 @@ def test_a_job_is_running_until_its_last_completion() -> None:
 def test_a_failed_job_stays_failed_and_starts_nothing_more(
     restart: RestartPolicy, tasks_made: int
 ) -> None:
-    world = ToyWorld(fates={"job:1": exits(10)})
-    world.deploy(job(5, 2, restart))
-    world.settle()
-    assert len(world.tasks()) == tasks_made
-    assert state_of(world) == JOB_STATE_FAILED
-    assert world.told().count("JobFailed") == 1
-    assert not [task for task in world.tasks() if is_live(task)]
-    assert not world.decide()
-    world.remove()
-    world.settle()
-    assert not list(world.view.tasks)
-    assert not list(world.view.services)
+    cluster = ToyCluster(behaviors={"job:1": exits(10)})
+    cluster.deploy(job(5, 2, restart))
+    cluster.settle()
+    assert len(cluster.tasks()) == tasks_made
+    assert state_of(cluster) == JOB_STATE_FAILED
+    assert cluster.event_reasons().count("JobFailed") == 1
+    assert not [task for task in cluster.tasks() if is_live(task)]
+    assert not cluster.decide()
+    cluster.remove()
+    cluster.settle()
+    assert not list(cluster.view.tasks)
+    assert not list(cluster.view.services)
 
 
 @pytest.mark.parametrize(
@@ -134,100 +134,100 @@ def test_a_failed_job_stays_failed_and_starts_nothing_more(
 def test_a_run_fails_with_the_first_failure_beyond_its_limit(
     limits: JobLimits, failures: int
 ) -> None:
-    world = ToyWorld(fates={"job:1": exits(10)})
-    world.deploy(job(3, 1, limits=limits))
-    world.settle()
-    assert sum(has_failed(task) for task in world.tasks()) == failures
-    assert state_of(world) == JOB_STATE_FAILED
-    assert f"backoff limit exceeded (failed tasks: {failures})" in world.service().job.message
+    cluster = ToyCluster(behaviors={"job:1": exits(10)})
+    cluster.deploy(job(3, 1, limits=limits))
+    cluster.settle()
+    assert sum(has_failed(task) for task in cluster.tasks()) == failures
+    assert state_of(cluster) == JOB_STATE_FAILED
+    assert f"backoff limit exceeded (failed tasks: {failures})" in cluster.service().job.message
 
 
 def test_retries_back_off() -> None:
-    world = ToyWorld(fates={"job:1": exits(10)})
-    world.deploy(job(1, limits=JobLimits(backoff_limit=100)))
-    world.settle(60_000)
-    assert world.told().count("TaskFailed") == 9
-    assert state_of(world) == JOB_STATE_RUNNING
+    cluster = ToyCluster(behaviors={"job:1": exits(10)})
+    cluster.deploy(job(1, limits=JobLimits(backoff_limit=100)))
+    cluster.settle(60_000)
+    assert cluster.event_reasons().count("TaskFailed") == 9
+    assert state_of(cluster) == JOB_STATE_RUNNING
 
 
 def test_a_run_that_exceeds_its_deadline_fails_and_is_stopped() -> None:
-    world = ToyWorld()
-    world.deploy(job(3, limits=JobLimits(active_deadline_s=30)))
-    world.settle(29_000)
-    assert state_of(world) == JOB_STATE_RUNNING
-    world.settle(5_000)
-    assert state_of(world) == JOB_STATE_FAILED
-    assert world.service().job.message == "job exceeded its deadline of 30 s"
-    assert not [task for task in world.tasks() if is_live(task)]
+    cluster = ToyCluster()
+    cluster.deploy(job(3, limits=JobLimits(active_deadline_s=30)))
+    cluster.settle(29_000)
+    assert state_of(cluster) == JOB_STATE_RUNNING
+    cluster.settle(5_000)
+    assert state_of(cluster) == JOB_STATE_FAILED
+    assert cluster.service().job.message == "job exceeded its deadline of 30 s"
+    assert not [task for task in cluster.tasks() if is_live(task)]
 
 
 @pytest.mark.parametrize("code", [0, 1], ids=["completed", "failed"])
 def test_a_finished_job_is_removed_after_its_ttl(code: int) -> None:
-    world = ToyWorld(fates={"job:1": exits(10, code=code)})
-    world.deploy(job(1, limits=JobLimits(backoff_limit=0, ttl_after_finish_s=60)))
-    world.settle(50_000)
-    assert list(world.view.services)
-    world.settle(15_000)
-    assert not list(world.view.services)
-    assert not list(world.view.tasks)
+    cluster = ToyCluster(behaviors={"job:1": exits(10, code=code)})
+    cluster.deploy(job(1, limits=JobLimits(backoff_limit=0, ttl_after_finish_s=60)))
+    cluster.settle(50_000)
+    assert list(cluster.view.services)
+    cluster.settle(15_000)
+    assert not list(cluster.view.services)
+    assert not list(cluster.view.tasks)
 
 
 def test_a_successful_retry_completes_the_job() -> None:
-    world = ToyWorld(fates={"job:1": exits(10)})
-    world.deploy(job(1))
-    world.settle(5000)
-    world.fates["job:1"] = exits(10, code=0)
-    world.settle()
-    assert state_of(world) == JOB_STATE_COMPLETE
+    cluster = ToyCluster(behaviors={"job:1": exits(10)})
+    cluster.deploy(job(1))
+    cluster.settle(5000)
+    cluster.behaviors["job:1"] = exits(10, code=0)
+    cluster.settle()
+    assert state_of(cluster) == JOB_STATE_COMPLETE
 
 
 def test_a_job_on_a_node_that_dies_is_run_elsewhere() -> None:
-    world = ToyWorld(fates={"job:1": exits(1000, code=0)})
-    world.deploy(job(6))
-    world.settle(500)
-    world.crash("n1")
-    world.settle()
-    done = [task.slot for task in world.tasks() if task.status.state == TASK_STATE_COMPLETE]
+    cluster = ToyCluster(behaviors={"job:1": exits(1000, code=0)})
+    cluster.deploy(job(6))
+    cluster.settle(500)
+    cluster.crash("n1")
+    cluster.settle()
+    done = [task.slot for task in cluster.tasks() if task.status.state == TASK_STATE_COMPLETE]
     assert sorted(done) == [1, 2, 3, 4, 5, 6]
 
 
 def test_a_new_version_starts_a_new_run_and_removes_the_old_one() -> None:
-    world = ToyWorld(fates={"job:1": exits(10, code=0), "job:2": exits(10, code=0)})
+    cluster = ToyCluster(behaviors={"job:1": exits(10, code=0), "job:2": exits(10, code=0)})
     spec = job(2)
-    world.deploy(spec)
-    world.settle()
+    cluster.deploy(spec)
+    cluster.settle()
     spec.task.containers[0].image = "job:2"
-    world.deploy(spec)
-    world.settle()
-    assert [task.spec.containers[0].image for task in world.tasks()] == ["job:2", "job:2"]
-    assert state_of(world) == JOB_STATE_COMPLETE
+    cluster.deploy(spec)
+    cluster.settle()
+    assert [task.spec.containers[0].image for task in cluster.tasks()] == ["job:2", "job:2"]
+    assert state_of(cluster) == JOB_STATE_COMPLETE
 
 
 def test_lowering_completions_stops_the_surplus_tasks() -> None:
-    world = ToyWorld()
+    cluster = ToyCluster()
     spec = job(4)
-    world.deploy(spec)
-    world.settle()
+    cluster.deploy(spec)
+    cluster.settle()
     spec.replicated_job.completions = 1
-    world.deploy(spec)
-    world.settle()
-    assert [task.slot for task in world.running()] == [1]
+    cluster.deploy(spec)
+    cluster.settle()
+    assert [task.slot for task in cluster.running()] == [1]
 
 
 def test_a_global_job_runs_once_on_each_node_also_on_one_that_comes_back() -> None:
-    world = ToyWorld(fates={"job:1": Fate(1000, TASK_STATE_COMPLETE)})
-    world.crash("n3")
-    world.deploy(job(None))
-    world.settle(500)
-    world.crash("n2")
-    world.settle()
-    assert [task.node_id for task in world.tasks() if task.status.state == TASK_STATE_COMPLETE] == [
-        "n1"
-    ]
-    world.revive("n2")
-    world.revive("n3")
-    world.settle()
-    done = [task.node_id for task in world.tasks() if task.status.state == TASK_STATE_COMPLETE]
+    cluster = ToyCluster(behaviors={"job:1": TaskBehavior(1000, TASK_STATE_COMPLETE)})
+    cluster.crash("n3")
+    cluster.deploy(job(None))
+    cluster.settle(500)
+    cluster.crash("n2")
+    cluster.settle()
+    assert [
+        task.node_id for task in cluster.tasks() if task.status.state == TASK_STATE_COMPLETE
+    ] == ["n1"]
+    cluster.revive("n2")
+    cluster.revive("n3")
+    cluster.settle()
+    done = [task.node_id for task in cluster.tasks() if task.status.state == TASK_STATE_COMPLETE]
     assert sorted(done) == ["n1", "n2", "n3"]
-    assert state_of(world) == JOB_STATE_COMPLETE
-    assert not world.decide()
+    assert state_of(cluster) == JOB_STATE_COMPLETE
+    assert not cluster.decide()

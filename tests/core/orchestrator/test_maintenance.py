@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import SetMaintenance
-from swarmpy.core.model.events import Tell
+from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.orchestrator.maintenance import reconcile
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
@@ -36,8 +36,8 @@ def test_a_window_opens_and_closes_at_its_times(
     decision = reconcile(row, now_ms)
     expected = [] if becomes is None else [SetMaintenance("n1", becomes)]
     assert pick(decision, SetMaintenance) == expected
-    assert len(pick(decision, Tell)) == len(expected)
-    assert decision.look_again_ms == next_ms
+    assert len(pick(decision, RecordEvent)) == len(expected)
+    assert decision.requeue_at_ms == next_ms
 
 
 def test_a_window_that_is_cleared_is_closed() -> None:
@@ -50,10 +50,10 @@ def test_opening_a_window_warns_about_local_data() -> None:
     row = node("n1")
     row.spec.maintenance.ends_at_ms = ENDS_MS
     data = Volume(node_ids=["n1"], spec=VolumeSpec(name="data", scope=VOLUME_SCOPE_PINNED))
-    reasons = [one.event.reason for one in pick(reconcile(row, 2000, [data]), Tell)]
+    reasons = [one.event.reason for one in pick(reconcile(row, 2000, [data]), RecordEvent)]
     assert reasons == ["MaintenanceBegan", "DataStays"]
     row.in_maintenance = True
-    assert not pick(reconcile(row, 2000, [data]), Tell)
+    assert not pick(reconcile(row, 2000, [data]), RecordEvent)
 
 
 @given(

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from swarmpy.core.model.actions import CreateTask, Decision, SetDesiredState
-from swarmpy.core.model.events import Tell
+from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.orchestrator.replicated import reconcile
 from swarmpy.pb.objects_pb2 import Eviction, Node, Service, Task
 from swarmpy.pb.types_pb2 import (
@@ -58,9 +58,9 @@ def decided(owner: Service, tasks: list[Task], *nodes: Node) -> Decision:
 
 def moved(decision: Decision) -> list[int]:
     stopped = {a.task_id for a in pick(decision, SetDesiredState)}
-    made = [a.task.slot for a in pick(decision, CreateTask)]
-    assert stopped == {f"t{slot}" for slot in made}
-    return made
+    created = [a.task.slot for a in pick(decision, CreateTask)]
+    assert stopped == {f"t{slot}" for slot in created}
+    return created
 
 
 FOUR = [running(slot) for slot in (1, 2, 3, 4)]
@@ -110,17 +110,17 @@ SURGING = [
 def test_replacements_start_first_if_no_task_may_be_unavailable(update: UpdateConfig) -> None:
     owner = web(update=update)
     first = decided(owner, FOUR, drained())
-    assert [made.task.slot for made in pick(first, CreateTask)] == [1, 2]
+    assert [created.task.slot for created in pick(first, CreateTask)] == [1, 2]
     assert not pick(first, SetDesiredState)
 
     ready = task("t1b", slot=1, on="n2", state=TASK_STATE_RUNNING)
     starting = task("t2b", slot=2, on="n2", state=TASK_STATE_STARTING)
-    for relief in (ready, starting):
-        relief.created_at_ms = NOW_MS
+    for replacement in (ready, starting):
+        replacement.created_at_ms = NOW_MS
     then = decided(owner, [*FOUR, ready, starting], drained(), node("n2"))
     assert [stopped.task_id for stopped in pick(then, SetDesiredState)] == ["t1"]
     assert not pick(then, CreateTask)
-    assert then.look_again_ms == NOW_MS + 600_000, "the progress deadline ends the wait"
+    assert then.requeue_at_ms == NOW_MS + 600_000, "the progress deadline ends the wait"
 
 
 def test_a_task_with_a_volume_stops_before_the_next_starts() -> None:
@@ -154,7 +154,7 @@ def test_a_drain_is_reported_once() -> None:
     stopped = running(1, state=TASK_STATE_SHUTDOWN, desired=TASK_STATE_SHUTDOWN)
     back = task("t1b", slot=1, on="n2", state=TASK_STATE_RUNNING)
     then = decided(web(), [stopped, back, *FOUR[1:]], drained(), node("n2"))
-    assert [len(pick(one, Tell)) for one in (first, then)] == [1, 0]
+    assert [len(pick(one, RecordEvent)) for one in (first, then)] == [1, 0]
     assert moved(then) == [2]
 
 
@@ -168,7 +168,7 @@ def test_an_evicted_task_leaves_a_healthy_node(at_once: bool, slots: list[int]) 
         one.eviction.CopyFrom(eviction)
     decision = decided(web(), tasks, node("n1"))
     assert moved(decision) == slots
-    assert pick(decision, Tell)[0].event.message == (
+    assert pick(decision, RecordEvent)[0].event.message == (
         "web.1 is evicted from n1: it was preempted by db"
     )
     assert not any(a.task.HasField("eviction") for a in pick(decision, CreateTask))

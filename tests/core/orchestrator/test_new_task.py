@@ -6,8 +6,8 @@ from typing import TypeAlias
 
 import pytest
 
-from swarmpy.core.model.slots import held_slots, slots_of
-from swarmpy.core.orchestrator.task_factory import is_current, may_make_tasks, new_task, successor
+from swarmpy.core.model.slots import occupied_slots, slots_of
+from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current, new_task, successor
 from swarmpy.pb.types_pb2 import (
     PUBLISH_MODE_HOST,
     PUBLISH_MODE_MESH,
@@ -27,15 +27,15 @@ def test_a_new_task_copies_the_service_spec() -> None:
     owner = service(spec=service_spec("web", ports=[PORT]), spec_version=7)
     owner.job_iteration = 3
     owner.spec.endpoint.drain_s = 4
-    made = new_task(owner, slot=2, start_after_ms=500)
-    assert not made.id
-    assert made.spec == owner.spec.task
-    assert (made.service_id, made.service_name, made.slot) == ("s1", "web", 2)
-    assert (made.spec_version, made.job_iteration) == (7, 3)
-    assert list(made.ports) == [PORT]
-    assert (made.start_after_ms, made.drain_s) == (500, 4)
-    assert (made.status.state, made.desired_state) == (TASK_STATE_PENDING, TASK_STATE_RUNNING)
-    assert is_current(owner, made)
+    created = new_task(owner, slot=2, start_after_ms=500)
+    assert not created.id
+    assert created.spec == owner.spec.task
+    assert (created.service_id, created.service_name, created.slot) == ("s1", "web", 2)
+    assert (created.spec_version, created.job_iteration) == (7, 3)
+    assert list(created.ports) == [PORT]
+    assert (created.start_after_ms, created.drain_s) == (500, 4)
+    assert (created.status.state, created.desired_state) == (TASK_STATE_PENDING, TASK_STATE_RUNNING)
+    assert is_current(owner, created)
 
 
 def test_a_task_fills_a_slot_or_a_node_and_never_both() -> None:
@@ -48,12 +48,12 @@ def test_a_task_fills_a_slot_or_a_node_and_never_both() -> None:
 def test_a_successor_keeps_the_spec_and_slot_but_not_the_node() -> None:
     old = task(of=service(spec_version=4), slot=3, on="n1", state=TASK_STATE_RUNNING)
     old.stop_first = True
-    following = successor(old, start_after_ms=900)
-    assert (following.slot, following.node_id, following.spec_version) == (3, "", 4)
-    assert following.spec == old.spec
-    assert following.start_after_ms == 900
-    assert not following.stop_first
-    assert following.status.state == TASK_STATE_PENDING
+    replacement = successor(old, start_after_ms=900)
+    assert (replacement.slot, replacement.node_id, replacement.spec_version) == (3, "", 4)
+    assert replacement.spec == old.spec
+    assert replacement.start_after_ms == 900
+    assert not replacement.stop_first
+    assert replacement.status.state == TASK_STATE_PENDING
 
 
 def test_a_successor_on_a_global_slot_stays_on_its_node() -> None:
@@ -75,8 +75,8 @@ def test_ports_that_a_container_is_bound_to_make_it_outdated(
     def ports(rows: Ports) -> list[PortConfig]:
         return [PortConfig(target=t, published=p, mode=m) for t, p, m in rows]
 
-    made = new_task(service(spec=service_spec(ports=ports(task_ports))), slot=1)
-    assert is_current(service(spec=service_spec(ports=ports(service_ports))), made) is current
+    created = new_task(service(spec=service_spec(ports=ports(task_ports))), slot=1)
+    assert is_current(service(spec=service_spec(ports=ports(service_ports))), created) is current
 
 
 def test_a_task_is_current_by_its_spec_and_not_its_version() -> None:
@@ -89,11 +89,11 @@ def test_a_task_is_current_by_its_spec_and_not_its_version() -> None:
 
 def test_no_task_is_created_before_ports_are_allocated_or_during_removal() -> None:
     owner = service(spec=service_spec(ports=[PortConfig(target=80)]))
-    assert not may_make_tasks(owner), "the port is not allocated yet"
+    assert not can_create_tasks(owner), "the port is not allocated yet"
     owner.ports[0].published = 30000
-    assert may_make_tasks(owner)
+    assert can_create_tasks(owner)
     owner.removing = True
-    assert not may_make_tasks(owner)
+    assert not can_create_tasks(owner)
 
 
 def test_slots_are_keyed_by_number_or_node_and_list_their_occupants() -> None:
@@ -106,4 +106,4 @@ def test_slots_are_keyed_by_number_or_node_and_list_their_occupants() -> None:
     slots = slots_of(rows)
     assert [slot.key for slot in slots] == [(0, "n1"), (1, ""), (2, "")]
     assert [task.id for task in slots[2].holders] == ["t2"]
-    assert set(held_slots(rows)) == {(0, "n1"), (2, "")}
+    assert set(occupied_slots(rows)) == {(0, "n1"), (2, "")}

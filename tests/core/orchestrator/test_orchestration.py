@@ -9,8 +9,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.slots import held_slots
-from swarmpy.core.model.task import is_live, wants_to_run
+from swarmpy.core.model.slots import occupied_slots
+from swarmpy.core.model.task import is_live, should_run
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, Dependency, ServiceSpec
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
@@ -23,183 +23,183 @@ from swarmpy.pb.types_pb2 import (
     UPDATE_ORDER_STOP_FIRST,
 )
 from swarmpy.testing.builders import service_spec, task_spec
-from tests.core.toy_world import ToyWorld, exits
+from tests.core.toy_world import ToyCluster, exits
 
 
 def web(image: str = "web:1", replicas: int | None = 3) -> ServiceSpec:
     return service_spec("web", replicas=replicas, task=task_spec(image))
 
 
-def assert_in_order(world: ToyWorld, wanted: int) -> None:
+def assert_converged(cluster: ToyCluster, wanted: int) -> None:
     """Assert that `wanted` slots each have exactly one live task, and that no action is pending.
 
     Slots of down nodes are ignored: they may keep their task or be empty.
     """
-    assert len(world.running()) == wanted
-    slots = held_slots(world.tasks())
-    held = {key: slots[key] for key in slots if not is_down(world.view.nodes.find(key[1]))}
+    assert len(cluster.running()) == wanted
+    slots = occupied_slots(cluster.tasks())
+    held = {key: slots[key] for key in slots if not is_down(cluster.view.nodes.find(key[1]))}
     assert len(held) == wanted
     assert all(len(slot.holders) == 1 for slot in held.values())
-    assert not world.decide()
+    assert not cluster.decide()
 
 
 def test_a_service_is_created_scaled_and_removed() -> None:
-    world = ToyWorld()
-    world.deploy(web(replicas=3))
-    world.settle()
-    assert_in_order(world, 3)
-    assert [task.slot for task in world.running()] == [1, 2, 3]
+    cluster = ToyCluster()
+    cluster.deploy(web(replicas=3))
+    cluster.settle()
+    assert_converged(cluster, 3)
+    assert [task.slot for task in cluster.running()] == [1, 2, 3]
 
-    world.deploy(web(replicas=5))
-    world.settle()
-    assert_in_order(world, 5)
+    cluster.deploy(web(replicas=5))
+    cluster.settle()
+    assert_converged(cluster, 5)
 
-    world.deploy(web(replicas=1))
-    world.settle()
-    assert_in_order(world, 1)
-    assert len(world.tasks()) == 1, "scaled-down tasks are deleted"
+    cluster.deploy(web(replicas=1))
+    cluster.settle()
+    assert_converged(cluster, 1)
+    assert len(cluster.tasks()) == 1, "scaled-down tasks are deleted"
 
-    world.remove()
-    world.settle()
-    assert not list(world.view.services)
-    assert not list(world.view.tasks)
+    cluster.remove()
+    cluster.settle()
+    assert not list(cluster.view.services)
+    assert not list(cluster.view.tasks)
 
 
 def test_a_killed_task_is_replaced_at_once() -> None:
-    world = ToyWorld()
-    world.deploy(web())
-    world.settle()
-    killed = world.running()[0]
-    world.kill(killed)
-    before_ms = world.clock.now_ms
-    world.settle(1000)
-    assert_in_order(world, 3)
-    replacement = max(world.running(), key=lambda task: task.created_at_ms)
+    cluster = ToyCluster()
+    cluster.deploy(web())
+    cluster.settle()
+    killed = cluster.running()[0]
+    cluster.kill(killed)
+    before_ms = cluster.clock.now_ms
+    cluster.settle(1000)
+    assert_converged(cluster, 3)
+    replacement = max(cluster.running(), key=lambda task: task.created_at_ms)
     assert replacement.slot == killed.slot
     assert replacement.status.started_at_ms == before_ms
-    assert world.told() == ["TaskFailed"]
+    assert cluster.event_reasons() == ["TaskFailed"]
 
 
 def test_tasks_of_a_dead_node_run_elsewhere_at_once() -> None:
-    world = ToyWorld(node_count=3)
-    world.deploy(web(replicas=6))
-    world.settle()
-    world.crash("n1")
-    world.settle(1)
-    assert_in_order(world, 6)
-    assert {task.node_id for task in world.running()} == {"n2", "n3"}
-    assert world.told() == ["TasksMoved"]
+    cluster = ToyCluster(node_count=3)
+    cluster.deploy(web(replicas=6))
+    cluster.settle()
+    cluster.crash("n1")
+    cluster.settle(1)
+    assert_converged(cluster, 6)
+    assert {task.node_id for task in cluster.running()} == {"n2", "n3"}
+    assert cluster.event_reasons() == ["TasksMoved"]
 
-    world.revive("n1")
-    world.settle()
-    assert_in_order(world, 6)
-    assert not [task for task in world.view.tasks.by("node_id", "n1") if is_live(task)]
+    cluster.revive("n1")
+    cluster.settle()
+    assert_converged(cluster, 6)
+    assert not [task for task in cluster.view.tasks.by("node_id", "n1") if is_live(task)]
 
 
 def test_tasks_of_a_down_node_are_orphaned_after_a_day() -> None:
-    world = ToyWorld(node_count=2)
-    world.deploy(web(replicas=2))
-    world.settle()
-    world.crash("n1")
-    world.settle(24 * 3600 * 1000 - 1)
-    assert [task for task in world.view.tasks.by("node_id", "n1") if is_live(task)]
-    world.settle(10)
-    assert not [task for task in world.view.tasks.by("node_id", "n1") if is_live(task)]
+    cluster = ToyCluster(node_count=2)
+    cluster.deploy(web(replicas=2))
+    cluster.settle()
+    cluster.crash("n1")
+    cluster.settle(24 * 3600 * 1000 - 1)
+    assert [task for task in cluster.view.tasks.by("node_id", "n1") if is_live(task)]
+    cluster.settle(10)
+    assert not [task for task in cluster.view.tasks.by("node_id", "n1") if is_live(task)]
 
 
 def test_a_removed_service_is_deleted_although_one_of_its_nodes_is_down() -> None:
-    world = ToyWorld(node_count=2)
-    world.deploy(web(replicas=4))
-    world.settle()
-    world.crash("n1")
-    world.remove()
-    world.settle(10_000)
-    assert not list(world.view.services)
-    assert not list(world.view.tasks)
+    cluster = ToyCluster(node_count=2)
+    cluster.deploy(web(replicas=4))
+    cluster.settle()
+    cluster.crash("n1")
+    cluster.remove()
+    cluster.settle(10_000)
+    assert not list(cluster.view.services)
+    assert not list(cluster.view.tasks)
 
 
 def test_a_global_service_runs_once_on_every_eligible_node() -> None:
-    world = ToyWorld(node_count=3)
-    world.deploy(web(replicas=None))
-    world.settle()
-    assert sorted(task.node_id for task in world.running()) == ["n1", "n2", "n3"]
+    cluster = ToyCluster(node_count=3)
+    cluster.deploy(web(replicas=None))
+    cluster.settle()
+    assert sorted(task.node_id for task in cluster.running()) == ["n1", "n2", "n3"]
 
-    with world.node("n1") as row:
+    with cluster.node("n1") as row:
         row.spec.availability = AVAILABILITY_PAUSE
-    with world.node("n2") as row:
+    with cluster.node("n2") as row:
         row.spec.availability = AVAILABILITY_DRAIN
-    world.crash("n3")
-    world.settle()
-    assert [task.node_id for task in world.running()] == ["n1"], "a paused node keeps its task"
+    cluster.crash("n3")
+    cluster.settle()
+    assert [task.node_id for task in cluster.running()] == ["n1"], "a paused node keeps its task"
 
     for node_id in ("n1", "n2", "n3"):
-        with world.node(node_id) as row:
+        with cluster.node(node_id) as row:
             row.spec.availability = AVAILABILITY_ACTIVE
-    world.revive("n3")
-    world.settle()
-    assert_in_order(world, 3)
+    cluster.revive("n3")
+    cluster.settle()
+    assert_converged(cluster, 3)
 
 
 def test_a_paused_node_gets_no_new_global_task() -> None:
-    world = ToyWorld(node_count=2)
-    with world.node("n1") as row:
+    cluster = ToyCluster(node_count=2)
+    with cluster.node("n1") as row:
         row.spec.availability = AVAILABILITY_PAUSE
-    world.deploy(web(replicas=None))
-    world.settle()
-    assert [task.node_id for task in world.running()] == ["n2"]
+    cluster.deploy(web(replicas=None))
+    cluster.settle()
+    assert [task.node_id for task in cluster.running()] == ["n2"]
 
 
 def test_a_constraint_that_a_node_stops_meeting_moves_its_tasks() -> None:
-    world = ToyWorld(node_count=2)
+    cluster = ToyCluster(node_count=2)
     for node_id in ("n1", "n2"):
-        with world.node(node_id) as row:
+        with cluster.node(node_id) as row:
             row.spec.labels["disk"] = "ssd"
     spec = service_spec(
         "db", replicas=2, task=task_spec("db:1", constraints=["node.labels.disk==ssd"])
     )
-    world.deploy(spec)
-    world.settle()
-    with world.node("n1") as row:
+    cluster.deploy(spec)
+    cluster.settle()
+    with cluster.node("n1") as row:
         row.spec.labels["disk"] = "hdd"
-    world.settle()
-    assert_in_order(world, 2)
-    assert {task.node_id for task in world.running()} == {"n2"}
+    cluster.settle()
+    assert_converged(cluster, 2)
+    assert {task.node_id for task in cluster.running()} == {"n2"}
 
 
 def test_a_service_waits_for_its_dependencies() -> None:
-    world = ToyWorld(fates={"migrate:1": exits(5000, code=0)})
+    cluster = ToyCluster(behaviors={"migrate:1": exits(5000, code=0)})
     app = web()
     app.depends_on.extend([Dependency(service="db"), Dependency(service="migrate")])
-    world.deploy(app, "s1")
-    world.settle()
-    assert not world.tasks("s1"), "db does not exist yet"
+    cluster.deploy(app, "s1")
+    cluster.settle()
+    assert not cluster.tasks("s1"), "db does not exist yet"
 
     migrate = service_spec("migrate", task=task_spec("migrate:1"))
     migrate.replicated_job.completions = 1
-    world.deploy(migrate, "s2")
-    world.deploy(service_spec("db", replicas=1, task=task_spec("db:1")), "s3")
-    world.settle(4000)
-    assert world.running("s3")
-    assert not world.tasks("s1"), "the job has not completed"
-    world.settle(4000)
-    assert len(world.running("s1")) == 3
+    cluster.deploy(migrate, "s2")
+    cluster.deploy(service_spec("db", replicas=1, task=task_spec("db:1")), "s3")
+    cluster.settle(4000)
+    assert cluster.running("s3")
+    assert not cluster.tasks("s1"), "the job has not completed"
+    cluster.settle(4000)
+    assert len(cluster.running("s1")) == 3
 
-    with world.change() as tx, tx.services.edit("s3") as row:
+    with cluster.change() as tx, tx.services.edit("s3") as row:
         row.spec.replicated.replicas = 0
         row.removing = True
     app.replicated.replicas = 4
-    world.deploy(app, "s1")
-    world.settle(1000)
-    assert len(world.running("s1")) == 4, "only the first tasks wait"
+    cluster.deploy(app, "s1")
+    cluster.settle(1000)
+    assert len(cluster.running("s1")) == 4, "only the first tasks wait"
 
 
 def test_a_crashing_task_never_loops_without_back_off() -> None:
-    world = ToyWorld(fates={"web:1": exits(10)})
-    world.deploy(web(replicas=1))
-    world.settle(3_600_000)
+    cluster = ToyCluster(behaviors={"web:1": exits(10)})
+    cluster.deploy(web(replicas=1))
+    cluster.settle(3_600_000)
     doubling, every_five_minutes = 12, 1 + (3600 - 511) // 300
-    assert world.told().count("TaskFailed") == doubling + every_five_minutes
-    assert len(world.tasks()) <= 14, "task history is bounded"
+    assert cluster.event_reasons().count("TaskFailed") == doubling + every_five_minutes
+    assert len(cluster.tasks()) <= 14, "task history is bounded"
 
 
 EVENTS = st.lists(
@@ -228,24 +228,24 @@ EVENTS = st.lists(
 def test_the_service_converges_after_random_events(
     is_global: bool, events: list[tuple[str, Any]]
 ) -> None:
-    world = ToyWorld(node_count=3)
+    cluster = ToyCluster(node_count=3)
     spec = web(replicas=None if is_global else 3)
     spec.update.failure_action = FAILURE_ACTION_CONTINUE
-    world.deploy(spec)
+    cluster.deploy(spec)
     for kind, value in events:
-        happen(world, spec, kind, value)
-    world.settle()
+        apply_event(cluster, spec, kind, value)
+    cluster.settle()
     hosts = [
         row
-        for row in world.view.nodes
+        for row in cluster.view.nodes
         if row.status.state == NODE_STATE_READY and row.spec.availability != AVAILABILITY_DRAIN
     ]
-    assert_in_order(world, len(hosts) if is_global else spec.replicated.replicas)
-    assert set(world.images()) <= {spec.task.containers[0].image}
-    assert all(wants_to_run(task) for task in world.holders())
+    assert_converged(cluster, len(hosts) if is_global else spec.replicated.replicas)
+    assert set(cluster.images()) <= {spec.task.containers[0].image}
+    assert all(should_run(task) for task in cluster.holders())
 
 
-def happen(world: ToyWorld, spec: ServiceSpec, kind: str, value: Any) -> None:
+def apply_event(cluster: ToyCluster, spec: ServiceSpec, kind: str, value: Any) -> None:
     match kind:
         case "scale":
             if spec.WhichOneof("mode") == "replicated":
@@ -256,73 +256,73 @@ def happen(world: ToyWorld, spec: ServiceSpec, kind: str, value: Any) -> None:
             spec.update.parallelism = 2
             spec.update.order = value
         case "kill":
-            if running := world.running():
-                world.kill(running[value % len(running)])
+            if running := cluster.running():
+                cluster.kill(running[value % len(running)])
         case "set back":
-            world.clock.now_ms -= value
+            cluster.clock.now_ms -= value
         case "wait":
-            world.settle(value)
+            cluster.settle(value)
         case _:
-            happen_to_node(world, value, kind)
-    world.deploy(spec)
+            apply_node_event(cluster, value, kind)
+    cluster.deploy(spec)
 
 
-def happen_to_node(world: ToyWorld, node_id: str, kind: str) -> None:
+def apply_node_event(cluster: ToyCluster, node_id: str, kind: str) -> None:
     match kind:
         case "crash":
-            world.crash(node_id)
+            cluster.crash(node_id)
         case "revive":
-            world.revive(node_id)
+            cluster.revive(node_id)
         case "drain":
-            with world.node(node_id) as row:
+            with cluster.node(node_id) as row:
                 row.spec.availability = AVAILABILITY_DRAIN
         case "activate":
-            with world.node(node_id) as row:
+            with cluster.node(node_id) as row:
                 row.spec.availability = AVAILABILITY_ACTIVE
         case _:
             raise AssertionError(kind)
 
 
 def test_a_service_waits_for_a_non_job_dependency_to_complete() -> None:
-    world = ToyWorld(fates={"migrate:1": exits(5000, code=0)})
+    cluster = ToyCluster(behaviors={"migrate:1": exits(5000, code=0)})
     app = web()
     app.depends_on.add(service="migrate", condition=DEPENDENCY_CONDITION_COMPLETED)
     migrate = service_spec("migrate", task=task_spec("migrate:1"))
     migrate.task.restart.condition = RESTART_CONDITION_NONE
-    world.deploy(app, "s1")
-    world.deploy(migrate, "s2")
-    world.settle(4000)
-    assert not world.tasks("s1")
-    world.settle(4000)
-    assert len(world.running("s1")) == 3
+    cluster.deploy(app, "s1")
+    cluster.deploy(migrate, "s2")
+    cluster.settle(4000)
+    assert not cluster.tasks("s1")
+    cluster.settle(4000)
+    assert len(cluster.running("s1")) == 3
 
 
 def test_a_drain_never_takes_more_than_the_budget_allows() -> None:
-    world = ToyWorld(node_count=3)
+    cluster = ToyCluster(node_count=3)
     spec = web(replicas=9)
     spec.disruption.max_unavailable.count = 2
-    world.deploy(spec)
-    world.settle()
+    cluster.deploy(spec)
+    cluster.settle()
     fewest = []
-    world.watch = lambda world: fewest.append(len(world.running()))
-    with world.node("n1") as node:
+    cluster.on_commit = lambda cluster: fewest.append(len(cluster.running()))
+    with cluster.node("n1") as node:
         node.spec.availability = AVAILABILITY_DRAIN
-    world.settle()
-    assert_in_order(world, 9)
-    assert not [task for task in world.running() if task.node_id == "n1"]
+    cluster.settle()
+    assert_converged(cluster, 9)
+    assert not [task for task in cluster.running() if task.node_id == "n1"]
     assert min(fewest) == 7
 
 
 @pytest.mark.parametrize("behind_ms", [0, 30_000])
 def test_a_leader_whose_clock_is_behind_replaces_each_task_once(behind_ms: int) -> None:
-    world = ToyWorld(node_count=2)
+    cluster = ToyCluster(node_count=2)
     spec = web(replicas=8)
     spec.update.order = UPDATE_ORDER_START_FIRST
     spec.update.parallelism = 8
-    world.deploy(spec)
-    world.settle(0)
-    world.clock.now_ms -= behind_ms
-    happen_to_node(world, "n1", "drain")
-    world.settle()
-    assert_in_order(world, 8)
-    assert len(world.tasks()) == 8 + 4
+    cluster.deploy(spec)
+    cluster.settle(0)
+    cluster.clock.now_ms -= behind_ms
+    apply_node_event(cluster, "n1", "drain")
+    cluster.settle()
+    assert_converged(cluster, 8)
+    assert len(cluster.tasks()) == 8 + 4

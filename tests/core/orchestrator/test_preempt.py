@@ -7,15 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import Evict, Nominate, SetPendingReason
-from swarmpy.core.orchestrator.preempt import may_displace, reconcile
-from swarmpy.core.scheduler.node_info import tally
+from swarmpy.core.orchestrator.preempt import may_preempt, reconcile
+from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import place
 from swarmpy.pb.objects_pb2 import Eviction, Node, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
 from tests.core.pick import pick
 from tests.core.scheduler.placement_rows import node, service, task
 
-NO_ROOM = (
+UNSCHEDULABLE = (
     "no suitable node; needs 1.0 cpus (missing on 1 of 1); "
     "closest match is host-a: free up 1.0 cpus on host-a, or reserve less"
 )
@@ -29,13 +29,13 @@ def with_priority(row: Task, priority: int) -> Task:
     return row
 
 
-def waits(task_id: str, *, cpus: float = 1, priority: int = 10, service: str = "db") -> Task:
+def pending_task(task_id: str, *, cpus: float = 1, priority: int = 10, service: str = "db") -> Task:
     row = with_priority(task(task_id, cpus=cpus, service=service), priority)
-    row.pending_reason = NO_ROOM
+    row.pending_reason = UNSCHEDULABLE
     return row
 
 
-def runs(
+def running_task(
     task_id: str, *, on: str = "a", cpus: float = 1, priority: int = 0, service: str = "web"
 ) -> Task:
     row = task(task_id, on=on, cpus=cpus, service=service, state=TASK_STATE_RUNNING)
@@ -56,17 +56,17 @@ def evicted(nodes: Iterable[Node], *tasks: Task) -> tuple[list[str], list[str]]:
 
 
 def test_a_lower_priority_task_is_preempted() -> None:
-    assert evicted([node("a", cpus=1)], runs("w"), waits("d")) == (["w"], ["a"])
+    assert evicted([node("a", cpus=1)], running_task("w"), pending_task("d")) == (["w"], ["a"])
 
 
 @pytest.mark.parametrize(
     ("running", "waiting"),
     [
-        (runs("w", priority=10), waits("d")),
-        (runs("w", priority=11), waits("d")),
-        (runs("g", service="agent"), waits("d")),
-        (runs("w"), waits("d", cpus=2)),
-        (with_volume(runs("w")), waits("d")),
+        (running_task("w", priority=10), pending_task("d")),
+        (running_task("w", priority=11), pending_task("d")),
+        (running_task("g", service="agent"), pending_task("d")),
+        (running_task("w"), pending_task("d", cpus=2)),
+        (with_volume(running_task("w")), pending_task("d")),
     ],
     ids=[
         "the same priority",
@@ -83,61 +83,65 @@ def test_nothing_is_preempted_if_it_is_not_allowed_or_would_not_help(
 
 
 def test_nothing_is_preempted_for_a_task_that_never_preempts() -> None:
-    waiting = waits("d")
+    waiting = pending_task("d")
     waiting.spec.never_preempts = True
-    assert evicted([node("a", cpus=1)], runs("w"), waiting) == ([], [])
+    assert evicted([node("a", cpus=1)], running_task("w"), waiting) == ([], [])
 
 
 def test_nothing_is_preempted_before_the_scheduler_has_tried() -> None:
-    waiting = waits("d")
+    waiting = pending_task("d")
     waiting.pending_reason = ""
-    assert evicted([node("a", cpus=1)], runs("w"), waiting) == ([], [])
+    assert evicted([node("a", cpus=1)], running_task("w"), waiting) == ([], [])
 
 
 def test_the_lowest_priorities_are_preferred_then_the_fewest_victims() -> None:
     nodes = [node("a", cpus=2), node("b", cpus=2), node("c", cpus=2)]
     rows = [
-        runs("a1", on="a", cpus=2, priority=5),
-        runs("b1", on="b", priority=1),
-        runs("b2", on="b", priority=1),
-        runs("c1", on="c", cpus=2, priority=1),
+        running_task("a1", on="a", cpus=2, priority=5),
+        running_task("b1", on="b", priority=1),
+        running_task("b2", on="b", priority=1),
+        running_task("c1", on="c", cpus=2, priority=1),
     ]
-    assert evicted(nodes, *rows, waits("d", cpus=2)) == (["c1"], ["c"])
+    assert evicted(nodes, *rows, pending_task("d", cpus=2)) == (["c1"], ["c"])
 
 
 def test_the_set_of_victims_is_minimal() -> None:
-    rows = [runs("small", cpus=0.5), runs("large", cpus=2, priority=1)]
-    assert evicted([node("a", cpus=3)], *rows, waits("d", cpus=2)) == (["large"], ["a"])
+    rows = [running_task("small", cpus=0.5), running_task("large", cpus=2, priority=1)]
+    assert evicted([node("a", cpus=3)], *rows, pending_task("d", cpus=2)) == (["large"], ["a"])
 
 
 def test_nothing_is_preempted_if_departing_tasks_free_enough() -> None:
-    leaving = runs("w")
+    leaving = running_task("w")
     leaving.eviction.CopyFrom(Eviction(reason="was preempted by db", at_once=True))
-    assert evicted([node("a", cpus=1)], leaving, waits("d")) == ([], ["a"])
+    assert evicted([node("a", cpus=1)], leaving, pending_task("d")) == ([], ["a"])
 
 
 def test_capacity_freed_for_one_task_is_not_counted_for_another() -> None:
-    rows = [runs("w1"), runs("w2")]
-    assert evicted([node("a", cpus=2)], *rows, waits("d1"), waits("d2")) == (
+    rows = [running_task("w1"), running_task("w2")]
+    assert evicted([node("a", cpus=2)], *rows, pending_task("d1"), pending_task("d2")) == (
         ["w1", "w2"],
         ["a", "a"],
     )
 
 
 def test_the_highest_priority_is_served_first() -> None:
-    rows = [runs("w"), waits("low", priority=1, service="batch"), waits("high", priority=2)]
+    rows = [
+        running_task("w"),
+        pending_task("low", priority=1, service="batch"),
+        pending_task("high", priority=2),
+    ]
     decision = reconcile([node("a", cpus=1)], SERVICES, rows, 0)
     assert pick(decision, Nominate) == [Nominate("high", "a")]
 
 
 def test_a_node_is_reserved_for_its_nominated_task() -> None:
-    nominated = waits("d")
+    nominated = pending_task("d")
     nominated.nominated_node_id = "a"
-    stopping = runs("w", cpus=0.5)
+    stopping = running_task("w", cpus=0.5)
     stopping.desired_state = TASK_STATE_SHUTDOWN
     low = task("low", cpus=0.5, service="batch")
     rows = [nominated, stopping, low]
-    [left] = place(rows, tally([node("a", cpus=1)], rows, 0))
+    [left] = place(rows, build_node_infos([node("a", cpus=1)], rows, 0))
     assert left == SetPendingReason(
         "low",
         "no suitable node; needs a node that is not reserved for higher-priority tasks "
@@ -149,8 +153,8 @@ def test_a_node_is_reserved_for_its_nominated_task() -> None:
 def test_priorities_matter_only_where_there_are_several() -> None:
     high = service("high")
     high.spec.task.priority = 1
-    assert not may_displace([service("a"), service("b")])
-    assert may_displace([service("a"), high])
+    assert not may_preempt([service("a"), service("b")])
+    assert may_preempt([service("a"), high])
 
 
 @given(
@@ -161,11 +165,11 @@ def test_victims_have_a_lower_priority_and_free_enough_capacity(
     existing: list[tuple[int, float]], waiting: list[tuple[int, float]]
 ) -> None:
     rows = [
-        runs(f"r{i}", on="ab"[i % 2], cpus=cpus, priority=priority)
+        running_task(f"r{i}", on="ab"[i % 2], cpus=cpus, priority=priority)
         for i, (priority, cpus) in enumerate(existing)
     ]
-    asks = [
-        waits(f"w{i}", cpus=cpus, priority=priority, service=f"s{i}")
+    pending = [
+        pending_task(f"w{i}", cpus=cpus, priority=priority, service=f"s{i}")
         for i, (priority, cpus) in enumerate(waiting)
     ]
     nodes = [node("a", cpus=8), node("b", cpus=8)]
@@ -173,18 +177,18 @@ def test_victims_have_a_lower_priority_and_free_enough_capacity(
         row.description.resources.nano_cpus = int(2e9)
     decision = reconcile(
         nodes,
-        {**SERVICES, **{a.service_id: service(a.service_id) for a in asks}},
-        [*rows, *asks],
+        {**SERVICES, **{a.service_id: service(a.service_id) for a in pending}},
+        [*rows, *pending],
         0,
     )
     leaving = {one.task_id for one in pick(decision, Evict)}
     nominated = {one.task_id: one.node_id for one in pick(decision, Nominate)}
     lowest = min((one.spec.priority for one in rows if one.id in leaving), default=0)
-    assert not leaving or max(one.spec.priority for one in asks if one.id in nominated) > lowest
+    assert not leaving or max(one.spec.priority for one in pending if one.id in nominated) > lowest
     staying = [one for one in rows if one.id not in leaving]
-    tallies = tally(nodes, staying, 0)
+    tallies = build_node_infos(nodes, staying, 0)
     before = {node_id: on.nano_cpus for node_id, on in tallies.items()}
-    for one in asks:
+    for one in pending:
         if one.id in nominated:
             tallies[nominated[one.id]].add(one)
     for node_id, on in tallies.items():

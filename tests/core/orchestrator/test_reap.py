@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import DeleteRow, DeleteTask, EndTask, SetDesiredState
-from swarmpy.core.model.task import is_live, keeps_slot
-from swarmpy.core.orchestrator.eviction import ORPHANED_AFTER_MS, orphans
-from swarmpy.core.orchestrator.reaper import Belonging, reap, reap_stack
+from swarmpy.core.model.task import is_live, occupies_slot
+from swarmpy.core.orchestrator.eviction import ORPHANED_AFTER_MS, orphan_tasks
+from swarmpy.core.orchestrator.reaper import StackOwnedObject, reap, reap_stack
 from swarmpy.pb.objects_pb2 import Config, Network, Node, Secret, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec
 from swarmpy.pb.types_pb2 import (
@@ -123,7 +123,7 @@ ANY_TASK = st.builds(
 def test_reaping_converges_and_keeps_every_task_that_should_run(
     rows: list[Task], owner: Service | None, history: int
 ) -> None:
-    wanted = [row for row in rows if owner and keeps_slot(row) and is_live(row)]
+    wanted = [row for row in rows if owner and occupies_slot(row) and is_live(row)]
     for _ in range(2):
         decision = reap("s1", owner, rows, NODES, history)
         deleted = {one.task_id for one in pick(decision, DeleteTask)}
@@ -141,7 +141,7 @@ def shop(*, removing: bool = True) -> Stack:
     return Stack(id="k1", name="shop", removing=removing)
 
 
-BELONGINGS: dict[str, list[Belonging]] = {
+OWNED_OBJECTS: dict[str, list[StackOwnedObject]] = {
     "networks": [Network(id="w1", spec=NetworkSpec(name="shop_net"), stack_id="k1")],
     "configs": [Config(id="c1", spec=ConfigSpec(name="shop_conf"), stack_id="k1")],
     "secrets": [Secret(id="x1", spec=SecretSpec(name="shop_key"), stack_id="k1")],
@@ -177,12 +177,12 @@ def of_stack(stack_id: str, **uses: str) -> Service:
 def test_a_removed_stack_is_deleted_once_its_services_are_gone_and_its_objects_unused(
     services: list[Service], deleted: set[str]
 ) -> None:
-    decision = reap_stack(shop(), BELONGINGS, services)
+    decision = reap_stack(shop(), OWNED_OBJECTS, services)
     assert {a.row_id for a in pick(decision, DeleteRow)} == deleted
 
 
 def test_nothing_is_deleted_from_a_stack_that_is_not_being_removed() -> None:
-    assert not reap_stack(shop(removing=False), BELONGINGS, []).actions
+    assert not reap_stack(shop(removing=False), OWNED_OBJECTS, []).actions
 
 
 # --- orphaned tasks
@@ -202,12 +202,12 @@ def test_stopped_tasks_are_orphaned_when_their_node_is_removed(
     host: Node | None, desired: TaskState.ValueType, ended: bool, again: bool
 ) -> None:
     row = task(on="n1", state=TASK_STATE_RUNNING, desired=desired)
-    decision = orphans("n1", host, [row], 1000)
+    decision = orphan_tasks("n1", host, [row], 1000)
     assert [a.state for a in pick(decision, EndTask)] == ([TASK_STATE_ORPHANED] if ended else [])
-    assert decision.look_again_ms == (ORPHANED_AFTER_MS if again else None)
+    assert decision.requeue_at_ms == (ORPHANED_AFTER_MS if again else None)
 
 
 def test_stopped_tasks_are_orphaned_when_their_node_has_been_down_for_a_day() -> None:
     row = task(on="down", state=TASK_STATE_RUNNING, desired=TASK_STATE_SHUTDOWN)
-    decision = orphans("down", DOWN, [row], ORPHANED_AFTER_MS)
+    decision = orphan_tasks("down", DOWN, [row], ORPHANED_AFTER_MS)
     assert pick(decision, EndTask)[0].error == "node down has been down for a day"

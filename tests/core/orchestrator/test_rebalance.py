@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.orchestrator.rebalance import Move, first, plan
-from swarmpy.core.scheduler.context import Around
+from swarmpy.core.orchestrator.rebalance import Move, first_moves, plan_rebalance
+from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_UPDATING, Eviction, Node, Service, Task
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (
@@ -28,13 +28,15 @@ def running(
     return task(task_id, on=on, service=service, state=TASK_STATE_RUNNING, placement=placement)
 
 
-def around(*rows: Service, names: Sequence[str] = ("web", "db")) -> Around:
+def scheduling_context(*rows: Service, names: Sequence[str] = ("web", "db")) -> SchedulingContext:
     services = {name: service(name) for name in names}
-    return Around(services=services | {row.id: row for row in rows})
+    return SchedulingContext(services=services | {row.id: row for row in rows})
 
 
-def planned(nodes: Sequence[Node], tasks: Sequence[Task], near: Around | None = None) -> list[Move]:
-    return list(plan(nodes, tasks, near or around(), 0))
+def planned(
+    nodes: Sequence[Node], tasks: Sequence[Task], context: SchedulingContext | None = None
+) -> list[Move]:
+    return list(plan_rebalance(nodes, tasks, context or scheduling_context(), 0))
 
 
 def as_moved(tasks: Sequence[Task], moves: Sequence[Move]) -> list[Task]:
@@ -63,7 +65,7 @@ def test_a_new_node_gets_its_share() -> None:
 def test_services_of_one_task_are_spread_by_all_the_tasks_of_a_node() -> None:
     names = [f"s{i}" for i in range(6)]
     tasks = [running(name, "a", service=name) for name in names]
-    moved = as_moved(tasks, planned(NODES, tasks, around(names=names)))
+    moved = as_moved(tasks, planned(NODES, tasks, scheduling_context(names=names)))
     assert sorted(Counter(one.node_id for one in moved).values()) == [2, 2, 2]
 
 
@@ -106,8 +108,8 @@ def test_tied_binpacked_and_updating_tasks_do_not_move() -> None:
         one.spec.containers[0].mounts.add(source="data", target="/data")
     assert not planned(NODES, with_data)
     assert not planned(NODES, crowd["near"])
-    assert not planned(NODES, crowd["any"], around(packs))
-    assert not planned(NODES, crowd["any"], around(updates))
+    assert not planned(NODES, crowd["any"], scheduling_context(packs))
+    assert not planned(NODES, crowd["any"], scheduling_context(updates))
     assert planned(NODES, crowd["any"])
 
 
@@ -124,7 +126,7 @@ def test_nothing_is_planned_while_an_eviction_is_in_progress() -> None:
 
 def test_a_plan_can_be_limited_to_its_first_moves() -> None:
     tasks = [running(f"t{i}", "a") for i in range(30)]
-    assert len(first(plan(NODES, tasks, around(), 0), 3)) == 3
+    assert len(first_moves(plan_rebalance(NODES, tasks, scheduling_context(), 0), 3)) == 3
 
 
 @given(

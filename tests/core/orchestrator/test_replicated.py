@@ -6,8 +6,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.model.actions import ACTIONS_AT_ONCE, CreateTask, Decision, SetDesiredState
-from swarmpy.core.model.events import Tell
+from swarmpy.core.model.actions import (
+    MAX_ACTIONS_PER_DECISION,
+    CreateTask,
+    Decision,
+    SetDesiredState,
+)
+from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.orchestrator.replicated import reconcile
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
@@ -136,7 +141,7 @@ def test_tasks_leave_nodes_they_cannot_stay_on(change: str, moves: bool) -> None
     assert {(a.task_id, a.state) for a in stopped} == (
         {("t1", TASK_STATE_SHUTDOWN), ("t2", TASK_STATE_SHUTDOWN)} if moves else set()
     )
-    assert len(pick(decision, Tell)) == (1 if moves else 0)
+    assert len(pick(decision, RecordEvent)) == (1 if moves else 0)
 
 
 def test_an_ended_task_on_a_dead_node_is_not_moved() -> None:
@@ -158,8 +163,8 @@ def test_no_slot_is_filled_while_starting_is_not_allowed() -> None:
 
 def test_a_large_service_is_filled_in_steps_that_fit_into_the_log() -> None:
     decision = reconcile(web(10_000), [], NODES, NOW_MS)
-    assert len(decision.actions) == ACTIONS_AT_ONCE
-    assert decision.look_again_ms == 0
+    assert len(decision.actions) == MAX_ACTIONS_PER_DECISION
+    assert decision.requeue_at_ms == 0
 
 
 @given(

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import CreateTask, Decision, SetDesiredState
-from swarmpy.core.model.events import Tell
+from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.orchestrator.restart import delay_ms, history_needed, restart
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
@@ -102,7 +102,7 @@ def test_the_condition_decides_whether_an_ended_task_is_replaced(
     assert (delay_of(decision) is not None) is restarted
     desired = [a.state for a in pick(decision, SetDesiredState)]
     assert desired == [TASK_STATE_SHUTDOWN if restarted else TASK_STATE_COMPLETE]
-    reasons = [a.event.reason for a in pick(decision, Tell)]
+    reasons = [a.event.reason for a in pick(decision, RecordEvent)]
     assert reasons == ([reason] if reason else [])
 
 
@@ -110,7 +110,7 @@ def test_a_rejected_task_is_replaced_only_after_its_delay() -> None:
     owner = web(RestartPolicy(delay_s=2))
     row = ended(owner, 1, state=TASK_STATE_REJECTED, at_ms=NOW_MS)
     row.desired_state = TASK_STATE_RUNNING
-    assert restart(owner, [row], NOW_MS + 1999) == Decision(look_again_ms=NOW_MS + 2000)
+    assert restart(owner, [row], NOW_MS + 1999) == Decision(requeue_at_ms=NOW_MS + 2000)
     [made] = pick(restart(owner, [row], NOW_MS + 2000), CreateTask)
     assert made.task.start_after_ms == NOW_MS + 2000
 
@@ -119,7 +119,7 @@ def test_a_rejected_task_that_may_not_restart_is_finalized_at_once() -> None:
     owner = web(RestartPolicy(condition=RESTART_CONDITION_NONE))
     row = ended(owner, 1, state=TASK_STATE_REJECTED, at_ms=NOW_MS)
     row.desired_state = TASK_STATE_RUNNING
-    [action] = pick(restart(owner, [row], NOW_MS), Tell)
+    [action] = pick(restart(owner, [row], NOW_MS), RecordEvent)
     assert action.event.reason == "RestartGivenUp"
 
 
@@ -207,7 +207,7 @@ def test_attempts_end_after_max_attempts_within_the_window(
     decision = restart(owner, rows, NOW_MS)
     assert (delay_of(decision) is not None) is restarted
     if not restarted:
-        message = pick(decision, Tell)[0].event.message
+        message = pick(decision, RecordEvent)[0].event.message
         assert "not restarting: the restart limit was reached (attempts: 3)" in message
 
 
@@ -215,7 +215,7 @@ def test_the_event_gives_the_cause_and_the_restart_delay() -> None:
     owner = web()
     rows = history(owner, [NOW_MS - 1000, NOW_MS])
     rows[-1].status.exited, rows[-1].status.exit_code = True, 3
-    event = pick(restart(owner, rows, NOW_MS), Tell)[0].event
+    event = pick(restart(owner, rows, NOW_MS), RecordEvent)[0].event
     assert event.object_name == "web.1"
     why = "terminated with exit code 3 (2 times in a row)"
     assert event.message == f"{why}; restarting in 0.25 s"

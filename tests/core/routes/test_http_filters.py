@@ -6,10 +6,10 @@ import base64
 
 import pytest
 
-from swarmpy.core.routes.filter import Reply
-from swarmpy.core.routes.filters import filter_of
+from swarmpy.core.routes.filter import LocalReply
+from swarmpy.core.routes.filters import build_filter
 from swarmpy.core.routes.headers import Forwarded, Headers
-from swarmpy.core.routes.passwords import Later
+from swarmpy.core.routes.passwords import Deferred
 from swarmpy.core.routes.request import Request
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import (
@@ -23,7 +23,7 @@ from swarmpy.pb.http_pb2 import (
 )
 
 
-def asked(
+def make_request(
     target: str = "/a/b?c=d", *headers: str, method: str = "GET", matched: str = "/a"
 ) -> Request:
     lines = "\r\n".join(["Host: x.example:8080", *headers]).encode()
@@ -33,8 +33,8 @@ def asked(
     return request
 
 
-def applied(spec: HttpFilter, request: Request, now: float = 0.0) -> Reply | None:
-    return filter_of(spec).apply(request, now)
+def apply_filter(spec: HttpFilter, request: Request, now: float = 0.0) -> LocalReply | None:
+    return build_filter(spec).apply(request, now)
 
 
 @pytest.mark.parametrize(
@@ -51,8 +51,8 @@ def applied(spec: HttpFilter, request: Request, now: float = 0.0) -> Reply | Non
     ids=str,
 )
 def test_path_prefix_is_replaced(spec: HttpFilter, path: str, prefix: str) -> None:
-    request = asked()
-    assert applied(spec, request) is None
+    request = make_request()
+    assert apply_filter(spec, request) is None
     assert (request.path, request.query) == (path.encode(), b"?c=d")
     line = f"X-Forwarded-Prefix: {prefix}\r\n".encode()
     assert (line in request.head(b"1")) == bool(prefix)
@@ -74,40 +74,45 @@ def test_path_prefix_is_replaced(spec: HttpFilter, path: str, prefix: str) -> No
     ids=str,
 )
 def test_redirect(spec: Redirect, method: str, status: int, to: str) -> None:
-    reply = applied(HttpFilter(redirect=spec), asked(method=method))
+    reply = apply_filter(HttpFilter(redirect=spec), make_request(method=method))
     assert reply is not None
     assert (reply.status, reply.lines) == (status, f"Location: {to}\r\n".encode())
 
 
 def test_no_redirect_to_the_same_url() -> None:
-    assert applied(HttpFilter(redirect=Redirect(scheme="http")), asked()) is None
+    assert apply_filter(HttpFilter(redirect=Redirect(scheme="http")), make_request()) is None
     other = Redirect(regex="^http://y", replacement="http://z")
-    assert applied(HttpFilter(redirect=other), asked()) is None
+    assert apply_filter(HttpFilter(redirect=other), make_request()) is None
 
 
 def test_headers_are_set_and_removed_both_ways() -> None:
     change = HeaderChange(
         request={"X-New": "1", "Accept": "", "Host": "y"}, response={"Server": "", "X-Frame": "no"}
     )
-    request = asked("/", "accept: a", "X-Old: 2")
-    assert applied(HttpFilter(headers=change), request) is None
+    request = make_request("/", "accept: a", "X-Old: 2")
+    assert apply_filter(HttpFilter(headers=change), request) is None
     assert request.lines.split(b"\r\n") == [b"X-Old: 2", b"Host: y", b"X-New: 1"]
-    assert request.answer_lines == b"X-Frame: no\r\n"
-    assert b"server" in request.answer_without
+    assert request.response_lines == b"X-Frame: no\r\n"
+    assert b"server" in request.response_removed
 
 
 def test_rate_limit_rejects_and_refills() -> None:
-    limit = filter_of(HttpFilter(rate_limit=RateLimit(average=60, period_s=60, burst=3)))
-    assert [limit.apply(asked(), now=0.0) for _ in range(3)] == [None] * 3
-    refusal = limit.apply(asked(), now=0.5)
+    limit = build_filter(HttpFilter(rate_limit=RateLimit(average=60, period_s=60, burst=3)))
+    assert [limit.apply(make_request(), now=0.0) for _ in range(3)] == [None] * 3
+    refusal = limit.apply(make_request(), now=0.5)
     assert refusal is not None
     assert (refusal.status, refusal.lines) == (429, b"Retry-After: 1\r\n")
-    assert limit.apply(asked(), now=1.5) is None
+    assert limit.apply(make_request(), now=1.5) is None
 
 
 def test_ip_allow_list() -> None:
-    assert applied(HttpFilter(ip_allow_list=IpAllowList(ranges=["192.0.2.0/24"])), asked()) is None
-    refusal = applied(HttpFilter(ip_allow_list=IpAllowList(ranges=["10.0.0.0/8"])), asked())
+    assert (
+        apply_filter(HttpFilter(ip_allow_list=IpAllowList(ranges=["192.0.2.0/24"])), make_request())
+        is None
+    )
+    refusal = apply_filter(
+        HttpFilter(ip_allow_list=IpAllowList(ranges=["10.0.0.0/8"])), make_request()
+    )
     assert refusal is not None
     assert refusal.status == 403
 
@@ -118,12 +123,12 @@ def test_ip_allow_list() -> None:
 )
 def test_basic_auth(sent: str, *, is_let_in: bool) -> None:
     users = ["ann:$apr1$k426dK8M$5o13dzzl5OtxWXKlWyKC5/"]
-    step = filter_of(HttpFilter(basic_auth=BasicAuth(users=users, realm="here")))
+    step = build_filter(HttpFilter(basic_auth=BasicAuth(users=users, realm="here")))
     line = "Authorization: Basic " + base64.b64encode(sent.encode()).decode()
-    later = step.apply(asked("/", line), now=0.0)
-    assert isinstance(later, Later)
+    later = step.apply(make_request("/", line), now=0.0)
+    assert isinstance(later, Deferred)
     later.work()
-    request = asked("/", line)
+    request = make_request("/", line)
     reply = step.apply(request, now=0.0)
     if is_let_in:
         assert reply is None
@@ -147,7 +152,7 @@ def test_basic_auth(sent: str, *, is_let_in: bool) -> None:
 )
 def test_invalid_filter_is_rejected(spec: HttpFilter) -> None:
     with pytest.raises(InvalidInput):
-        filter_of(spec)
+        build_filter(spec)
 
 
 @pytest.mark.parametrize(
@@ -160,18 +165,18 @@ def test_invalid_filter_is_rejected(spec: HttpFilter) -> None:
     ],
 )
 def test_path_is_rewritten(regex: str, replacement: str, path: bytes) -> None:
-    request = asked("/a/b?c=d", "X-Replaced-Path: /forged")
+    request = make_request("/a/b?c=d", "X-Replaced-Path: /forged")
     spec = HttpFilter(rewrite_path=PathRewrite(regex=regex, replacement=replacement))
-    assert applied(spec, request) is None
+    assert apply_filter(spec, request) is None
     assert (request.path, request.query) == (path, b"?c=d")
     assert request.lines == b"Host: x.example:8080\r\nX-Replaced-Path: /a/b"
 
 
 def test_rewrite_skips_other_paths_and_rejects_new_dot_segments() -> None:
     spec = HttpFilter(rewrite_path=PathRewrite(regex="^/api(.*)", replacement="/v1/$1"))
-    request = asked("/other")
-    assert applied(spec, request) is None
+    request = make_request("/other")
+    assert apply_filter(spec, request) is None
     assert request.path == b"/other"
-    reply = applied(spec, asked("/api../admin"))
+    reply = apply_filter(spec, make_request("/api../admin"))
     assert reply is not None
     assert reply.status == 400

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.routes.matcher import Matcher, Rule, rules_of
-from swarmpy.core.routes.url import host_of, path_of
+from swarmpy.core.routes.matcher import Matcher, Rule, compile_rules
+from swarmpy.core.routes.url import normalize_host, target_path
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_EXACT,
@@ -36,7 +36,7 @@ def found(
     headers: bytes = b"",
     client: str = "192.0.2.1",
 ) -> int | None:
-    rule = Matcher(map(rules_of, routes(*matches))).find(host, path, method, headers, client)
+    rule = Matcher(map(compile_rules, routes(*matches))).find(host, path, method, headers, client)
     return None if rule is None else rule.route
 
 
@@ -145,7 +145,7 @@ def test_invalid_or_expensive_match_is_rejected(match: HttpMatch) -> None:
     ids=str,
 )
 def test_host_is_normalized(header: bytes, host: bytes) -> None:
-    assert host_of(header) == host
+    assert normalize_host(header) == host
 
 
 @pytest.mark.parametrize(
@@ -166,7 +166,7 @@ def test_host_is_normalized(header: bytes, host: bytes) -> None:
     ids=str,
 )
 def test_path_is_normalized(target: bytes, path: bytes) -> None:
-    assert path_of(target) == path
+    assert target_path(target) == path
 
 
 # --- comparison with a linear scan
@@ -183,7 +183,7 @@ MATCHES = st.builds(
 )
 
 
-def wants(match: HttpMatch, host: str, path: str, method: str, client: str) -> bool:
+def reference_match(match: HttpMatch, host: str, path: str, method: str, client: str) -> bool:
     hosts = {host, "*." + host.partition(".")[2]}
     element = match.path.rstrip("/")
     by_path = {
@@ -214,7 +214,9 @@ def wants(match: HttpMatch, host: str, path: str, method: str, client: str) -> b
 def test_lookup_agrees_with_a_linear_scan(
     matches: list[HttpMatch], host: str, path: str, method: str, client: str
 ) -> None:
-    first = next((i for i, m in enumerate(matches) if wants(m, host, path, method, client)), None)
+    first = next(
+        (i for i, m in enumerate(matches) if reference_match(m, host, path, method, client)), None
+    )
     asked = {"host": host.encode(), "path": path.encode(), "method": method.encode()}
     assert found(*matches, client=client, **asked) == first
 
@@ -232,7 +234,7 @@ def test_updated_matcher_agrees_with_a_new_one(
     asked = (host, path.encode(), b"GET", b"", "192.0.2.1")
     matcher = Matcher([Rule(match)] for match, _ in before)
     matcher.find(*asked)
-    matcher.follow(
+    matcher.update(
         [place for place, (_, fate) in enumerate(before) if fate == "goes"],
         [(place, [Rule(match)]) for place, (match, fate) in enumerate(after) if fate == "comes"],
     )

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.routes.matcher import SCHEMES, Matcher, rules_of
-from swarmpy.core.routes.table import IngressTable, Tables, ingress_table
-from swarmpy.ingress.table_diff import change
+from swarmpy.core.routes.matcher import SCHEMES, Matcher, compile_rules
+from swarmpy.core.routes.table import IngressTable, TableBuilder, ingress_table
+from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_EXACT,
@@ -38,7 +38,7 @@ def to(service: str, weight: int = 0, port: int = 80) -> RouteBackend:
     return RouteBackend(service=service, port=port, weight=weight)
 
 
-def told(name: str, *tasks: str, port: int = 80) -> ServiceEndpoints:
+def service_endpoints(name: str, *tasks: str, port: int = 80) -> ServiceEndpoints:
     backends = [
         Backend(
             task_id=task,
@@ -99,7 +99,7 @@ def test_http_is_redirected_to_an_https_route_unless_another_matches() -> None:
     def takers(*routes: Route) -> list[tuple[str, bool]]:
         table = ingress_table(routes, [])
         rules = [
-            Matcher(map(rules_of, table.routes), scheme).find(b"a.b", b"/", b"GET", b"", "")
+            Matcher(map(compile_rules, table.routes), scheme).find(b"a.b", b"/", b"GET", b"", "")
             for scheme in SCHEMES
         ]
         taken = [table.routes[rule.route] for rule in rules if rule]
@@ -122,18 +122,28 @@ def test_http_is_redirected_to_an_https_route_unless_another_matches() -> None:
 )
 def test_requests_are_shared_by_weight(weights: tuple[int, int], expected: dict[str, int]) -> None:
     backends = [to("web", weights[0]), to("next", weights[1])]
-    table = ingress_table([route("r", backends=backends)], [told("web", "a"), told("next", "b")])
+    table = ingress_table(
+        [route("r", backends=backends)],
+        [service_endpoints("web", "a"), service_endpoints("next", "b")],
+    )
     assert shares(table) == expected
 
 
 def test_backend_without_tasks_gets_no_share_while_another_has_some() -> None:
     r = route("r", backends=[to("web", 9), to("next", 1), to("nobody", 5)])
-    assert shares(ingress_table([r], [told("web", "a"), told("next")])) == {"web:80": 9}
-    assert shares(ingress_table([r], [told("web"), told("next")])) == {"web:80": 9, "next:80": 1}
+    assert shares(
+        ingress_table([r], [service_endpoints("web", "a"), service_endpoints("next")])
+    ) == {"web:80": 9}
+    assert shares(ingress_table([r], [service_endpoints("web"), service_endpoints("next")])) == {
+        "web:80": 9,
+        "next:80": 1,
+    }
 
 
 def test_a_task_of_this_node_is_reached_at_its_own_address() -> None:
-    table = ingress_table([route("r", backends=[to("web")])], [told("web", "a", "b")], (), "n1")
+    table = ingress_table(
+        [route("r", backends=[to("web")])], [service_endpoints("web", "a", "b")], (), "n1"
+    )
     (pool,) = table.pools.values()
     assert [(one.task_id, one.host, one.port) for one in pool.upstreams] == [
         ("a", "172.17.0.2", 80),
@@ -149,7 +159,7 @@ def test_routes_share_a_pool_unless_they_have_a_policy() -> None:
         route("d", backends=[to("web")], policy=BackendPolicy(timeout_s=5)),
         route("e", backends=[to("web", port=81)]),
     ]
-    table = ingress_table(routes, [told("web", "a")])
+    table = ingress_table(routes, [service_endpoints("web", "a")])
     pools = {one.name: one.shares[0].pool_id for one in table.routes}
     assert pools["a"] == pools["c"] != pools["d"]
     assert {pool.id: len(pool.upstreams) for pool in table.pools.values()} == {
@@ -161,7 +171,7 @@ def test_routes_share_a_pool_unless_they_have_a_policy() -> None:
 
 
 def test_load_balancer_takes_precedence_over_a_service_of_the_same_name() -> None:
-    service, balancer = told("web", "a"), told("web", "b")
+    service, balancer = service_endpoints("web", "a"), service_endpoints("web", "b")
     balancer.id = "lb"
     balancer.balancer.SetInParent()
     for both in ([service, balancer], [balancer, service]):
@@ -172,7 +182,7 @@ def test_load_balancer_takes_precedence_over_a_service_of_the_same_name() -> Non
 # --- incremental updates
 
 NAMES = ["a", "b", "c"]
-ROWS = st.fixed_dictionaries(
+ROUTES = st.fixed_dictionaries(
     {},
     optional={
         name: st.builds(
@@ -189,11 +199,11 @@ ROWS = st.fixed_dictionaries(
         for name in NAMES
     },
 )
-TOLD = st.fixed_dictionaries(
+ENDPOINTS = st.fixed_dictionaries(
     {},
     optional={
         name: st.builds(
-            lambda name, tasks: told(name, *tasks),
+            lambda name, tasks: service_endpoints(name, *tasks),
             st.just(name),
             st.lists(st.sampled_from(NAMES), unique=True),
         )
@@ -202,18 +212,18 @@ TOLD = st.fixed_dictionaries(
 )
 
 
-@given(st.lists(st.tuples(ROWS, TOLD), max_size=5))
+@given(st.lists(st.tuples(ROUTES, ENDPOINTS), max_size=5))
 def test_incremental_tables_and_diffs_agree_with_a_fresh_table(
     told_in_turn: list[tuple[dict[str, Route], dict[str, ServiceEndpoints]]],
 ) -> None:
-    tables, before = Tables(), IngressTable()
+    tables, before = TableBuilder(), IngressTable()
     routes, pools = list[HttpRoute](), dict[str, UpstreamPool]()
     for rows, services in told_in_turn:
-        table = tables.next(rows, services.values())
+        table = tables.build(rows, services.values())
         fresh = ingress_table(rows.values(), services.values())
         assert table == replace(fresh, version=table.version)
         assert (table is before) == (table == replace(before, version=table.version))
-        differs = change(before, table)
+        differs = diff_tables(before, table)
         for place in reversed(differs.routes_gone):
             del routes[place]
         for place, one in zip(differs.places, differs.routes, strict=True):
@@ -229,10 +239,10 @@ def test_diff_contains_only_the_changed_route() -> None:
     rows = {
         str(n): route(str(n), HttpMatch(hosts=[f"{n}.b"]), backends=[to("web")]) for n in range(9)
     }
-    tables, services = Tables(), [told("web", "a")]
-    before = tables.next(rows, services)
+    tables, services = TableBuilder(), [service_endpoints("web", "a")]
+    before = tables.build(rows, services)
     rows["4"] = route("4", HttpMatch(hosts=["4.b"], path="/a"), backends=[to("web")])
-    differs = change(before, tables.next(rows, services))
+    differs = diff_tables(before, tables.build(rows, services))
     assert [HttpRoute.FromString(one).id for one in differs.routes] == ["4"]
     assert (list(differs.routes_gone), list(differs.places)) == ([4], [0])
     assert not differs.pools

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.core.routes.status import asked_of, ports_of, troubles
+from swarmpy.core.routes.status import match_keys, routable_ports, route_problems
 from swarmpy.pb.http_pb2 import HttpMatch
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service
 from swarmpy.pb.specs_pb2 import BalancedPort, LoadBalancerSpec
@@ -16,19 +16,19 @@ SERVICES: dict[str, Service | LoadBalancer] = {
 }
 
 
-def wrong(one: Route, *others: Route) -> list[str]:
-    rivals = [other for other in (one, *others) if asked_of(other) & asked_of(one)]
-    return troubles(
-        one, rivals, lambda name: ports_of(SERVICES[name]) if name in SERVICES else None
+def problems_of(one: Route, *others: Route) -> list[str]:
+    rivals = [other for other in (one, *others) if match_keys(other) & match_keys(one)]
+    return route_problems(
+        one, rivals, lambda name: routable_ports(SERVICES[name]) if name in SERVICES else None
     )
 
 
 def test_backend_port_must_be_reachable_from_every_node() -> None:
     good = [to("web"), to("web", port=81), to("old", port=90)]
-    assert wrong(route("r", backends=good)) == []
-    assert wrong(route("r")) == ["has no backend service: every response is 503"]
+    assert problems_of(route("r", backends=good)) == []
+    assert problems_of(route("r")) == ["has no backend service: every response is 503"]
     bad = [to("nobody"), to("on-hosts"), to("web", port=8080)]
-    messages = wrong(route("r", backends=bad))
+    messages = problems_of(route("r", backends=bad))
     assert messages[0] == "points to nobody, which does not exist"
     assert [one.partition(",")[0] for one in messages[1:]] == [
         "points to port 80 of on-hosts",
@@ -41,6 +41,6 @@ def test_newer_of_two_identical_routes_is_reported_as_shadowed() -> None:
     web = [to("web")]
     old = route("old", asked, age=2, backends=web)
     new = route("new", HttpMatch(hosts=["A.example"], path="/x"), backends=web)
-    assert wrong(old, new) == []
-    assert wrong(new, old) == ["is shadowed by route old for a.example/x"]
-    assert wrong(route("new", HttpMatch(hosts=["a.example"]), backends=web), old) == []
+    assert problems_of(old, new) == []
+    assert problems_of(new, old) == ["is shadowed by route old for a.example/x"]
+    assert problems_of(route("new", HttpMatch(hosts=["a.example"]), backends=web), old) == []

@@ -117,15 +117,15 @@ def service_spec(name: str = "web", *, replicas: int = 1, image: str = "nginx") 
     return spec
 
 
-def service(name: str = "web", *asks: PortConfig, holds: Sequence[PortConfig] = ()) -> Service:
+def service(name: str = "web", *ports: PortConfig, holds: Sequence[PortConfig] = ()) -> Service:
     row = Service(id=name, spec=service_spec(name), ports=holds, ports_allocated=bool(holds))
-    row.spec.endpoint.CopyFrom(EndpointSpec(ports=asks))
+    row.spec.endpoint.CopyFrom(EndpointSpec(ports=ports))
     return row
 
 
-def network(name: str, *, subnet: str = "", asks: str = "", driver: str = "bridge") -> Network:
+def network(name: str, *, subnet: str = "", requested: str = "", driver: str = "bridge") -> Network:
     row = Network(id=f"id-{name}", subnet=subnet)
     row.spec.name = name
-    row.spec.subnet = asks
+    row.spec.subnet = requested
     row.spec.driver = driver
     return row

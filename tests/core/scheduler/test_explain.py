@@ -4,7 +4,12 @@ from collections.abc import Sequence
 
 import pytest
 
-from swarmpy.core.scheduler.explain import TASKS_EXPLAINED, Situation, explain_service, explain_task
+from swarmpy.core.scheduler.explain import (
+    MAX_TASKS_EXPLAINED,
+    ExplainInput,
+    explain_service,
+    explain_task,
+)
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     Node,
@@ -34,16 +39,16 @@ NOW_MS = 1_000_000
 RUNNING = TASK_STATE_RUNNING
 
 
-def situation(
+def explain_input(
     nodes: Sequence[Node] = (), services: Sequence[Service] = (), tasks: Sequence[Task] = ()
-) -> Situation:
-    return Situation(nodes, services, tasks, NOW_MS)
+) -> ExplainInput:
+    return ExplainInput(nodes, services, tasks, NOW_MS)
 
 
 def test_every_filter_is_explained_on_every_node_also_after_the_first_failure() -> None:
     nodes = [node("a", cpus=1), node("b", cpus=4, labels={"disk": "ssd"}, state=NODE_STATE_DOWN)]
     row = task("t", cpus=2, placement=Placement(constraints=["node.labels.disk==ssd"]))
-    explained = explain_task(row, situation(nodes, tasks=[row]))
+    explained = explain_task(row, explain_input(nodes, tasks=[row]))
     [of_task] = explained.tasks
     result = {
         verdict.hostname: {one.filter: one.passed for one in verdict.filters}
@@ -76,7 +81,7 @@ def test_every_filter_is_explained_on_every_node_also_after_the_first_failure() 
 def test_the_nearest_miss_suggests_a_fix() -> None:
     others = [task("o", on="a", state=RUNNING, cpus=3)]
     row = task("t", cpus=2)
-    explained = explain_task(row, situation([node("a")], tasks=[row, *others]))
+    explained = explain_task(row, explain_input([node("a")], tasks=[row, *others]))
     assert explained.tasks[0].nearest_miss == (
         "host-a: free up 2.0 cpus on host-a, or reserve less"
     )
@@ -84,7 +89,7 @@ def test_the_nearest_miss_suggests_a_fix() -> None:
 
 def test_a_task_that_will_be_placed_has_no_miss() -> None:
     row = task("t")
-    [of_task] = explain_task(row, situation([node("a")], tasks=[row])).tasks
+    [of_task] = explain_task(row, explain_input([node("a")], tasks=[row])).tasks
     assert of_task.summary == "is about to be scheduled"
     assert of_task.nodes[0].eligible
     assert not of_task.nearest_miss
@@ -92,9 +97,9 @@ def test_a_task_that_will_be_placed_has_no_miss() -> None:
 
 def test_a_global_task_is_explained_on_its_own_node() -> None:
     row = task("t", on="b", cpus=9)
-    [of_task] = explain_task(row, situation([node("a"), node("b")], tasks=[row])).tasks
+    [of_task] = explain_task(row, explain_input([node("a"), node("b")], tasks=[row])).tasks
     assert [verdict.node_id for verdict in of_task.nodes] == ["b"]
-    gone = explain_task(task("t", on="x"), situation([node("a")]))
+    gone = explain_task(task("t", on="x"), explain_input([node("a")]))
     assert gone.summary == "web.1 is pending: its node x is not in the swarm"
 
 
@@ -179,7 +184,7 @@ def waiting_for(row: Task, reason: str) -> Task:
 def test_a_task_that_is_not_pending_is_described_by_its_state(row: Task, sentence: str) -> None:
     nodes = [node("a"), node("down", state=NODE_STATE_DOWN), node("silent")]
     nodes[2].status.engine_silence = "its engine does not answer"
-    assert explain_task(row, situation(nodes, tasks=[row])).tasks[0].summary == sentence
+    assert explain_task(row, explain_input(nodes, tasks=[row])).tasks[0].summary == sentence
 
 
 def test_a_restart_shows_how_the_previous_task_failed() -> None:
@@ -188,7 +193,7 @@ def test_a_restart_shows_how_the_previous_task_failed() -> None:
     )
     row = task("t1", on="a", state=TASK_STATE_READY)
     with_error(before, "no registry has the image web:2")
-    result = explain_task(row, situation([node("a")], tasks=[before, row])).summary
+    result = explain_task(row, explain_input([node("a")], tasks=[before, row])).summary
     assert result.endswith("; the previous task failed 1.5 s ago: no registry has the image web:2")
 
 
@@ -242,15 +247,15 @@ def everywhere(row: Service) -> Service:
     ids=["depends-on", "ports", "scaled-to-0", "removing", "global"],
 )
 def test_a_service_without_tasks_is_explained(row: Service, summary: str) -> None:
-    assert explain_service(row, situation([node("a")], [row, service("db")])).summary == summary
+    assert explain_service(row, explain_input([node("a")], [row, service("db")])).summary == summary
 
 
 def test_tasks_that_are_not_up_are_explained_first() -> None:
     row = service("web")
     rows = [task(f"r{i}", on="a", state=RUNNING, slot=i) for i in range(1, 30)]
     rows.append(task("p", cpus=9, slot=30))
-    explained = explain_service(row, situation([node("a")], [row], rows))
-    assert len(explained.tasks) == TASKS_EXPLAINED
+    explained = explain_service(row, explain_input([node("a")], [row], rows))
+    assert len(explained.tasks) == MAX_TASKS_EXPLAINED
     assert explained.tasks[0].task.id == "p"
     assert explained.summary == (
         "web has 29 of 30 tasks up; web.30 is pending: "
@@ -258,7 +263,7 @@ def test_tasks_that_are_not_up_are_explained_first() -> None:
         "closest match is host-a: reserve at most 4.0 cpus, the capacity of host-a"
     )
     rows.pop()
-    assert explain_service(row, situation([node("a")], [row], rows)).summary == (
+    assert explain_service(row, explain_input([node("a")], [row], rows)).summary == (
         "web is running: 29 of 29 tasks are up"
     )
 
@@ -267,7 +272,7 @@ def test_a_task_on_a_down_node_does_not_count_as_up() -> None:
     row = service("web")
     rows = [task("t1", on="a", state=RUNNING, slot=1), task("t2", on="b", state=RUNNING, slot=2)]
     nodes = [node("a"), node("b", state=NODE_STATE_DOWN)]
-    assert explain_service(row, situation(nodes, [row], rows)).summary == (
+    assert explain_service(row, explain_input(nodes, [row], rows)).summary == (
         "web has 1 of 2 tasks up; web.2 is running on host-b; host-b is not responding"
     )
 
@@ -278,7 +283,7 @@ def test_a_running_service_reports_its_closed_ports() -> None:
     nodes[1].status.closed_ports.add(port=8080, reason="address already in use")
     nodes[1].status.closed_ports.add(port=9090, reason="is not of this service")
     row = task("t", on="a", state=RUNNING)
-    result = explain_service(web, situation(nodes, [web], [row])).summary
+    result = explain_service(web, explain_input(nodes, [web], [row])).summary
     assert result == (
         "web is running: 1 of 1 tasks are up; port 8080/tcp is not open on host-b: address already in use"
     )
@@ -298,5 +303,7 @@ def test_a_running_service_reports_its_closed_ports() -> None:
 def test_paused_updates_are_reported(halt: Service, why: str) -> None:
     web = service("web")
     web.MergeFrom(halt)
-    result = explain_service(web, situation([node("a")], [web], [task("t", on="a", state=RUNNING)]))
+    result = explain_service(
+        web, explain_input([node("a")], [web], [task("t", on="a", state=RUNNING)])
+    )
     assert result.summary == f"web is running: 1 of 1 tasks are up; updates are paused: {why}"

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.scheduler.filters.base import Filter, Need
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.pipeline import FILTERS
-from swarmpy.core.scheduler.node_info import tally
-from swarmpy.core.scheduler.topology import Domains
+from swarmpy.core.scheduler.node_info import build_node_infos
+from swarmpy.core.scheduler.topology import TopologyIndex
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (
@@ -27,16 +27,16 @@ NAMED = {one.name: one for one in FILTERS}
 RUNNING = TASK_STATE_RUNNING
 
 
-def ask(name: str, waiting: Task, on: Node, *others: Task) -> tuple[Filter, bool, str, str]:
-    tallies = tally([on], others, now_ms=0)
-    domains = Domains(tallies.values(), {})
-    need = Need.of(waiting).among(domains, tallies.values())
-    one, here = NAMED[name], tallies[on.id]
-    assert one.asked(need)
-    assert one.wish(need)
-    passes, remedy = one.passes(need, here), one.help(need, here)
+def run_filter(name: str, waiting: Task, on: Node, *others: Task) -> tuple[Filter, bool, str, str]:
+    tallies = build_node_infos([on], others, now_ms=0)
+    domains = TopologyIndex(tallies.values(), {})
+    need = TaskRequirements.of(waiting).with_topology(domains, tallies.values())
+    check, here = NAMED[name], tallies[on.id]
+    assert check.applies(need)
+    assert check.describe(need)
+    passes, remedy = check.passes(need, here), check.remedy(need, here)
     assert passes or remedy
-    return one, passes, one.sentence(need, here), remedy
+    return check, passes, check.explain(need, here), remedy
 
 
 def without_engine(row: Node) -> Node:
@@ -58,7 +58,7 @@ def without_engine(row: Node) -> Node:
     ids=["ready", "unset", "down", "unknown", "no engine", "paused", "drained"],
 )
 def test_only_a_ready_and_active_node_passes(on: Node, passes: bool, sentence: str) -> None:
-    _, passed, message, _ = ask("ready", task("t"), on)
+    _, passed, message, _ = run_filter("ready", task("t"), on)
     assert passed is passes
     assert message.startswith(sentence)
 
@@ -109,14 +109,14 @@ def test_only_a_ready_and_active_node_passes(on: Node, passes: bool, sentence: s
 def test_resources_are_reserved_until_a_task_has_ended(
     waiting: Task, others: list[Task], passes: bool, sentence: str
 ) -> None:
-    _, passed, message, _ = ask("resources", waiting, node("a"), *others)
+    _, passed, message, _ = run_filter("resources", waiting, node("a"), *others)
     assert (passed, message) == (passes, sentence)
 
 
 def test_the_remedy_distinguishes_total_capacity_from_free_capacity() -> None:
     waiting = task("t", cpus=3, memory_bytes=9 * GIB)
     other = task("o", on="a", state=RUNNING, cpus=2)
-    *_, remedy = ask("resources", waiting, node("a"), other)
+    *_, remedy = run_filter("resources", waiting, node("a"), other)
     assert remedy == (
         "reserve at most 8 GiB of memory, the capacity of host-a; "
         "free up 3.0 cpus on host-a, or reserve less"
@@ -192,14 +192,16 @@ GPUS = node("a", generic={"gpu": 2})
 def test_generic_resources_are_counted(
     waiting: Task, on: Node, others: list[Task], sentence: str, remedy: str
 ) -> None:
-    _, passed, message, suggested = ask("generic-resources", waiting, on, *others)
+    _, passed, message, suggested = run_filter("generic-resources", waiting, on, *others)
     assert (passed, message) == (not remedy, sentence)
     assert passed or suggested == remedy
 
 
 def test_an_unmet_constraint_shows_the_nodes_value_and_how_to_label_it() -> None:
     waiting = task("t", placement=Placement(constraints=["node.labels.disk==ssd"]))
-    _, passed, message, remedy = ask("constraint", waiting, node("a", labels={"disk": "hdd"}))
+    _, passed, message, remedy = run_filter(
+        "constraint", waiting, node("a", labels={"disk": "hdd"})
+    )
     assert not passed
     assert message == "needs node.labels.disk==ssd; node.labels.disk is hdd"
     assert remedy == "swarmpy node update --label disk=ssd host-a"
@@ -226,20 +228,20 @@ def test_each_kind_of_constraint_has_an_edit_that_would_help(
     constraints: list[str], remedy: str
 ) -> None:
     waiting = task("t", placement=Placement(constraints=constraints))
-    _, passed, _, suggested = ask("constraint", waiting, node("a", labels={"disk": "hdd"}))
+    _, passed, _, suggested = run_filter("constraint", waiting, node("a", labels={"disk": "hdd"}))
     assert not passed
     assert suggested == remedy
 
 
 def test_an_untolerated_taint_is_named_with_the_command_to_remove_it() -> None:
     on = node("a")
-    assert ask("taint", task("t"), on)[1:3] == (True, "has no taints")
+    assert run_filter("taint", task("t"), on)[1:3] == (True, "has no taints")
     on.spec.taints.add(key="use", value="db", effect=TAINT_EFFECT_NO_SCHEDULE)
-    _, passed, message, remedy = ask("taint", task("t"), on)
+    _, passed, message, remedy = run_filter("taint", task("t"), on)
     assert (passed, message) == (False, "does not tolerate use=db:no-schedule")
     assert remedy == "swarmpy node update --taint-rm use host-a, or add a toleration to the service"
     waiting = task("t", placement=Placement(tolerations=[Toleration(key="use", value="db")]))
-    assert ask("taint", waiting, on)[1:3] == (True, "tolerates use=db:no-schedule")
+    assert run_filter("taint", waiting, on)[1:3] == (True, "tolerates use=db:no-schedule")
 
 
 @pytest.mark.parametrize(
@@ -254,7 +256,7 @@ def test_an_untolerated_taint_is_named_with_the_command_to_remove_it() -> None:
 )
 def test_a_node_suits_any_one_of_the_platforms(platforms: list[Platform], passes: bool) -> None:
     waiting = task("t", placement=Placement(platforms=platforms))
-    _, passed, message, _ = ask("platform", waiting, node("a"))
+    _, passed, message, _ = run_filter("platform", waiting, node("a"))
     assert passed is passes
     assert message.endswith("it is linux/amd64")
 
@@ -266,8 +268,8 @@ def test_max_replicas_counts_wanted_tasks_of_the_service_only() -> None:
         task("2", on="a", state=RUNNING, desired=TASK_STATE_SHUTDOWN),
         task("3", on="a", state=RUNNING, service="other"),
     ]
-    assert ask("max-replicas", waiting, node("a"), *here)[1]
-    _, passed, message, _ = ask(
+    assert run_filter("max-replicas", waiting, node("a"), *here)[1]
+    _, passed, message, _ = run_filter(
         "max-replicas", waiting, node("a"), *here, task("4", on="a", state=RUNNING)
     )
     assert not passed
@@ -277,26 +279,26 @@ def test_max_replicas_counts_wanted_tasks_of_the_service_only() -> None:
 def test_a_host_port_in_use_names_its_owner() -> None:
     waiting = task("t", host_ports=[8080])
     other = task("o", service="proxy", on="a", state=RUNNING, host_ports=[8080])
-    assert ask("host-ports", waiting, node("a"))[1]
-    _, passed, message, remedy = ask("host-ports", waiting, node("a"), other)
+    assert run_filter("host-ports", waiting, node("a"))[1]
+    _, passed, message, remedy = run_filter("host-ports", waiting, node("a"), other)
     assert not passed
     assert message == "needs host port 8080/tcp free; 8080/tcp is used by proxy"
     assert remedy.startswith("move proxy off host-a")
 
 
 def test_only_applicable_filters_run() -> None:
-    need = Need.of(task("t")).among(Domains([], {}), [])
-    asked = [one.name for one in FILTERS if one.asked(need)]
-    assert asked == ["ready", "priority", "taint", "disk"]
+    need = TaskRequirements.of(task("t")).with_topology(TopologyIndex([], {}), [])
+    applicable = [one.name for one in FILTERS if one.applies(need)]
+    assert applicable == ["ready", "priority", "taint", "disk"]
 
 
 def test_an_engine_has_the_drivers_that_logs_and_volumes_need() -> None:
     waiting, on = task("t"), node("a")
     waiting.spec.containers[0].log_driver = "journald"
     waiting.volume_drivers.append("vieux/sshfs:latest")
-    assert ask("plugins", waiting, on)[1], "an engine that reports no plugins passes"
+    assert run_filter("plugins", waiting, on)[1], "an engine that reports no plugins passes"
     on.description.plugins.extend(["log/journald", "volume/local"])
-    _, passed, message, remedy = ask("plugins", waiting, on)
+    _, passed, message, remedy = run_filter("plugins", waiting, on)
     assert not passed
     assert message == (
         "needs log driver journald and volume driver vieux/sshfs; "
@@ -304,4 +306,4 @@ def test_an_engine_has_the_drivers_that_logs_and_volumes_need() -> None:
     )
     assert remedy.startswith("install volume driver vieux/sshfs on ")
     on.description.plugins.append("volume/vieux/sshfs")
-    assert ask("plugins", waiting, on)[1]
+    assert run_filter("plugins", waiting, on)[1]

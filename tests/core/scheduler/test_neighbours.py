@@ -10,8 +10,8 @@ import pytest
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.scheduler.constraint import find_value
-from swarmpy.core.scheduler.context import Around
-from swarmpy.core.scheduler.node_info import tally
+from swarmpy.core.scheduler.context import SchedulingContext
+from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import Placement as Placed
 from swarmpy.core.scheduler.place import place
 from swarmpy.pb.objects_pb2 import Node, Service, Task
@@ -49,18 +49,20 @@ def services(*names: str, **labelled: Mapping[str, str]) -> dict[str, Service]:
 SERVICES = services("web", "db", cache={"tier": "back"}, queue={"tier": "back"})
 
 
-def near(whom: str = "", key: str = HOST, weight: int = 0, **labels: str) -> Placement:
+def affinity_to(target: str = "", key: str = HOST, weight: int = 0, **labels: str) -> Placement:
     return Placement(
-        affinity=[TaskAffinity(service=whom, labels=labels, topology_key=key, weight=weight)]
+        affinity=[TaskAffinity(service=target, labels=labels, topology_key=key, weight=weight)]
     )
 
 
-def away(whom: str = "", key: str = HOST, weight: int = 0, **labels: str) -> Placement:
-    [term] = near(whom, key, weight, **labels).affinity
+def anti_affinity_to(
+    target: str = "", key: str = HOST, weight: int = 0, **labels: str
+) -> Placement:
+    [term] = affinity_to(target, key, weight, **labels).affinity
     return Placement(anti_affinity=[term])
 
 
-def even(key: str, most: int = 1, *, anyway: bool = False) -> Placement:
+def spread_over(key: str, most: int = 1, *, anyway: bool = False) -> Placement:
     rule = TopologySpread(topology_key=key, max_skew=most, schedule_anyway=anyway)
     return Placement(topology_spread=[rule])
 
@@ -82,7 +84,13 @@ def placed(
     others: Iterable[Task] = (),
     rows: Mapping[str, Service] = SERVICES,
 ) -> list[Placed]:
-    return list(place(waiting, tally(nodes, [*others, *waiting], 0), Around(services=rows)))
+    return list(
+        place(
+            waiting,
+            build_node_infos(nodes, [*others, *waiting], 0),
+            SchedulingContext(services=rows),
+        )
+    )
 
 
 def where(actions: Iterable[Placed]) -> Counter[str]:
@@ -95,14 +103,14 @@ def where(actions: Iterable[Placed]) -> Counter[str]:
 @pytest.mark.parametrize(
     ("placement", "expected"),
     [
-        (near("db"), {"b"}),
-        (near("db", ZONE), {"a", "b"}),
-        (near(tier="back"), {"c"}),
-        (near("queue"), set()),
-        (away("db"), {"a", "c", "d"}),
-        (away("db", ZONE), {"c", "d"}),
-        (away(tier="back"), {"a", "b", "d"}),
-        (away("queue"), {"a", "b", "c", "d"}),
+        (affinity_to("db"), {"b"}),
+        (affinity_to("db", ZONE), {"a", "b"}),
+        (affinity_to(tier="back"), {"c"}),
+        (affinity_to("queue"), set()),
+        (anti_affinity_to("db"), {"a", "c", "d"}),
+        (anti_affinity_to("db", ZONE), {"c", "d"}),
+        (anti_affinity_to(tier="back"), {"a", "b", "d"}),
+        (anti_affinity_to("queue"), {"a", "b", "c", "d"}),
     ],
     ids=[
         "host", "zone", "labels", "nowhere",
@@ -119,43 +127,46 @@ def test_required_affinity_and_anti_affinity_restrict_the_nodes(
 
 def test_a_stopping_task_does_not_count_for_affinity() -> None:
     leaving = on("a", "db", desired=TASK_STATE_SHUTDOWN)
-    assert not nodes_of(placed(group(1, near("db")), zoned("x"), [leaving]))
-    assert nodes_of(placed(group(1, away("db")), zoned("x"), [leaving])) == ["a"]
+    assert not nodes_of(placed(group(1, affinity_to("db")), zoned("x"), [leaving]))
+    assert nodes_of(placed(group(1, anti_affinity_to("db")), zoned("x"), [leaving])) == ["a"]
 
 
 def test_anti_affinity_is_symmetric() -> None:
-    shy = on("a", "db", placement=away("web", ZONE))
+    exclusive = on("a", "db", placement=anti_affinity_to("web", ZONE))
     nodes = zoned("x", "x", "y")
-    assert where(placed(group(3, Placement()), nodes, [shy])) == {"c": 3}
-    waiting = [*group(1, away("web", ZONE), "db"), *group(3, Placement())]
+    assert where(placed(group(3, Placement()), nodes, [exclusive])) == {"c": 3}
+    waiting = [*group(1, anti_affinity_to("web", ZONE), "db"), *group(3, Placement())]
     actions = placed(waiting, nodes)
     assert nodes_of(actions)[0] == "a"
     assert set(nodes_of(actions)[1:]) == {"c"}, "also what the same decision places"
 
 
 def test_the_self_anti_affinity_of_an_older_version_does_not_block_the_new_one() -> None:
-    old = on("a", "web", placement=away("web"))
+    old = on("a", "web", placement=anti_affinity_to("web"))
     assert nodes_of(placed(group(1, Placement()), zoned("x"), [old])) == ["a"]
 
 
 def test_self_anti_affinity_allows_one_task_per_domain() -> None:
     nodes = zoned("x", "x", "y", "y", "")
-    actions = placed(group(6, away("web", ZONE)), nodes)
+    actions = placed(group(6, anti_affinity_to("web", ZONE)), nodes)
     zone_of = {one.id: find_value(ZONE, one) or "" for one in nodes}
     zones = [zone_of[node_id] for node_id in nodes_of(actions)]
     assert sorted(zones) == ["", "", "", "", "x", "y"], "a node without a zone is in no domain"
-    assert where(placed(group(6, away("web")), nodes)) == dict.fromkeys("abcde", 1)
+    assert where(placed(group(6, anti_affinity_to("web")), nodes)) == dict.fromkeys("abcde", 1)
 
 
 def test_a_first_task_may_go_anywhere_and_the_others_follow_it() -> None:
     nodes = zoned("x", "y", "y", cpus=2)
-    assert set(where(placed(group(4, near("web", ZONE), cpus=1), nodes))) == {"a"}
+    assert set(where(placed(group(4, affinity_to("web", ZONE), cpus=1), nodes))) == {"a"}
     others = [on("b", "web")]
-    assert where(placed(group(4, near("web", ZONE), cpus=1), nodes, others)) == {"b": 2, "c": 2}
+    assert where(placed(group(4, affinity_to("web", ZONE), cpus=1), nodes, others)) == {
+        "b": 2,
+        "c": 2,
+    }
 
 
 def test_affinity_targets_are_placed_first_in_any_input_order() -> None:
-    chain = [*group(2, near("db"), "web"), *group(1, near("cache"), "db")]
+    chain = [*group(2, affinity_to("db"), "web"), *group(1, affinity_to("cache"), "db")]
     chain += group(1, Placement(constraints=["node.id==b"]), "cache")
     actions = placed(chain, zoned("x", "x", "y"))
     assert [(a.task_id, a.node_id) for a in actions if isinstance(a, AssignTask)] == [
@@ -164,7 +175,7 @@ def test_affinity_targets_are_placed_first_in_any_input_order() -> None:
 
 
 def test_mutual_required_affinities_stay_pending() -> None:
-    waiting = [*group(1, near("db"), "web"), *group(1, near("web"), "db")]
+    waiting = [*group(1, affinity_to("db"), "web"), *group(1, affinity_to("web"), "db")]
     actions = placed(waiting, zoned("x"))
     assert actions == [
         SetPendingReason(
@@ -182,8 +193,8 @@ def test_mutual_required_affinities_stay_pending() -> None:
 
 def test_a_global_task_checks_its_affinity_only_on_its_own_node() -> None:
     waiting = [
-        task("ta", on="a", placement=near("db")),
-        task("tb", on="b", placement=near("db")),
+        task("ta", on="a", placement=affinity_to("db")),
+        task("tb", on="b", placement=affinity_to("db")),
         *group(1, Placement(constraints=["node.id==b"]), "db"),
     ]
     actions = placed(waiting, zoned("x", "x"))
@@ -195,29 +206,29 @@ def test_a_global_task_checks_its_affinity_only_on_its_own_node() -> None:
 
 def test_a_preferred_affinity_is_followed_while_there_is_capacity() -> None:
     nodes = zoned("x", "x", "y", cpus=2)
-    waiting = group(5, near("db", ZONE, weight=1), cpus=1)
+    waiting = group(5, affinity_to("db", ZONE, weight=1), cpus=1)
     assert where(placed(waiting, nodes, [on("a", "db")])) == {"a": 2, "b": 2, "c": 1}
 
 
 def test_a_preferred_anti_affinity_is_followed_while_there_is_capacity() -> None:
     nodes = zoned("x", "y", "z", cpus=2)
-    waiting = group(5, away("db", weight=1), cpus=1)
+    waiting = group(5, anti_affinity_to("db", weight=1), cpus=1)
     assert where(placed(waiting, nodes, [on("a", "db")])) == {"b": 2, "c": 2, "a": 1}
 
 
 def test_the_preference_with_the_higher_weight_wins() -> None:
-    wishes = Placement(
-        affinity=near("db", weight=40).affinity,
-        anti_affinity=away("cache", ZONE, weight=60).anti_affinity,
+    preferences = Placement(
+        affinity=affinity_to("db", weight=40).affinity,
+        anti_affinity=anti_affinity_to("cache", ZONE, weight=60).anti_affinity,
     )
     others = [on("a", "db"), on("b", "cache")]
-    assert nodes_of(placed(group(1, wishes), zoned("x", "x", "y"), others)) == ["c"]
+    assert nodes_of(placed(group(1, preferences), zoned("x", "x", "y"), others)) == ["c"]
 
 
 def test_preferred_self_affinity_packs_and_self_anti_affinity_spreads() -> None:
     nodes = zoned("x", "x", "y", "y", "z")
-    assert set(where(placed(group(6, near("web", ZONE, weight=5)), nodes))) == {"a", "b"}
-    first_three = nodes_of(placed(group(6, away("web", ZONE, weight=5)), nodes))[:3]
+    assert set(where(placed(group(6, affinity_to("web", ZONE, weight=5)), nodes))) == {"a", "b"}
+    first_three = nodes_of(placed(group(6, anti_affinity_to("web", ZONE, weight=5)), nodes))[:3]
     assert {find_value(ZONE, one) for one in nodes if one.id in first_three} == {"x", "y", "z"}
 
 
@@ -237,16 +248,16 @@ def test_no_zone_exceeds_the_minimum_by_more_than_the_max_skew(
 ) -> None:
     nodes = [node("a", labels={"zone": "x"}, cpus=4), node("b", labels={"zone": "y"}, cpus=4)]
     nodes.append(node("c", labels={"zone": "z"}, cpus=1))
-    actions = placed(group(count, even(ZONE, most), cpus=1), nodes)
+    actions = placed(group(count, spread_over(ZONE, most), cpus=1), nodes)
     zones = {one.id: str(find_value(ZONE, one)) for one in nodes}
     assert Counter(zones[node_id] for node_id in nodes_of(actions)) == expected
 
 
 def test_schedule_anyway_minimizes_the_skew() -> None:
     nodes = [node("a", labels={"zone": "x"}, cpus=9), node("b", labels={"zone": "y"}, cpus=1)]
-    actions = placed(group(5, even(ZONE, anyway=True), cpus=1), nodes)
+    actions = placed(group(5, spread_over(ZONE, anyway=True), cpus=1), nodes)
     assert where(actions) == {"a": 4, "b": 1}
-    liked = Placement(topology_spread=even(ZONE, anyway=True).topology_spread)
+    liked = Placement(topology_spread=spread_over(ZONE, anyway=True).topology_spread)
     liked.preferences.add(constraint="node.id==a", weight=100)
     nodes[1].description.resources.nano_cpus *= 9
     assert where(placed(group(6, liked, cpus=1), nodes)) == {"a": 3, "b": 3}
@@ -255,9 +266,9 @@ def test_schedule_anyway_minimizes_the_skew() -> None:
 @pytest.mark.parametrize("anyway", [False, True])
 def test_a_skew_over_hosts_is_kept_against_a_preference(anyway: bool) -> None:
     nodes = zoned("x", "x", "y", cpus=9)
-    wish = even(HOST, 2, anyway=anyway)
-    wish.preferences.add(constraint="node.id==b", weight=100)
-    taken = nodes_of(placed(group(9, wish, cpus=1), nodes))
+    preferred = spread_over(HOST, 2, anyway=anyway)
+    preferred.preferences.add(constraint="node.id==b", weight=100)
+    taken = nodes_of(placed(group(9, preferred, cpus=1), nodes))
     assert taken[:2] == ["b", "b"]
     assert max(Counter(taken).values()) - min(Counter(taken).values()) <= 2
     assert len(set(taken)) == 3
@@ -265,10 +276,13 @@ def test_a_skew_over_hosts_is_kept_against_a_preference(anyway: bool) -> None:
 
 def test_a_zone_without_a_feasible_node_does_not_set_the_minimum() -> None:
     nodes = [*zoned("x", "y"), node("c", labels={"zone": "z"}, state=NODE_STATE_DOWN)]
-    assert where(placed(group(6, even(ZONE)), nodes)) == {"a": 3, "b": 3}
+    assert where(placed(group(6, spread_over(ZONE)), nodes)) == {"a": 3, "b": 3}
 
 
 def test_a_node_without_the_label_takes_none_or_comes_last() -> None:
     nodes = zoned("", "x", cpus=2)
-    assert where(placed(group(3, even(ZONE), cpus=1), nodes)) == {"b": 2}
-    assert where(placed(group(3, even(ZONE, anyway=True), cpus=1), nodes)) == {"b": 2, "a": 1}
+    assert where(placed(group(3, spread_over(ZONE), cpus=1), nodes)) == {"b": 2}
+    assert where(placed(group(3, spread_over(ZONE, anyway=True), cpus=1), nodes)) == {
+        "b": 2,
+        "a": 1,
+    }

@@ -38,17 +38,17 @@ LABELS = st.fixed_dictionaries(
 )
 
 
-def near_on(key: str, one: Node, nodes: Sequence[Node]) -> set[str]:
+def domain_of(key: str, one: Node, nodes: Sequence[Node]) -> set[str]:
     """Return the ids of the nodes in a node's domain for a key."""
     value = find_value(key, one)
     return {other.id for other in nodes if value is not None and find_value(key, other) == value}
 
 
-def keeps_even(row: Task, one: Node, nodes: Sequence[Node], assigned: Sequence[Task]) -> bool:
+def respects_skew(row: Task, one: Node, nodes: Sequence[Node], assigned: Sequence[Task]) -> bool:
     for rule in (rule for rule in row.spec.placement.topology_spread if not rule.schedule_anyway):
         own = [r.node_id for r in assigned if r.service_name == row.service_name]
         counts = {
-            value: sum(i in near_on(rule.topology_key, n, nodes) for i in own)
+            value: sum(i in domain_of(rule.topology_key, n, nodes) for i in own)
             for n in nodes
             if (value := find_value(rule.topology_key, n)) is not None
         }
@@ -58,7 +58,7 @@ def keeps_even(row: Task, one: Node, nodes: Sequence[Node], assigned: Sequence[T
     return True
 
 
-def may_take(row: Task, one: Node, nodes: Sequence[Node], assigned: Sequence[Task]) -> bool:
+def is_allowed(row: Task, one: Node, nodes: Sequence[Node], assigned: Sequence[Task]) -> bool:
     """Return whether a task may run on a node, by a naive reference implementation."""
 
     def has(term: TaskAffinity, ids: set[str]) -> bool:
@@ -68,20 +68,20 @@ def may_take(row: Task, one: Node, nodes: Sequence[Node], assigned: Sequence[Tas
     for term in (term for term in placements.affinity if not term.weight):
         keyed = {n.id for n in nodes if find_value(term.topology_key, n) is not None}
         is_first = term.service == row.service_name and not has(term, keyed)
-        if not has(term, near_on(term.topology_key, one, nodes)) and not (
+        if not has(term, domain_of(term.topology_key, one, nodes)) and not (
             is_first and one.id in keyed
         ):
             return False
     for term in (term for term in placements.anti_affinity if not term.weight):
-        if has(term, near_on(term.topology_key, one, nodes)):
+        if has(term, domain_of(term.topology_key, one, nodes)):
             return False
     for other in (r for r in assigned if r.service_name != row.service_name):
         for term in (term for term in other.spec.placement.anti_affinity if not term.weight):
-            if term.service == row.service_name and other.node_id in near_on(
+            if term.service == row.service_name and other.node_id in domain_of(
                 term.topology_key, one, nodes
             ):
                 return False
-    if not keeps_even(row, one, nodes, assigned):
+    if not respects_skew(row, one, nodes, assigned):
         return False
     used = sum(r.spec.reservations.nano_cpus for r in assigned if r.node_id == one.id)
     return used + row.spec.reservations.nano_cpus <= one.description.resources.nano_cpus
@@ -118,10 +118,10 @@ def test_every_placement_is_allowed_and_no_placeable_task_stays_pending(
     for action in actions:
         if isinstance(action, AssignTask):
             row = by_id[action.task_id]
-            assert may_take(row, node_by_id[action.node_id], nodes, assigned)
+            assert is_allowed(row, node_by_id[action.node_id], nodes, assigned)
             row.node_id = action.node_id
             assigned.append(row)
     for action in actions:
         if isinstance(action, SetPendingReason):
             row = by_id[action.task_id]
-            assert not any(may_take(row, one, nodes, assigned) for one in nodes)
+            assert not any(is_allowed(row, one, nodes, assigned) for one in nodes)

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
-from swarmpy.core.scheduler.context import NOTHING_AROUND, Around
-from swarmpy.core.scheduler.node_info import FAILURES_COUNT_FOR_MS, tally
+from swarmpy.core.scheduler.context import EMPTY_CONTEXT, SchedulingContext
+from swarmpy.core.scheduler.node_info import FAILURE_WINDOW_MS, build_node_infos
 from swarmpy.core.scheduler.place import Placement as Placed
 from swarmpy.core.scheduler.place import place
 from swarmpy.pb.objects_pb2 import Node, Task
@@ -36,10 +36,10 @@ def placed(
     nodes: Iterable[Node],
     others: Iterable[Task] = (),
     now_ms: int = 0,
-    around: Around = NOTHING_AROUND,
+    context: SchedulingContext = EMPTY_CONTEXT,
 ) -> list[Placed]:
     rows = list(waiting)
-    return list(place(rows, tally(nodes, [*others, *rows], now_ms), around))
+    return list(place(rows, build_node_infos(nodes, [*others, *rows], now_ms), context))
 
 
 def nodes_of(actions: Iterable[Placed]) -> list[str]:
@@ -72,7 +72,7 @@ def test_a_task_that_is_being_stopped_does_not_count_for_spreading() -> None:
     [
         (4, 0, 1, "a"),
         (5, 0, 1, "b"),
-        (5, FAILURES_COUNT_FOR_MS, 1, "a"),
+        (5, FAILURE_WINDOW_MS, 1, "a"),
         (5, 0, 2, "a"),
     ],
     ids=["four", "five", "long-ago", "another-version"],
@@ -91,10 +91,10 @@ def test_a_node_where_this_version_failed_five_times_comes_last(
 
 
 def test_a_prefer_no_schedule_node_is_used_when_the_others_are_full() -> None:
-    shy = node("a")
-    shy.spec.taints.add(key="x", effect=TAINT_EFFECT_PREFER_NO_SCHEDULE)
+    tainted = node("a")
+    tainted.spec.taints.add(key="x", effect=TAINT_EFFECT_PREFER_NO_SCHEDULE)
     waiting = [task(f"t{i}", cpus=1) for i in range(6)]
-    assert nodes_of(placed(waiting, [shy, node("b")])) == ["b"] * 4 + ["a"] * 2
+    assert nodes_of(placed(waiting, [tainted, node("b")])) == ["b"] * 4 + ["a"] * 2
 
 
 def test_spread_preferences_come_before_the_number_of_nodes() -> None:
@@ -231,8 +231,8 @@ def test_no_node_is_overcommitted_and_no_placeable_task_stays_pending(
     for i, row in enumerate(rows):
         row.id = f"n{i}"
     waiting = [
-        task(f"s{s}.{i}", service=f"s{s}", **asks)
-        for s, asks in enumerate(groups)
+        task(f"s{s}.{i}", service=f"s{s}", **fields)
+        for s, fields in enumerate(groups)
         for i in range(counts[s])
     ]
     actions = placed(waiting, rows)
@@ -240,14 +240,14 @@ def test_no_node_is_overcommitted_and_no_placeable_task_stays_pending(
     assert actions == placed(waiting, rows), "equal states give equal decisions"
 
     by_id = {row.id: row for row in waiting}
-    tallies = tally(rows, [], 0)
+    tallies = build_node_infos(rows, [], 0)
     here: dict[str, list[Task]] = {row.id: [] for row in rows}
     for action in actions:
         if isinstance(action, AssignTask):
             here[action.node_id].append(by_id[action.task_id])
             tallies[action.node_id].add(by_id[action.task_id])
     for row in rows:
-        assert_kept_to(row, here[row.id])
+        assert_tasks_fit(row, here[row.id])
     for action in actions:
         if isinstance(action, SetPendingReason):
             again = list(place([by_id[action.task_id]], tallies))
@@ -260,7 +260,7 @@ def gpus_wanted(row: Task) -> int:
     return -1 if requested < 0 else max(requested, row.spec.reservations.generic.get("gpu", 0))
 
 
-def assert_kept_to(row: Node, here: list[Task]) -> None:
+def assert_tasks_fit(row: Node, here: list[Task]) -> None:
     """Assert that these tasks can all be on that node at once."""
     ready = row.status.state == NODE_STATE_READY
     assert not here or (ready and row.spec.availability == AVAILABILITY_ACTIVE)
@@ -321,6 +321,6 @@ def test_groups_that_share_a_decision_go_where_each_would_have_gone_alone(
         for s, count in enumerate(counts)
         for spread in [["node.labels.zone"] if s % 2 else []]
     ]
-    together, apart = tally(rows, there, 0), tally(rows, there, 0)
+    together, apart = build_node_infos(rows, there, 0), build_node_infos(rows, there, 0)
     one_decision = list(place([row for group in groups for row in group], together))
     assert one_decision == [action for group in groups for action in place(group, apart)]

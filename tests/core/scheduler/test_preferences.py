@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.scheduler.context import Around
+from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
@@ -72,7 +72,7 @@ def test_a_service_without_a_strategy_uses_the_cluster_default(
     of_service: PlacementStrategy.ValueType, of_cluster: PlacementStrategy.ValueType, packs: bool
 ) -> None:
     waiting = [task(f"t{i}", placement=Placement(strategy=of_service)) for i in range(2)]
-    actions = placed(waiting, [node("a"), node("b")], around=Around(of_cluster))
+    actions = placed(waiting, [node("a"), node("b")], context=SchedulingContext(of_cluster))
     assert nodes_of(actions) == (["a", "a"] if packs else ["a", "b"])
 
 
@@ -106,8 +106,8 @@ def test_weights_of_all_preferences_that_a_node_meets_are_added_up() -> None:
         node("b", labels={"gpu": "", "near": ""}),
         node("c", labels={"near": ""}),
     ]
-    wish = preferring(ssd=60, gpu=30, near=31)
-    assert nodes_of(placed([task("t", placement=wish)], nodes)) == ["b"]
+    preferred = preferring(ssd=60, gpu=30, near=31)
+    assert nodes_of(placed([task("t", placement=preferred)], nodes)) == ["b"]
 
 
 def test_repeated_failures_outweigh_a_preference() -> None:

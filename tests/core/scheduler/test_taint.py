@@ -7,10 +7,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import CreateTask, SetDesiredState
-from swarmpy.core.model.events import Tell
-from swarmpy.core.orchestrator.eviction import must_leave, takes_tasks
+from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.orchestrator.eviction import eviction_reason, is_eligible_node
 from swarmpy.core.orchestrator.replicated import reconcile
-from swarmpy.core.scheduler.taint import leave_at_ms, refusing, shown, tolerances, unwelcome
+from swarmpy.core.scheduler.taint import (
+    blocking_taints,
+    count_soft_taints,
+    format_taint,
+    taint_eviction,
+    toleration_rules,
+)
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (
@@ -26,7 +32,7 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.testing import builders
 from tests.core.pick import pick
 from tests.core.scheduler.placement_rows import node
-from tests.core.toy_world import ToyWorld
+from tests.core.toy_world import ToyCluster
 
 NO_SCHEDULE = TAINT_EFFECT_NO_SCHEDULE
 NO_EXECUTE = TAINT_EFFECT_NO_EXECUTE
@@ -57,11 +63,11 @@ def tainted(effect: TaintEffect.ValueType, node_id: str = "a") -> Node:
 )
 def test_a_matching_toleration_allows_scheduling(toleration: Toleration, covers: bool) -> None:
     row = tainted(NO_EXECUTE)
-    tolerated = tolerances(Placement(tolerations=[toleration]))
-    assert (refusing(tolerated, row) == []) is covers
+    tolerated = toleration_rules(Placement(tolerations=[toleration]))
+    assert (blocking_taints(tolerated, row) == []) is covers
     spec = builders.task_spec()
     spec.placement.tolerations.append(toleration)
-    assert takes_tasks(spec, row) is covers
+    assert is_eligible_node(spec, row) is covers
 
 
 @pytest.mark.parametrize(
@@ -77,15 +83,15 @@ def test_the_effects_block_discourage_or_evict(
     effect: TaintEffect.ValueType, refuses: bool, is_soft: bool, evicts: bool
 ) -> None:
     row = tainted(effect)
-    assert [shown(taint) for taint in refusing((), row)] == (
-        [shown(row.spec.taints[0])] if refuses else []
+    assert [format_taint(taint) for taint in blocking_taints((), row)] == (
+        [format_taint(row.spec.taints[0])] if refuses else []
     )
-    assert unwelcome((), row) == is_soft
-    reason = must_leave(builders.task_spec(), row, SINCE_MS)
+    assert count_soft_taints((), row) == is_soft
+    reason = eviction_reason(builders.task_spec(), row, SINCE_MS)
     assert reason == ("has the taint use=db:no-execute" if evicts else "")
-    any_of_it = tolerances(Placement(tolerations=[Toleration(operator=EXISTS)]))
-    assert (refusing(any_of_it, row), unwelcome(any_of_it, row)) == ([], 0)
-    assert leave_at_ms(any_of_it, row) is None
+    any_of_it = toleration_rules(Placement(tolerations=[Toleration(operator=EXISTS)]))
+    assert (blocking_taints(any_of_it, row), count_soft_taints(any_of_it, row)) == ([], 0)
+    assert taint_eviction(any_of_it, row) is None
 
 
 @pytest.mark.parametrize(
@@ -97,7 +103,9 @@ def test_a_task_stays_as_long_as_it_tolerates_the_taint(
     stays_s: list[float | None], leaves_after_s: int | None
 ) -> None:
     tolerations = [Toleration(key="use", value="db", stay_s=stay_s) for stay_s in stays_s]
-    leaves = leave_at_ms(tolerances(Placement(tolerations=tolerations)), tainted(NO_EXECUTE))
+    leaves = taint_eviction(
+        toleration_rules(Placement(tolerations=tolerations)), tainted(NO_EXECUTE)
+    )
     assert (leaves and leaves[0]) == (
         None if leaves_after_s is None else SINCE_MS + leaves_after_s * 1000
     )
@@ -111,34 +119,34 @@ def test_a_decision_requeues_for_the_next_taint_eviction() -> None:
     row.spec.CopyFrom(spec)
     nodes = {"a": tainted(NO_EXECUTE)}
     before = reconcile(web, [row], nodes, SINCE_MS + 59_999)
-    assert (before.actions, before.look_again_ms) == ((), SINCE_MS + 60_000)
+    assert (before.actions, before.requeue_at_ms) == ((), SINCE_MS + 60_000)
     after = reconcile(web, [row], nodes, SINCE_MS + 60_000)
     assert len(pick(after, SetDesiredState)) == len(pick(after, CreateTask)) == 1
-    [action] = pick(after, Tell)
+    [action] = pick(after, RecordEvent)
     assert "node host-a has the taint use=db:no-execute" in action.event.message
-    assert after.look_again_ms is None
+    assert after.requeue_at_ms is None
 
 
 @pytest.mark.parametrize("is_global", [False, True], ids=["replicated", "global"])
 def test_tasks_leave_a_node_that_is_tainted_and_come_back_when_it_is_not(is_global: bool) -> None:
-    world = ToyWorld(node_count=2)
+    cluster = ToyCluster(node_count=2)
     task = builders.task_spec()
     task.placement.tolerations.add(key="use", operator=EXISTS, stay_s=60)
     replicas = None if is_global else 4
-    world.deploy(builders.service_spec("web", replicas=replicas, task=task))
-    world.settle()
-    before_ms = world.clock.now_ms
-    with world.node("n1") as row:
+    cluster.deploy(builders.service_spec("web", replicas=replicas, task=task))
+    cluster.settle()
+    before_ms = cluster.clock.now_ms
+    with cluster.node("n1") as row:
         row.spec.taints.add(key="use", effect=NO_EXECUTE, since_ms=before_ms)
-    world.settle(59_000)
-    assert {one.node_id for one in world.running()} == {"n1", "n2"}
-    world.settle(2_000)
-    assert {one.node_id for one in world.running()} == {"n2"}
-    assert len(world.running()) == (1 if is_global else 4)
-    with world.node("n1") as row:
+    cluster.settle(59_000)
+    assert {one.node_id for one in cluster.running()} == {"n1", "n2"}
+    cluster.settle(2_000)
+    assert {one.node_id for one in cluster.running()} == {"n2"}
+    assert len(cluster.running()) == (1 if is_global else 4)
+    with cluster.node("n1") as row:
         del row.spec.taints[:]
-    world.settle()
-    assert len(world.running()) == (2 if is_global else 4)
+    cluster.settle()
+    assert len(cluster.running()) == (2 if is_global else 4)
 
 
 TAINTS = st.builds(
@@ -168,11 +176,11 @@ def test_an_admitted_task_is_not_evicted_and_more_tolerations_never_hurt(
 ) -> None:
     row = node("a")
     row.spec.taints.extend(taints)
-    few = tolerances(Placement(tolerations=tolerations))
-    many = tolerances(Placement(tolerations=[*tolerations, more]))
-    if not refusing(few, row):
-        assert leave_at_ms(few, row) is None
-    assert len(refusing(many, row)) <= len(refusing(few, row))
-    assert unwelcome(many, row) <= unwelcome(few, row)
-    sooner, later = leave_at_ms(few, row), leave_at_ms(many, row)
+    few = toleration_rules(Placement(tolerations=tolerations))
+    many = toleration_rules(Placement(tolerations=[*tolerations, more]))
+    if not blocking_taints(few, row):
+        assert taint_eviction(few, row) is None
+    assert len(blocking_taints(many, row)) <= len(blocking_taints(few, row))
+    assert count_soft_taints(many, row) <= count_soft_taints(few, row)
+    sooner, later = taint_eviction(few, row), taint_eviction(many, row)
     assert later is None or (sooner is not None and sooner[0] <= later[0])

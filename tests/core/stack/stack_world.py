@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import count
 
-from swarmpy.core.stack.plan import Present, StackPlan, plan
+from swarmpy.core.stack.plan import CurrentState, StackPlan, plan
 from swarmpy.pb.objects_pb2 import Config, Network, Node, Secret, Service, Task
 from swarmpy.pb.specs_pb2 import StackSpec
 from tests.core.scheduler.placement_rows import service_spec
@@ -12,7 +12,7 @@ from tests.core.scheduler.placement_rows import service_spec
 SHOP = "id-shop"
 
 
-class World:
+class StackFixture:
     """A cluster's stored objects, updated by applying plans."""
 
     def __init__(self) -> None:
@@ -24,8 +24,8 @@ class World:
         self.tasks: list[Task] = []
         self._numbers = count(1)
 
-    def present(self) -> Present:
-        return Present(
+    def current_state(self) -> CurrentState:
+        return CurrentState(
             services=list(self.services.values()),
             networks=list(self.networks.values()),
             nodes=self.nodes,
@@ -35,7 +35,7 @@ class World:
         )
 
     def plan(self, spec: StackSpec) -> StackPlan:
-        return plan(spec, SHOP, self.present(), lambda: f"i{next(self._numbers)}")
+        return plan(spec, SHOP, self.current_state(), lambda: f"i{next(self._numbers)}")
 
     def deploy(self, spec: StackSpec) -> dict[str, str]:
         """Apply a plan as the control API does, and return {"service web": "created", ...}."""

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from swarmpy.core.orchestrator.task_factory import new_task
-from swarmpy.core.scheduler.context import NOTHING_AROUND
-from swarmpy.core.stack.forecast import Swarm, forecast
+from swarmpy.core.scheduler.context import EMPTY_CONTEXT
+from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, GlobalMode, ReplicatedMode, VolumeSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING
@@ -37,7 +37,7 @@ def with_data(replicas: int) -> Service:
     return row
 
 
-def plugged() -> Iterator[Node]:
+def nodes_with_drivers() -> Iterator[Node]:
     for name, drivers in (("n1", ["local"]), ("n2", ["local", "nfs"])):
         row = builders.node(name)
         row.description.plugins.extend(f"volume/{driver}" for driver in drivers)
@@ -46,9 +46,9 @@ def plugged() -> Iterator[Node]:
 
 def swarm(
     tasks: list[Task], nodes: list[Node] | None = None, volume: Volume | None = None
-) -> Swarm:
+) -> ClusterSnapshot:
     nodes = NODES if nodes is None else nodes
-    return Swarm(nodes, tasks, NOTHING_AROUND, 0, {"data": volume}.get)
+    return ClusterSnapshot(nodes, tasks, EMPTY_CONTEXT, 0, {"data": volume}.get)
 
 
 @pytest.mark.parametrize(
@@ -100,7 +100,9 @@ def test_unschedulable_tasks_have_a_reason() -> None:
 def test_new_tasks_go_where_their_volumes_can_be(
     volume: VolumeSpec, nodes: dict[str, int], reason: str
 ) -> None:
-    (result,) = forecast([with_data(3)], swarm([], [*plugged()], Volume(id="v1", spec=volume)))
+    (result,) = forecast(
+        [with_data(3)], swarm([], [*nodes_with_drivers()], Volume(id="v1", spec=volume))
+    )
     assert dict(result.nodes) == nodes
     assert reason in result.reason
     assert bool(result.reason) == bool(reason)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.stack.history import index_of
+from swarmpy.core.stack.history import stack_fingerprint
 from swarmpy.pb.objects_pb2 import Service
 
 
@@ -13,6 +13,6 @@ def test_the_replica_count_matters_unless_the_service_is_autoscaled(mode, autosc
         service = Service(spec={"name": "db", mode: {"replicas": replicas}})
         if autoscaled:
             service.spec.autoscale.SetInParent()
-        return index_of([service], [], 1)
+        return stack_fingerprint([service], [], 1)
 
     assert (fingerprint(1) == fingerprint(2)) == autoscaled

@@ -9,7 +9,9 @@ from swarmpy.pb.types_pb2 import (
 )
 
 
-def told(before: ServiceSpec, after: ServiceSpec, **names: str) -> dict[str, tuple[str, str]]:
+def changed_fields(
+    before: ServiceSpec, after: ServiceSpec, **names: str
+) -> dict[str, tuple[str, str]]:
     found = differences(before, after, names)
     return {one.field: (one.before, one.after) for one in found}
 
@@ -20,13 +22,13 @@ def web(**fields: object) -> ServiceSpec:
 
 
 def test_equal_specs_differ_in_nothing() -> None:
-    assert told(web(image="a"), web(image="a")) == {}
+    assert changed_fields(web(image="a"), web(image="a")) == {}
 
 
 def test_each_field_that_differs_is_named() -> None:
     before = web(image="a:1", environment={"A": "1", "B": "2"}, args=["x"], tty=True)
     after = web(image="a:2", environment={"A": "1", "C": "3"}, args=["x", "y"])
-    assert told(before, after) == {
+    assert changed_fields(before, after) == {
         "task.containers[web].image": ("a:1", "a:2"),
         "task.containers[web].args": ("[x]", "[x, y]"),
         "task.containers[web].environment[B]": ("2", ""),
@@ -38,7 +40,7 @@ def test_each_field_that_differs_is_named() -> None:
 def test_list_items_are_matched_by_name() -> None:
     before = web(mounts=[Mount(target="/a"), Mount(target="/b", source="x")])
     after = web(mounts=[Mount(target="/b", source="y"), Mount(target="/c")])
-    assert told(before, after) == {
+    assert changed_fields(before, after) == {
         "task.containers[web].mounts[/a]": ("{target: /a}", ""),
         "task.containers[web].mounts[/b].source": ("x", "y"),
         "task.containers[web].mounts[/c]": ("", "{target: /c}"),
@@ -50,7 +52,7 @@ def test_ids_and_enums_are_shown_as_names() -> None:
     after.task.networks.append(NetworkAttachment(network="n1"))
     after.update.CopyFrom(UpdateConfig(failure_action=FAILURE_ACTION_ROLLBACK))
     after.endpoint.ports.extend([PortConfig(target=80), PortConfig(target=81)])
-    assert told(before, after, n1="shop_back") == {
+    assert changed_fields(before, after, n1="shop_back") == {
         "task.networks[shop_back]": ("", "{network: shop_back}"),
         "update.failure_action": ("", "rollback"),
         "endpoint.ports[80]": ("", "{target: 80}"),
@@ -61,6 +63,6 @@ def test_ids_and_enums_are_shown_as_names() -> None:
 def test_cleared_fields_are_shown_and_long_values_truncated() -> None:
     before = web(image="x" * 1000)
     before.task.restart.CopyFrom(RestartPolicy(max_attempts=3))
-    fields = told(before, web())
+    fields = changed_fields(before, web())
     assert fields["task.restart"] == ("{max_attempts: 3}", "{}")
     assert len(fields["task.containers[web].image"][0]) == TEXT_MAX + 3

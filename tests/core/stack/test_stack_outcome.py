@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.core.stack.history import rollback_target
-from swarmpy.core.stack.outcome import infer
+from swarmpy.core.stack.outcome import infer_outcome
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_UNKNOWN,
@@ -52,7 +52,7 @@ def test_an_automatic_rollback_in_a_service_history_marks_an_old_revision_as_fai
         for number, reason in enumerate(reasons, start=1)
     ]
     found = [
-        infer(StackRevision(created_at_ms=at_ms), [(service(), history)]).outcome
+        infer_outcome(StackRevision(created_at_ms=at_ms), [(service(), history)]).outcome
         for at_ms in (1000, 2000, 4000)
     ]
     assert found == [REVISION_OUTCOME_UNKNOWN, REVISION_OUTCOME_FAILED, REVISION_OUTCOME_UNKNOWN]

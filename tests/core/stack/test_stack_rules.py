@@ -6,12 +6,12 @@ from itertools import count
 
 import pytest
 
-from swarmpy.core.stack.objects import KINDS, NOUNS, Rule, plan_rules
-from swarmpy.core.stack.plan import all_leave
+from swarmpy.core.stack.objects import KINDS, NOUNS, StackObject, plan_objects
+from swarmpy.core.stack.plan import prune_all
 from swarmpy.errors import AlreadyExists
 from swarmpy.pb.specs_pb2 import StackSpec
 
-Present = dict[str, list[Rule]]
+ObjectsByTable = dict[str, list[StackObject]]
 
 
 def manifest(table: str, **labels: str) -> StackSpec:
@@ -22,7 +22,7 @@ def manifest(table: str, **labels: str) -> StackSpec:
     return spec
 
 
-def row(table: str, name: str, stack_id: str) -> Rule:
+def row(table: str, name: str, stack_id: str) -> StackObject:
     return KINDS[table](
         id=f"old-{name}",
         stack_id=stack_id,
@@ -35,7 +35,7 @@ def test_objects_are_created_updated_in_place_and_removed(table: str) -> None:
     present = {table: [row(table, name, "s") for name in ("same", "other", "gone")]}
     spec = manifest(table, same="old", other="new", fresh="new")
     ids = count()
-    plan = plan_rules(spec, present, "s", lambda: f"new-{next(ids)}", all_leave)
+    plan = plan_objects(spec, present, "s", lambda: f"new-{next(ids)}", prune_all)
     assert {change.name: change.action for change in plan.changes} == {
         "same": "unchanged",
         "other": "updated",
@@ -53,10 +53,10 @@ def test_a_name_of_another_stack_is_refused(table: str) -> None:
     with pytest.raises(
         AlreadyExists, match=f"{NOUNS[table]} 'web' already exists outside this stack"
     ):
-        plan_rules(manifest(table, web="new"), present, "s", lambda: "id", all_leave)
+        plan_objects(manifest(table, web="new"), present, "s", lambda: "id", prune_all)
 
 
 def test_objects_of_other_stacks_are_left_alone() -> None:
     present = {table: [row(table, "web", "another")] for table in KINDS}
-    plan = plan_rules(StackSpec(name="shop"), present, "s", lambda: "id", all_leave)
+    plan = plan_objects(StackSpec(name="shop"), present, "s", lambda: "id", prune_all)
     assert not any((plan.create, plan.update, plan.delete, plan.changes))

@@ -32,32 +32,32 @@ from swarmpy.pb.types_pb2 import (
     UpdateOrder,
 )
 from swarmpy.testing.builders import service_spec, task_spec
-from tests.core.toy_world import STOP_MS, Fate, ToyWorld, exits
+from tests.core.toy_world import STOP_MS, TaskBehavior, ToyCluster, exits
 
 MONITOR_MS = 1000
 
 
 def deployed(
-    replicas: int | None = 3, *, fates: dict[str, Fate] | None = None, **update: object
-) -> tuple[ToyWorld, ServiceSpec]:
+    replicas: int | None = 3, *, behaviors: dict[str, TaskBehavior] | None = None, **update: object
+) -> tuple[ToyCluster, ServiceSpec]:
     """Return a cluster in which web:1 is running, and the spec for web:2."""
-    world = ToyWorld(fates=fates or {})
+    cluster = ToyCluster(behaviors=behaviors or {})
     spec = service_spec("web", replicas=replicas, task=task_spec("web:1"))
     spec.update.CopyFrom(UpdateConfig(**{"parallelism": 1, **update}))  # type: ignore[arg-type]
-    world.deploy(spec)
-    world.settle(10_000)
+    cluster.deploy(spec)
+    cluster.settle(10_000)
     spec.task.containers[0].image = "web:2"
-    return world, spec
+    return cluster, spec
 
 
-class Lowest:
+class MinRunningTasks:
     """Records the minimum number of running tasks."""
 
     def __init__(self) -> None:
         self.running = 1_000
 
-    def __call__(self, world: ToyWorld) -> None:
-        self.running = min(self.running, len(world.running()))
+    def __call__(self, cluster: ToyCluster) -> None:
+        self.running = min(self.running, len(cluster.running()))
 
 
 @pytest.mark.parametrize(
@@ -68,72 +68,72 @@ class Lowest:
 def test_a_stop_first_update_takes_only_the_stop_and_monitor_time(
     replicas: int, parallelism: int, batches: int
 ) -> None:
-    world, spec = deployed(replicas, parallelism=parallelism)
-    world.watch = lowest = Lowest()
-    world.deploy(spec)
-    started_ms = world.clock.now_ms
-    world.settle()
-    rollout = world.service().rollout
-    assert world.images() == ["web:2"] * replicas
+    cluster, spec = deployed(replicas, parallelism=parallelism)
+    cluster.on_commit = lowest = MinRunningTasks()
+    cluster.deploy(spec)
+    started_ms = cluster.clock.now_ms
+    cluster.settle()
+    rollout = cluster.service().rollout
+    assert cluster.images() == ["web:2"] * replicas
     assert rollout.state == ROLLOUT_STATE_COMPLETED
     assert rollout.completed_at_ms - started_ms == batches * (STOP_MS + MONITOR_MS)
     assert lowest.running == replicas - parallelism
-    assert world.told() == ["RolloutCompleted"]
+    assert cluster.event_reasons() == ["RolloutCompleted"]
 
 
 def test_without_an_update_config_one_slot_is_updated_at_a_time() -> None:
-    world, spec = deployed(3)
+    cluster, spec = deployed(3)
     spec.ClearField("update")
-    world.watch = lowest = Lowest()
-    world.deploy(spec)
-    world.settle()
+    cluster.on_commit = lowest = MinRunningTasks()
+    cluster.deploy(spec)
+    cluster.settle()
     assert lowest.running == 2
 
 
 def test_the_old_task_has_ended_before_the_new_one_starts() -> None:
-    world, spec = deployed(1)
-    old = world.running()[0]
-    world.deploy(spec)
-    world.settle(STOP_MS - 1)
-    assert [task.stop_first for task in world.holders()] == [True], "it is prepared meanwhile"
-    assert not world.running()
-    world.settle(1)
-    new = world.running()[0]
-    ended = world.view.tasks.get(old.id).status.since_ms
+    cluster, spec = deployed(1)
+    old = cluster.running()[0]
+    cluster.deploy(spec)
+    cluster.settle(STOP_MS - 1)
+    assert [task.stop_first for task in cluster.holders()] == [True], "it is prepared meanwhile"
+    assert not cluster.running()
+    cluster.settle(1)
+    new = cluster.running()[0]
+    ended = cluster.view.tasks.get(old.id).status.since_ms
     assert new.status.started_at_ms == ended, "and starts at once when the old one has ended"
 
 
 def test_an_unresponsive_agent_delays_the_start_only_until_the_deadline() -> None:
-    world, spec = deployed(1)
-    with world.node(world.running()[0].node_id) as row:
+    cluster, spec = deployed(1)
+    with cluster.node(cluster.running()[0].node_id) as row:
         # Its agent has no session, but may still be alive.
         row.status.state = NODE_STATE_UNKNOWN
-    world.deploy(spec)
-    world.settle(69_000)
-    assert not world.running()
-    world.settle(2_000)
-    assert world.images() == ["web:2"]
+    cluster.deploy(spec)
+    cluster.settle(69_000)
+    assert not cluster.running()
+    cluster.settle(2_000)
+    assert cluster.images() == ["web:2"]
 
 
 def test_a_start_first_update_stops_nothing_before_the_new_task_is_stable() -> None:
-    world, spec = deployed(3, order=UPDATE_ORDER_START_FIRST)
-    world.watch = lowest = Lowest()
-    world.deploy(spec)
-    world.settle(MONITOR_MS - 1)
-    assert len(world.running()) == 4
-    world.settle()
+    cluster, spec = deployed(3, order=UPDATE_ORDER_START_FIRST)
+    cluster.on_commit = lowest = MinRunningTasks()
+    cluster.deploy(spec)
+    cluster.settle(MONITOR_MS - 1)
+    assert len(cluster.running()) == 4
+    cluster.settle()
     assert lowest.running == 3
-    assert world.images() == ["web:2"] * 3
-    assert world.service().rollout.state == ROLLOUT_STATE_COMPLETED
+    assert cluster.images() == ["web:2"] * 3
+    assert cluster.service().rollout.state == ROLLOUT_STATE_COMPLETED
 
 
 def test_the_delay_applies_between_batches() -> None:
-    world, spec = deployed(2, delay_s=30)
-    world.deploy(spec)
-    world.settle(STOP_MS + MONITOR_MS + 29_999)
-    assert world.images() == ["web:2", "web:1"]
-    world.settle(STOP_MS + 1)
-    assert world.images() == ["web:2", "web:2"]
+    cluster, spec = deployed(2, delay_s=30)
+    cluster.deploy(spec)
+    cluster.settle(STOP_MS + MONITOR_MS + 29_999)
+    assert cluster.images() == ["web:2", "web:1"]
+    cluster.settle(STOP_MS + 1)
+    assert cluster.images() == ["web:2", "web:2"]
 
 
 FAILING = [
@@ -148,38 +148,38 @@ FAILING = [
     ids=[f[4] for f in FAILING],
 )
 def test_a_bad_version_takes_no_more_than_one_batch_before_the_pause(
-    replicas: int, monitor_s: float, behavior: Fate, lost: int
+    replicas: int, monitor_s: float, behavior: TaskBehavior, lost: int
 ) -> None:
-    world, spec = deployed(replicas, monitor_s=monitor_s, fates={"web:2": behavior})
-    world.deploy(spec)
-    world.settle(60_000)
-    rollout = world.service().rollout
+    cluster, spec = deployed(replicas, monitor_s=monitor_s, behaviors={"web:2": behavior})
+    cluster.deploy(spec)
+    cluster.settle(60_000)
+    rollout = cluster.service().rollout
     assert rollout.state == ROLLOUT_STATE_PAUSED
     assert f"1 of {replicas} tasks" in rollout.message
     assert "web.1: terminated with exit code 1" in rollout.message
-    assert world.images().count("web:1") == replicas - lost
-    assert world.told().count("RolloutPaused") == 1
+    assert cluster.images().count("web:1") == replicas - lost
+    assert cluster.event_reasons().count("RolloutPaused") == 1
 
 
 def test_a_pause_ends_with_the_next_version() -> None:
-    world, spec = deployed(2, fates={"web:2": exits(0)})
-    world.deploy(spec)
-    world.settle(20_000)
-    assert world.service().rollout.state == ROLLOUT_STATE_PAUSED
+    cluster, spec = deployed(2, behaviors={"web:2": exits(0)})
+    cluster.deploy(spec)
+    cluster.settle(20_000)
+    assert cluster.service().rollout.state == ROLLOUT_STATE_PAUSED
     spec.task.containers[0].image = "web:3"
-    world.deploy(spec)
-    world.settle()
-    assert world.images() == ["web:3", "web:3"]
-    assert world.service().rollout.state == ROLLOUT_STATE_COMPLETED
+    cluster.deploy(spec)
+    cluster.settle()
+    assert cluster.images() == ["web:3", "web:3"]
+    assert cluster.service().rollout.state == ROLLOUT_STATE_COMPLETED
 
 
 def test_while_paused_a_crashed_old_task_comes_back_as_it_was() -> None:
-    world, spec = deployed(2, fates={"web:2": exits(0)})
-    world.deploy(spec)
-    world.settle(20_000)
-    world.kill(world.running()[0])
-    world.settle(1000)
-    assert world.images() == ["web:1"]
+    cluster, spec = deployed(2, behaviors={"web:2": exits(0)})
+    cluster.deploy(spec)
+    cluster.settle(20_000)
+    cluster.kill(cluster.running()[0])
+    cluster.settle(1000)
+    assert cluster.images() == ["web:1"]
 
 
 @pytest.mark.parametrize("order", [UPDATE_ORDER_STOP_FIRST, UPDATE_ORDER_START_FIRST])
@@ -187,44 +187,46 @@ def test_while_paused_a_crashed_old_task_comes_back_as_it_was() -> None:
 def test_a_rollback_leaves_the_healthy_tasks_alone(
     order: UpdateOrder.ValueType, replicas: int
 ) -> None:
-    world, spec = deployed(
-        replicas, fates={"web:2": exits(0)}, failure_action=FAILURE_ACTION_ROLLBACK, order=order
+    cluster, spec = deployed(
+        replicas, behaviors={"web:2": exits(0)}, failure_action=FAILURE_ACTION_ROLLBACK, order=order
     )
-    before = {task.id for task in world.running()}
-    world.watch = lowest = Lowest()
-    world.deploy(spec)
-    world.settle()
+    before = {task.id for task in cluster.running()}
+    cluster.on_commit = lowest = MinRunningTasks()
+    cluster.deploy(spec)
+    cluster.settle()
     stop_first = order == UPDATE_ORDER_STOP_FIRST
-    after = {task.id for task in world.running()}
+    after = {task.id for task in cluster.running()}
     assert len(before - after) == (1 if stop_first else 0)
     assert lowest.running == replicas - (1 if stop_first else 0)
-    assert world.images() == ["web:1"] * replicas
-    service = world.service()
+    assert cluster.images() == ["web:1"] * replicas
+    service = cluster.service()
     assert service.rollout.state == ROLLOUT_STATE_ROLLED_BACK
     assert service.spec.task.containers[0].image == "web:1"
-    assert {task.spec_version for task in world.running()} == {service.spec_version}
-    assert world.told()[-1] == "RolledBack"
-    assert "RollingBack" in world.told()
+    assert {task.spec_version for task in cluster.running()} == {service.spec_version}
+    assert cluster.event_reasons()[-1] == "RolledBack"
+    assert "RollingBack" in cluster.event_reasons()
 
 
 def test_a_rollback_that_fails_pauses() -> None:
-    world, spec = deployed(
-        2, failure_action=FAILURE_ACTION_ROLLBACK, fates={"web:2": exits(0)}, parallelism=2
+    cluster, spec = deployed(
+        2, failure_action=FAILURE_ACTION_ROLLBACK, behaviors={"web:2": exits(0)}, parallelism=2
     )
-    world.deploy(spec)
-    world.fates["web:1"] = exits(0)
-    world.settle(30_000)
-    assert world.service().rollout.state == ROLLOUT_STATE_PAUSED
-    assert world.service().spec.task.containers[0].image == "web:1"
+    cluster.deploy(spec)
+    cluster.behaviors["web:1"] = exits(0)
+    cluster.settle(30_000)
+    assert cluster.service().rollout.state == ROLLOUT_STATE_PAUSED
+    assert cluster.service().spec.task.containers[0].image == "web:1"
 
 
 def test_without_a_known_good_revision_the_update_pauses() -> None:
-    world, spec = deployed(2, failure_action=FAILURE_ACTION_ROLLBACK, fates={"web:2": exits(0)})
-    world.deploy(spec)
-    with world.change() as tx, tx.services.edit("s1") as row:
+    cluster, spec = deployed(
+        2, failure_action=FAILURE_ACTION_ROLLBACK, behaviors={"web:2": exits(0)}
+    )
+    cluster.deploy(spec)
+    with cluster.change() as tx, tx.services.edit("s1") as row:
         row.ClearField("proven_revision")
-    world.settle(20_000)
-    assert world.service().rollout.state == ROLLOUT_STATE_PAUSED
+    cluster.settle(20_000)
+    assert cluster.service().rollout.state == ROLLOUT_STATE_PAUSED
 
 
 @pytest.mark.parametrize(
@@ -239,36 +241,36 @@ def test_without_a_known_good_revision_the_update_pauses() -> None:
 def test_tolerated_failures_do_not_stop_an_update(
     update: dict[str, object], state: RolloutState.ValueType
 ) -> None:
-    world, spec = deployed(4, fates={"web:2": exits(0)}, **update)
-    world.deploy(spec)
-    world.settle(60_000)
-    assert world.service().rollout.state == state
+    cluster, spec = deployed(4, behaviors={"web:2": exits(0)}, **update)
+    cluster.deploy(spec)
+    cluster.settle(60_000)
+    assert cluster.service().rollout.state == state
     paused_after = 2
-    old = world.images().count("web:1")
+    old = cluster.images().count("web:1")
     assert old == (0 if state == ROLLOUT_STATE_COMPLETED else 4 - paused_after)
 
 
 def test_an_unschedulable_task_fails_the_update_after_ten_minutes() -> None:
-    world, spec = deployed(2)
-    world.never_placed.add("web:2")
-    world.deploy(spec)
-    world.settle(9 * 60_000)
-    assert world.service().rollout.state == ROLLOUT_STATE_UPDATING
-    world.settle(3 * 60_000)
-    assert world.service().rollout.state == ROLLOUT_STATE_PAUSED
-    assert world.images() == ["web:1"]
+    cluster, spec = deployed(2)
+    cluster.never_placed.add("web:2")
+    cluster.deploy(spec)
+    cluster.settle(9 * 60_000)
+    assert cluster.service().rollout.state == ROLLOUT_STATE_UPDATING
+    cluster.settle(3 * 60_000)
+    assert cluster.service().rollout.state == ROLLOUT_STATE_PAUSED
+    assert cluster.images() == ["web:1"]
 
 
 def test_unavailable_slots_are_updated_first() -> None:
-    world, spec = deployed(3)
+    cluster, spec = deployed(3)
     for _ in range(2):  # the first time it is replaced at once, then it has to wait
-        world.kill(world.running()[2])
-        world.settle(0)
-    world.deploy(spec)
-    world.settle(0)
-    assert [task.slot for task in world.holders() if task.spec_version == 2] == [3]
-    world.settle(STOP_MS)
-    assert world.images() == ["web:1", "web:1", "web:2"]
+        cluster.kill(cluster.running()[2])
+        cluster.settle(0)
+    cluster.deploy(spec)
+    cluster.settle(0)
+    assert [task.slot for task in cluster.holders() if task.spec_version == 2] == [3]
+    cluster.settle(STOP_MS)
+    assert cluster.images() == ["web:1", "web:1", "web:2"]
 
 
 @pytest.mark.parametrize(
@@ -282,66 +284,66 @@ def test_unavailable_slots_are_updated_first() -> None:
 def test_exit_code_0_is_no_failure_where_tasks_may_end(
     condition: RestartCondition.ValueType, state: RolloutState.ValueType
 ) -> None:
-    world, spec = deployed(2, fates={"web:2": exits(100, code=0)})
+    cluster, spec = deployed(2, behaviors={"web:2": exits(100, code=0)})
     spec.task.restart.condition = condition
-    world.deploy(spec)
-    world.settle()
-    assert world.service().rollout.state == state
+    cluster.deploy(spec)
+    cluster.settle()
+    assert cluster.service().rollout.state == state
 
 
 def test_a_task_that_exits_with_0_and_should_run_on_fails_the_update() -> None:
-    world, spec = deployed(2, fates={"web:2": exits(100, code=0)})
-    world.deploy(spec)
-    world.settle(20_000)
-    assert world.service().rollout.state == ROLLOUT_STATE_PAUSED
+    cluster, spec = deployed(2, behaviors={"web:2": exits(100, code=0)})
+    cluster.deploy(spec)
+    cluster.settle(20_000)
+    assert cluster.service().rollout.state == ROLLOUT_STATE_PAUSED
 
 
 def test_a_spec_that_changes_back_and_forth_replaces_nothing() -> None:
-    world, spec = deployed(3, delay_s=3600)
-    before = {task.id for task in world.running()}
-    world.deploy(spec)
+    cluster, spec = deployed(3, delay_s=3600)
+    before = {task.id for task in cluster.running()}
+    cluster.deploy(spec)
     spec.task.containers[0].image = "web:1"
-    world.deploy(spec)
-    world.settle(10_000)
-    assert {task.id for task in world.running()} == before
-    assert {task.spec_version for task in world.running()} == {3}
+    cluster.deploy(spec)
+    cluster.settle(10_000)
+    assert {task.id for task in cluster.running()} == before
+    assert {task.spec_version for task in cluster.running()} == {3}
 
 
 def test_other_container_ports_replace_the_tasks_other_published_ports_do_not() -> None:
-    world, spec = deployed(1)
+    cluster, spec = deployed(1)
     spec.task.containers[0].image = "web:1"
     spec.endpoint.ports.add(target=80, published=8080)
-    world.deploy(spec)
-    world.settle(10_000)
-    assert world.running()[0].ports == [PortConfig(target=80, published=8080)]
-    before = world.running()[0].id
+    cluster.deploy(spec)
+    cluster.settle(10_000)
+    assert cluster.running()[0].ports == [PortConfig(target=80, published=8080)]
+    before = cluster.running()[0].id
     spec.endpoint.ports[0].published = 9090
-    world.deploy(spec)
-    world.settle(10_000)
-    assert world.running()[0].id == before
+    cluster.deploy(spec)
+    cluster.settle(10_000)
+    assert cluster.running()[0].id == before
 
 
 def test_a_global_task_on_a_paused_node_is_updated_when_the_node_is_active_again() -> None:
-    world, spec = deployed(None)
-    with world.node("n2") as row:
+    cluster, spec = deployed(None)
+    with cluster.node("n2") as row:
         row.spec.availability = AVAILABILITY_PAUSE
-    world.deploy(spec)
-    world.settle(20_000)
-    assert world.images() == ["web:2", "web:1", "web:2"]
-    with world.node("n2") as row:
+    cluster.deploy(spec)
+    cluster.settle(20_000)
+    assert cluster.images() == ["web:2", "web:1", "web:2"]
+    with cluster.node("n2") as row:
         row.spec.availability = AVAILABILITY_ACTIVE
-    world.settle(20_000)
-    assert world.images() == ["web:2"] * 3
+    cluster.settle(20_000)
+    assert cluster.images() == ["web:2"] * 3
 
 
 def test_a_node_that_dies_in_the_middle_is_no_failure_of_the_update() -> None:
-    world, spec = deployed(4)
-    world.deploy(spec)
-    world.settle(700)
-    world.crash("n1")
-    world.settle()
-    assert world.service().rollout.state == ROLLOUT_STATE_COMPLETED
-    assert world.images() == ["web:2"] * 4
+    cluster, spec = deployed(4)
+    cluster.deploy(spec)
+    cluster.settle(700)
+    cluster.crash("n1")
+    cluster.settle()
+    assert cluster.service().rollout.state == ROLLOUT_STATE_COMPLETED
+    assert cluster.images() == ["web:2"] * 4
 
 
 @given(
@@ -359,20 +361,20 @@ def test_no_update_makes_more_than_one_batch_unavailable(
     parallelism: int,
     order: UpdateOrder.ValueType,
     action: FailureAction.ValueType,
-    behavior: Fate | None,
+    behavior: TaskBehavior | None,
 ) -> None:
     fates = {} if behavior is None else {"web:2": behavior}
-    world, spec = deployed(
-        replicas, fates=fates, parallelism=parallelism, order=order, failure_action=action
+    cluster, spec = deployed(
+        replicas, behaviors=fates, parallelism=parallelism, order=order, failure_action=action
     )
     batch = min(replicas, parallelism)
     least = replicas if order == UPDATE_ORDER_START_FIRST else replicas - batch
-    world.watch = lowest = Lowest()
-    world.deploy(spec)
-    world.settle(20_000)
+    cluster.on_commit = lowest = MinRunningTasks()
+    cluster.deploy(spec)
+    cluster.settle(20_000)
     if behavior is None or (action != FAILURE_ACTION_CONTINUE and behavior.runs_ms < 30_000):
         assert lowest.running >= least
-    assert world.service().rollout.state in {
+    assert cluster.service().rollout.state in {
         ROLLOUT_STATE_PAUSED,
         ROLLOUT_STATE_ROLLED_BACK,
         ROLLOUT_STATE_COMPLETED,
@@ -380,22 +382,22 @@ def test_no_update_makes_more_than_one_batch_unavailable(
 
 
 def test_a_new_task_that_is_stable_after_a_retry_replaces_the_old_one() -> None:
-    world, spec = deployed(
+    cluster, spec = deployed(
         2, order=UPDATE_ORDER_START_FIRST, failure_action=FAILURE_ACTION_CONTINUE
     )
-    world.fates["web:2"] = exits(100)
-    world.deploy(spec)
-    world.settle(5000)
-    assert world.images().count("web:1") == 2, "until then nothing is taken away"
-    world.fates = {}
-    world.settle(60_000)
-    assert world.images() == ["web:2", "web:2"]
+    cluster.behaviors["web:2"] = exits(100)
+    cluster.deploy(spec)
+    cluster.settle(5000)
+    assert cluster.images().count("web:1") == 2, "until then nothing is taken away"
+    cluster.behaviors = {}
+    cluster.settle(60_000)
+    assert cluster.images() == ["web:2", "web:2"]
 
 
 def test_a_new_task_that_is_not_restarted_leaves_the_old_one_running() -> None:
-    world, spec = deployed(2, order=UPDATE_ORDER_START_FIRST, fates={"web:2": exits(100)})
+    cluster, spec = deployed(2, order=UPDATE_ORDER_START_FIRST, behaviors={"web:2": exits(100)})
     spec.task.restart.condition = RESTART_CONDITION_NONE
-    world.deploy(spec)
-    world.settle(60_000)
-    assert world.images() == ["web:1", "web:1"]
-    assert world.service().rollout.state == ROLLOUT_STATE_PAUSED
+    cluster.deploy(spec)
+    cluster.settle(60_000)
+    assert cluster.images() == ["web:1", "web:1"]
+    assert cluster.service().rollout.state == ROLLOUT_STATE_PAUSED

@@ -10,7 +10,7 @@ from swarmpy.core.model.task import is_live
 from swarmpy.core.update.strategies import budgets
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_PAUSED
 from swarmpy.pb.types_pb2 import Budget, UpdateConfig
-from tests.core.toy_world import STOP_MS, ToyWorld, exits
+from tests.core.toy_world import STOP_MS, ToyCluster, exits
 from tests.core.update.test_rollout import MONITOR_MS, deployed
 
 
@@ -20,9 +20,9 @@ class Extremes:
     def __init__(self) -> None:
         self.fewest, self.most = 1_000, 0
 
-    def __call__(self, world: ToyWorld) -> None:
-        self.fewest = min(self.fewest, len(world.running()))
-        self.most = max(self.most, sum(is_live(task) for task in world.holders()))
+    def __call__(self, cluster: ToyCluster) -> None:
+        self.fewest = min(self.fewest, len(cluster.running()))
+        self.most = max(self.most, sum(is_live(task) for task in cluster.holders()))
 
 
 def count(number: int) -> Budget:
@@ -52,51 +52,51 @@ def test_ratios_round_towards_availability_and_always_allow_progress(
     [(1, 0, 4, 5), (2, 0, 4, 6), (0, 1, 3, 5), (1, 1, 3, 6), (4, 0, 4, 8)],
 )
 def test_an_update_keeps_its_budgets(surge: int, unavailable: int, fewest: int, most: int) -> None:
-    world, spec = deployed(4, max_surge=count(surge), max_unavailable=count(unavailable))
-    world.watch = extremes = Extremes()
-    world.deploy(spec)
-    world.settle()
-    assert world.images() == ["web:2"] * 4
-    assert world.service().rollout.state == ROLLOUT_STATE_COMPLETED
+    cluster, spec = deployed(4, max_surge=count(surge), max_unavailable=count(unavailable))
+    cluster.on_commit = extremes = Extremes()
+    cluster.deploy(spec)
+    cluster.settle()
+    assert cluster.images() == ["web:2"] * 4
+    assert cluster.service().rollout.state == ROLLOUT_STATE_COMPLETED
     assert extremes.fewest == fewest
     assert extremes.most <= most
 
 
 def test_released_budget_is_reused_at_once() -> None:
-    world, spec = deployed(4, max_surge=count(1))
-    world.deploy(spec)
-    started_ms = world.clock.now_ms
-    world.settle()
-    took_ms = world.service().rollout.completed_at_ms - started_ms
+    cluster, spec = deployed(4, max_surge=count(1))
+    cluster.deploy(spec)
+    started_ms = cluster.clock.now_ms
+    cluster.settle()
+    took_ms = cluster.service().rollout.completed_at_ms - started_ms
     assert took_ms <= 4 * (MONITOR_MS + STOP_MS)
 
 
 def test_a_bad_version_takes_no_healthy_task() -> None:
-    world, spec = deployed(4, fates={"web:2": exits(100)}, max_surge=count(2))
-    world.watch = extremes = Extremes()
-    world.deploy(spec)
-    world.settle()
-    assert world.service().rollout.state == ROLLOUT_STATE_PAUSED
+    cluster, spec = deployed(4, behaviors={"web:2": exits(100)}, max_surge=count(2))
+    cluster.on_commit = extremes = Extremes()
+    cluster.deploy(spec)
+    cluster.settle()
+    assert cluster.service().rollout.state == ROLLOUT_STATE_PAUSED
     assert extremes.fewest == 4
-    assert world.images().count("web:1") == 4
+    assert cluster.images().count("web:1") == 4
 
 
 def test_unavailable_slots_are_replaced_without_budget() -> None:
-    world, spec = deployed(3, fates={"web:1": exits(60_000)}, max_surge=count(0))
-    for task in world.running()[:2]:
-        world.kill(task)
-    world.deploy(spec)
-    world.decide()
-    made = [task for task in world.tasks() if task.spec.containers[0].image == "web:2"]
+    cluster, spec = deployed(3, behaviors={"web:1": exits(60_000)}, max_surge=count(0))
+    for task in cluster.running()[:2]:
+        cluster.kill(task)
+    cluster.deploy(spec)
+    cluster.decide()
+    made = [task for task in cluster.tasks() if task.spec.containers[0].image == "web:2"]
     assert len(made) >= 2
 
 
 def test_each_node_of_a_global_service_may_surge() -> None:
-    world, spec = deployed(None, max_surge=Budget(ratio=0.5))
-    world.watch = extremes = Extremes()
-    world.deploy(spec)
-    world.settle()
-    assert world.images() == ["web:2"] * 3
+    cluster, spec = deployed(None, max_surge=Budget(ratio=0.5))
+    cluster.on_commit = extremes = Extremes()
+    cluster.deploy(spec)
+    cluster.settle()
+    assert cluster.images() == ["web:2"] * 3
     assert extremes.fewest == 3
     assert extremes.most <= 3 + 2
 
@@ -111,18 +111,18 @@ def test_each_node_of_a_global_service_may_surge() -> None:
 def test_no_update_breaks_its_budgets_by_itself(
     replicas: int, surge: int, unavailable: int, crashes: list[int]
 ) -> None:
-    world, spec = deployed(replicas, max_surge=count(surge), max_unavailable=count(unavailable))
-    world.deploy(spec)
+    cluster, spec = deployed(replicas, max_surge=count(surge), max_unavailable=count(unavailable))
+    cluster.deploy(spec)
     killed = 0
     for after_ms in crashes:
-        world.settle(after_ms)
-        if world.running():
-            world.kill(world.running()[0])
+        cluster.settle(after_ms)
+        if cluster.running():
+            cluster.kill(cluster.running()[0])
             killed += 1
-    world.watch = extremes = Extremes()
-    world.settle()
+    cluster.on_commit = extremes = Extremes()
+    cluster.settle()
     allowed_surge, allowed_missing = budgets(spec.update, replicas)
     assert extremes.fewest >= replicas - max(allowed_missing, 0) - killed
     assert extremes.most <= 2 * replicas
-    assert world.service().rollout.state in {ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_PAUSED}
+    assert cluster.service().rollout.state in {ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_PAUSED}
     assert allowed_surge or allowed_missing

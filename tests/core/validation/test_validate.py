@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from swarmpy.core.validation.errors import FAULTS_SHOWN
+from swarmpy.core.validation.errors import ERRORS_SHOWN_MAX
 from swarmpy.core.validation.stack import validate_service, validate_service_update
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import (
@@ -326,7 +326,7 @@ def test_all_errors_are_reported_at_once() -> None:
 
 
 def test_very_many_errors_are_counted() -> None:
-    spec = changed(container(cap_add=["x"] * (FAULTS_SHOWN + 5)))
+    spec = changed(container(cap_add=["x"] * (ERRORS_SHOWN_MAX + 5)))
     with pytest.raises(InvalidInput, match="and 5 more"):
         validate_service(spec)
 

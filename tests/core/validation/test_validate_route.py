@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.route import check_route
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import (
@@ -43,7 +43,7 @@ def doing(**what: object) -> RouteSpec:
 
 
 def errors_of(spec: RouteSpec) -> str:
-    faults = Faults()
+    faults = ErrorList()
     check_route(spec, faults)
     try:
         faults.raise_any()

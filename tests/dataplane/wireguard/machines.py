@@ -12,21 +12,21 @@ from dataclasses import dataclass
 
 from swarmpy.core.network.overlay import OverlayNetwork, mac_of
 from swarmpy.dataplane.overlay.namespace import inside
-from swarmpy.dataplane.overlay.vxlan import LOOK_AGAIN_S, VxlanOverlay
-from swarmpy.dataplane.overlay.wireguard import Carrier
+from swarmpy.dataplane.overlay.vxlan import RESYNC_S, VxlanOverlay
+from swarmpy.dataplane.overlay.wireguard import WireGuardBackend
 from swarmpy.interfaces import Bridge
 from tests import cable
-from tests.machine import ip, one_machine, vxlan_overlay
-from tests.manager.hand_clock import HandClock
+from tests.machine import host_namespace, ip, vxlan_overlay
+from tests.manager.hand_clock import ManualClock
 
 VXLAN_ID = 5000
 PORT = 4000
 PRESHARED = bytes(range(32))
-ARRIVES_S = 0.5
+RECEIVE_TIMEOUT_S = 0.5
 
 
 @dataclass(slots=True)
-class End:
+class OverlayHost:
     """One host and its container."""
 
     machine: str
@@ -35,14 +35,14 @@ class End:
     inner: str
     """The container's address on the overlay."""
     overlay: VxlanOverlay
-    clock: HandClock
+    clock: ManualClock
 
     @property
     def container(self) -> str:
         return f"{self.machine}-c"
 
     def install(
-        self, other: End, *, is_encrypted: bool = True, preshared: bytes = PRESHARED
+        self, other: OverlayHost, *, is_encrypted: bool = True, preshared: bytes = PRESHARED
     ) -> Bridge | str:
         """Install the network on this host, with the other host's container as a peer."""
         network = OverlayNetwork(
@@ -54,7 +54,7 @@ class End:
             keys={other.address: other.overlay.public_key} if is_encrypted else {},
             preshared={other.overlay.public_key: preshared} if preshared else {},
         )
-        asyncio.run(self.clock.oversleep(LOOK_AGAIN_S))
+        asyncio.run(self.clock.jump(RESYNC_S))
         return asyncio.run(self.overlay.install([network]))["net"]
 
     def start_container(self, mtu_bytes: int) -> None:
@@ -71,28 +71,28 @@ class End:
         with inside(self.container):
             sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         sock.bind((self.inner, PORT))
-        sock.settimeout(ARRIVES_S)
+        sock.settimeout(RECEIVE_TIMEOUT_S)
         return sock
 
-    def hears(self, other: End, text: bytes) -> bool:
+    def receives_from(self, other: OverlayHost, text: bytes) -> bool:
         """Return whether a datagram from the other host's container reaches this one's."""
-        with self.socket() as here, other.socket() as there:
-            there.sendto(text, (self.inner, PORT))
+        with self.socket() as receiver, other.socket() as sender:
+            sender.sendto(text, (self.inner, PORT))
             try:
-                return here.recv(65_535) == text
+                return receiver.recv(65_535) == text
             except TimeoutError:
                 return False
 
     def listening(self) -> AbstractContextManager[list[bytes]]:
         """Capture the frames on the underlay until the end of the block."""
-        return cable.listening(self.machine)
+        return cable.capture_frames(self.machine)
 
-    def inject(self, other: End, count: int) -> int:
+    def inject(self, other: OverlayHost, count: int) -> int:
         """Send unencrypted VXLAN frames to the other host. Returns how many its container gets."""
-        frame = cable.datagram((self.inner, PORT), (other.inner, PORT), b"injected")
+        frame = cable.udp_frame((self.inner, PORT), (other.inner, PORT), b"injected")
         with other.socket() as victim:
             victim.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4 << 20)
-            cable.inject(self.machine, other.address, [VXLAN_ID], count, frame)
+            cable.inject_frames(self.machine, other.address, [VXLAN_ID], count, frame)
             got = 0
             with contextlib.suppress(TimeoutError):
                 while True:
@@ -101,21 +101,21 @@ class End:
 
 
 @contextlib.contextmanager
-def two_machines(
-    first: tuple[Carrier, ...], second: tuple[Carrier, ...]
-) -> Iterator[tuple[End, End]]:
+def two_hosts(
+    first: tuple[WireGuardBackend, ...], second: tuple[WireGuardBackend, ...]
+) -> Iterator[tuple[OverlayHost, OverlayHost]]:
     """Provide two connected hosts with no overlay installed yet."""
-    with one_machine() as a, one_machine() as b:
+    with host_namespace() as a, host_namespace() as b:
         for machine in (a, b):
             ip("-n", machine, "link", "del", "eth0")
         ip("-n", a, "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns", b)
         ends = []
-        for number, (machine, carriers) in enumerate(((a, first), (b, second)), 1):
-            address, clock = f"192.0.2.{number}", HandClock()
+        for number, (machine, backends) in enumerate(((a, first), (b, second)), 1):
+            address, clock = f"192.0.2.{number}", ManualClock()
             ip("-n", machine, "addr", "add", f"{address}/24", "dev", "eth0")
             ip("-n", machine, "link", "set", "eth0", "up")
-            overlay = vxlan_overlay(machine, clock, "node", address, carriers)
-            ends.append(End(machine, address, f"10.128.0.{number}", overlay, clock))
+            overlay = vxlan_overlay(machine, clock, "node", address, backends)
+            ends.append(OverlayHost(machine, address, f"10.128.0.{number}", overlay, clock))
         one, other = ends
         try:
             yield one, other

@@ -23,24 +23,24 @@ class Pair:
         self.sent_types: set[int] = set()
         self.now = 1000.0
         self.ends = (Tunnel(), Tunnel())
-        self.got: tuple[list[bytes], list[bytes]] = ([], [])
+        self.received: tuple[list[bytes], list[bytes]] = ([], [])
         """The payloads delivered at each end."""
         self.keys = [X25519PrivateKey.generate() for _ in self.ends]
         for end, key in zip(self.ends, self.keys, strict=True):
             end.set_private_key(key.private_bytes_raw())
         for number in (0, 1):
-            self.introduce(number)
+            self.add_peer(number)
 
-    def introduce(self, number: int) -> None:
+    def add_peer(self, number: int) -> None:
         """Configure the other end as this end's peer."""
         other = ADDRESSES[1 - number]
         key = public_of(self.keys[1 - number])
-        self.ends[number].put(key, (other, 7949), ip_address(other).packed)
+        self.ends[number].put_peer(key, (other, 7949), ip_address(other).packed)
 
-    def say(self, number: int, text: bytes = b"hello") -> list[bytes]:
+    def send(self, number: int, text: bytes = b"hello") -> list[bytes]:
         """Send a packet from one end, and return the resulting datagrams."""
-        said = packet(ADDRESSES[number], ADDRESSES[1 - number], text)
-        self.ends[number].send(said, self.now)
+        plaintext = packet(ADDRESSES[number], ADDRESSES[1 - number], text)
+        self.ends[number].send(plaintext, self.now)
         return self.datagrams(number)
 
     def datagrams(self, number: int) -> list[bytes]:
@@ -57,14 +57,14 @@ class Pair:
         for datagram in datagrams:
             _, found = self.ends[number].receive(memoryview(datagram), source, self.now)
             if found is not None:
-                self.got[number].append(found[20:])
-        answers = self.datagrams(number)
-        if answers:
-            self.deliver(1 - number, *answers)
+                self.received[number].append(found[20:])
+        replies = self.datagrams(number)
+        if replies:
+            self.deliver(1 - number, *replies)
 
-    def talk(self, number: int = 0, text: bytes = b"hello") -> None:
+    def exchange(self, number: int = 0, text: bytes = b"hello") -> None:
         """Send and deliver a packet, including any handshake that it needs."""
-        self.deliver(1 - number, *self.say(number, text))
+        self.deliver(1 - number, *self.send(number, text))
 
     def pass_time(self, seconds: float, *, is_connected: bool = True) -> None:
         """Advance the clock by whole seconds, with a tick for each."""

@@ -7,15 +7,15 @@ from pathlib import Path
 import psutil
 import pytest
 
-from swarmpy.dataplane.overlay.wireguard import WireGuardProgram
+from swarmpy.dataplane.overlay.wireguard import UserspaceWireGuard
 from swarmpy.dataplane.wireguard.control import SOCKETS
-from tests.dataplane.wireguard.machines import two_machines
+from tests.dataplane.wireguard.machines import two_hosts
 from tests.machine import vxlan_overlay
 from tests.privileges import assert_unprivileged, forbid_late_imports
 from tests.release.checkout import environment_for, release_tree
 
 pytestmark = pytest.mark.hosts
-PROGRAM = (WireGuardProgram(),)
+PROGRAM = (UserspaceWireGuard(),)
 UDP_PAYLOAD = 14 + 20 + 8
 PORT = (7949).to_bytes(2)
 
@@ -26,8 +26,8 @@ def pid_of(end):
     found = []
     for process in psutil.process_iter():
         with contextlib.suppress(OSError, psutil.Error):
-            is_there = os.stat(f"/proc/{process.pid}/ns/net").st_ino == namespace  # noqa: PTH116
-            if is_there and "swarmpy.dataplane.wireguard" in process.cmdline():
+            in_namespace = os.stat(f"/proc/{process.pid}/ns/net").st_ino == namespace  # noqa: PTH116
+            if in_namespace and "swarmpy.dataplane.wireguard" in process.cmdline():
                 found.append(process)
     return max(found, key=lambda process: process.create_time()).pid
 
@@ -46,12 +46,12 @@ def start_containers(*ends):
 
 
 def reaches(sender, receiver):
-    return any(receiver.hears(sender, b"hello") for _ in range(20))
+    return any(receiver.receives_from(sender, b"hello") for _ in range(20))
 
 
 def test_it_carries_traffic_without_privileges(monkeypatch, tmp_path):
     forbid_late_imports(monkeypatch, tmp_path)
-    with two_machines(PROGRAM, PROGRAM) as (one, other):
+    with two_hosts(PROGRAM, PROGRAM) as (one, other):
         one.install(other)
         other.install(one)
         start_containers(one, other)
@@ -66,7 +66,7 @@ def test_it_carries_traffic_without_privileges(monkeypatch, tmp_path):
 
 @pytest.mark.parametrize("initiator", ["new", "release"])
 def test_it_exchanges_standard_messages_with_the_release(monkeypatch, initiator):
-    with two_machines(PROGRAM, PROGRAM) as (new, old):
+    with two_hosts(PROGRAM, PROGRAM) as (new, old):
         new.install(old)
         install_release(old, new, monkeypatch)
         start_containers(new, old)
@@ -85,7 +85,7 @@ def test_it_exchanges_standard_messages_with_the_release(monkeypatch, initiator)
 
 
 def test_an_upgraded_daemon_replaces_the_process_of_the_release(monkeypatch):
-    with two_machines(PROGRAM, PROGRAM) as (one, other):
+    with two_hosts(PROGRAM, PROGRAM) as (one, other):
         install_release(one, other, monkeypatch)
         other.install(one)
         start_containers(one, other)

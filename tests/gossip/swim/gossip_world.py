@@ -16,7 +16,7 @@ from swarmpy.pb.gossip_pb2 import (
 )
 
 
-def said(name: str, epoch: int = 1, incarnation: int = 0) -> GossipMember:
+def member_info(name: str, epoch: int = 1, incarnation: int = 0) -> GossipMember:
     """Return a member record whose address is its name."""
     return GossipMember(node_id=name, address=name, epoch=epoch, incarnation=incarnation)
 
@@ -25,14 +25,14 @@ def node(
     *known: str, me: str = "me", epoch: int = 5, profile: Profile = DEFAULT, seed: int = 1
 ) -> Gossip:
     """Return a node at time 0 that knows these members, with its outbox and events drained."""
-    gossip = Gossip(said(me, epoch), profile, random.Random(seed), 0.0)
-    gossip.join([said(name) for name in known], 0.0, ask=False)
+    gossip = Gossip(member_info(me, epoch), profile, random.Random(seed), 0.0)
+    gossip.join([member_info(name) for name in known], 0.0, sync=False)
     gossip.outbox()
     gossip.events()
     return gossip
 
 
-def told(
+def update_for(
     state: GossipState.ValueType,
     name: str,
     epoch: int = 1,
@@ -42,14 +42,14 @@ def told(
     refused: bool = False,
 ) -> GossipRumour:
     """Return a membership update."""
-    who = GossipMember(node_id=name, epoch=epoch, incarnation=incarnation)
+    member = GossipMember(node_id=name, epoch=epoch, incarnation=incarnation)
     if state == GossipState.GOSSIP_STATE_ALIVE:
-        who.address = name
-    return GossipRumour(state=state, member=who, source=source, refused=refused)
+        member.address = name
+    return GossipRumour(state=state, member=member, source=source, refused=refused)
 
 
-def packet(*rumours: GossipRumour, sender: str = "a") -> GossipPacket:
-    return GossipPacket(sender_id=sender, rumours=rumours)
+def packet(*updates: GossipRumour, sender: str = "a") -> GossipPacket:
+    return GossipPacket(sender_id=sender, rumours=updates)
 
 
 def entry(

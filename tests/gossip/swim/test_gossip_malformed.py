@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.gossip.swim.gossip import Gossip
-from swarmpy.gossip.swim.streams import ENTRIES_MOST
+from swarmpy.gossip.swim.streams import MAX_FRAME_ENTRIES
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_SUSPECT,
@@ -24,7 +24,7 @@ from swarmpy.pb.gossip_pb2 import (
     GossipWant,
 )
 from swarmpy.pb.types_pb2 import PortBinding
-from tests.gossip.swim.gossip_world import entry, node, packet, said, told
+from tests.gossip.swim.gossip_world import entry, member_info, node, packet, update_for
 
 HUGE = 1 << 63
 
@@ -35,7 +35,7 @@ def many_ports() -> GossipEndpoint:
     return endpoint
 
 
-def picture(gossip: Gossip) -> tuple[object, ...]:
+def snapshot(gossip: Gossip) -> tuple[object, ...]:
     members = [(v.member.SerializeToString(), v.state) for v in gossip.members(0.0)]
     return (members, gossip.table_hash, gossip.members_hash, gossip.me.incarnation)
 
@@ -44,19 +44,19 @@ def picture(gossip: Gossip) -> tuple[object, ...]:
     "update",
     [
         pytest.param(GossipRumour(), id="empty"),
-        pytest.param(told(GOSSIP_STATE_ALIVE, "x", epoch=0), id="no-epoch"),
-        pytest.param(told(GOSSIP_STATE_ALIVE, "x", epoch=HUGE), id="epoch-too-large"),
-        pytest.param(told(GOSSIP_STATE_SUSPECT, "me", 5, HUGE), id="incarnation-too-large"),
-        pytest.param(told(GOSSIP_STATE_ALIVE, "x" * 300), id="an-id-too-long"),
+        pytest.param(update_for(GOSSIP_STATE_ALIVE, "x", epoch=0), id="no-epoch"),
+        pytest.param(update_for(GOSSIP_STATE_ALIVE, "x", epoch=HUGE), id="epoch-too-large"),
+        pytest.param(update_for(GOSSIP_STATE_SUSPECT, "me", 5, HUGE), id="incarnation-too-large"),
+        pytest.param(update_for(GOSSIP_STATE_ALIVE, "x" * 300), id="an-id-too-long"),
         pytest.param(GossipRumour(member=GossipMember(node_id="x", epoch=1)), id="no-address"),
-        pytest.param(told(7, "a"), id="unknown-state"),  # type: ignore[arg-type]
+        pytest.param(update_for(7, "a"), id="unknown-state"),  # type: ignore[arg-type]
     ],
 )
 def test_an_invalid_update_changes_nothing(update: GossipRumour) -> None:
     gossip = node("a", "b")
-    before = picture(gossip)
+    before = snapshot(gossip)
     gossip.receive(packet(update), 1.0)
-    assert picture(gossip) == before
+    assert snapshot(gossip) == before
     assert gossip.malformed == 1
 
 
@@ -74,18 +74,18 @@ def test_an_invalid_update_changes_nothing(update: GossipRumour) -> None:
 )
 def test_an_invalid_endpoint_changes_nothing(endpoint: GossipEndpoint) -> None:
     gossip = node("a", "b")
-    before = picture(gossip)
+    before = snapshot(gossip)
     gossip.receive(GossipPacket(sender_id="a", endpoints=[endpoint, entry("good")]), 1.0)
     assert [e.task_id for e in gossip.endpoints()] == ["good"]
     assert gossip.malformed == 1
     gossip.forget("a", 1.0)
-    assert picture(gossip)[1] == before[1]
+    assert snapshot(gossip)[1] == before[1]
 
 
 def test_a_message_with_too_many_entries_is_rejected_entirely() -> None:
     gossip = node("a")
-    entries = [entry(f"t{number}") for number in range(ENTRIES_MOST + 1)]
-    frame = GossipFrame(sender=said("a"), set=GossipSet(endpoints=entries))
+    entries = [entry(f"t{number}") for number in range(MAX_FRAME_ENTRIES + 1)]
+    frame = GossipFrame(sender=member_info("a"), set=GossipSet(endpoints=entries))
     list(gossip.receive_stream(frame, 1.0))
     gossip.receive(GossipPacket(sender_id="a", endpoints=entries), 1.0)
     assert gossip.table_hash == 0
@@ -94,10 +94,10 @@ def test_a_message_with_too_many_entries_is_rejected_entirely() -> None:
 
 def test_an_empty_message_changes_nothing() -> None:
     gossip = node("a")
-    before = picture(gossip)
+    before = snapshot(gossip)
     gossip.receive_stream(GossipFrame(), 1.0)
     gossip.receive(GossipPacket(), 1.0)
-    assert picture(gossip) == before
+    assert snapshot(gossip) == before
 
 
 @given(st.binary(max_size=200))
@@ -119,7 +119,7 @@ def test_random_bytes_never_raise(data: bytes) -> None:
 
 NAMES = st.sampled_from(["", "me", "a", "b", "x" * 300])
 NUMBERS = st.sampled_from([0, 1, 5, 2**32 - 1])
-RUMOURS = st.builds(
+UPDATES = st.builds(
     GossipRumour,
     state=st.integers(0, 4),
     member=st.builds(GossipMember, node_id=NAMES, address=NAMES, epoch=NUMBERS),
@@ -130,7 +130,7 @@ PACKETS = st.builds(
         sender_id=sender, rumours=rumours, **body, digest=digest
     ),
     NAMES,
-    st.lists(RUMOURS, max_size=3),
+    st.lists(UPDATES, max_size=3),
     st.one_of(
         st.builds(lambda n: {"ping": GossipPing(number=n, target=n)}, NUMBERS),
         st.builds(

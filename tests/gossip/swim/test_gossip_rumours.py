@@ -7,22 +7,22 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.cluster.gossip_profile import DEFAULT
-from swarmpy.gossip.swim.broadcasts import Rumours
+from swarmpy.gossip.swim.broadcasts import BroadcastQueue
 from swarmpy.gossip.swim.context import PACKET_BYTES
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GossipEndpoint, GossipPacket
-from tests.gossip.swim.gossip_world import entry, node, packet, run, told
+from tests.gossip.swim.gossip_world import entry, node, packet, run, update_for
 
 
-def queue(count: int, most: int = 128) -> Rumours[GossipEndpoint]:
-    rumours: Rumours[GossipEndpoint] = Rumours(most, 6, 3)
+def queue(count: int, most: int = 128) -> BroadcastQueue[GossipEndpoint]:
+    broadcasts: BroadcastQueue[GossipEndpoint] = BroadcastQueue(most, 6, 3)
     for number in range(count):
-        rumours.add(number, entry(f"t{number}"))
-    return rumours
+        broadcasts.add(number, entry(f"t{number}"))
+    return broadcasts
 
 
-def drain(rumours: Rumours[GossipEndpoint], sends: int) -> list[str]:
+def drain(broadcasts: BroadcastQueue[GossipEndpoint], sends: int) -> list[str]:
     taken: list[str] = []
-    while part := rumours.take(10_000, sends)[0]:
+    while part := broadcasts.take(10_000, sends)[0]:
         taken += [message.task_id for message in part]
     return taken
 
@@ -36,24 +36,24 @@ def test_the_retransmit_limit_drops_to_three_in_a_burst(count: int, each: int) -
 
 
 def test_a_new_message_replaces_the_one_with_the_same_subject() -> None:
-    rumours = queue(1)
-    rumours.take(1000, 16)
-    rumours.add(0, entry("newer"))
-    assert drain(rumours, 16) == ["newer"] * 16
+    broadcasts = queue(1)
+    broadcasts.take(1000, 16)
+    broadcasts.add(0, entry("newer"))
+    assert drain(broadcasts, 16) == ["newer"] * 16
 
 
 def test_the_least_transmitted_go_first_and_then_the_newest() -> None:
-    rumours = queue(2)
+    broadcasts = queue(2)
     room = entry("t0").ByteSize() + 2
-    assert [rumours.take(room, 16)[0][0].task_id for _ in range(4)] == ["t1", "t0", "t1", "t0"]
+    assert [broadcasts.take(room, 16)[0][0].task_id for _ in range(4)] == ["t1", "t0", "t1", "t0"]
 
 
 @given(st.integers(0, 400), st.integers(1, 128))
 def test_the_queue_never_grows_beyond_its_bound(count: int, most: int) -> None:
-    rumours = queue(count, most)
-    assert len(rumours) == min(count, most)
+    broadcasts = queue(count, most)
+    assert len(broadcasts) == min(count, most)
     if count:
-        assert f"t{count - 1}" in drain(rumours, 1)
+        assert f"t{count - 1}" in drain(broadcasts, 1)
 
 
 @given(st.integers(0, 1343))
@@ -67,8 +67,8 @@ def test_no_packet_is_larger_than_the_smallest_mtu_allows() -> None:
     gossip = node("a", "b", "c", "d")
     for number in range(300):
         gossip.put(entry(f"task-{number}" * 8), 0.0)
-        rumour = told(GOSSIP_STATE_ALIVE, f"node-{number}" * 9)
-        gossip.receive(packet(rumour), 0.0)
+        update = update_for(GOSSIP_STATE_ALIVE, f"node-{number}" * 9)
+        gossip.receive(packet(update), 0.0)
     packets = run(gossip, 0.0, 10.0)
     assert max(sent.ByteSize() for sent in packets) <= PACKET_BYTES
     assert any(sent.rumours for sent in packets)

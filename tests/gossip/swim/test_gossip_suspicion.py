@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.cluster.gossip_profile import DEFAULT, LAN, WAN, Profile
-from swarmpy.core.cluster.suspicion import Bounds, Suspicion, timeout_s
-from swarmpy.gossip.swim.local_health import Health
+from swarmpy.core.cluster.suspicion import Suspicion, SuspicionTimeouts, timeout_s
+from swarmpy.gossip.swim.local_health import LocalHealth
 
-BOUNDS = Bounds(refused_s=2.0, silent_s=6.0, high_s=12.0)
+BOUNDS = SuspicionTimeouts(refused_s=2.0, silent_s=6.0, high_s=12.0)
 
 
 def suspicion_of(*sources: str, needed: int = 2, refused: str = "") -> Suspicion:
@@ -42,10 +42,10 @@ def test_a_suspicion_lasts_from_max_to_min_by_confirmations(
     assert timeout_s(2.0, 12.0, confirmed, needed) == pytest.approx(expected_s)
 
 
-SAID = st.tuples(st.sampled_from(["me", *"abcdef"]), st.booleans())
+REPORTS = st.tuples(st.sampled_from(["me", *"abcdef"]), st.booleans())
 
 
-@given(st.lists(SAID, max_size=12), st.integers(0, 4))
+@given(st.lists(REPORTS, max_size=12), st.integers(0, 4))
 def test_the_deadline_only_moves_earlier_and_only_on_new_confirmations(
     reports: list[tuple[str, bool]], needed: int
 ) -> None:
@@ -59,7 +59,7 @@ def test_the_deadline_only_moves_earlier_and_only_on_new_confirmations(
         assert 102.0 <= before <= 112.0
 
 
-@given(st.lists(SAID, max_size=12), st.integers(0, 4))
+@given(st.lists(REPORTS, max_size=12), st.integers(0, 4))
 def test_the_short_timeout_requires_a_local_refusal(
     reports: list[tuple[str, bool]], needed: int
 ) -> None:
@@ -69,7 +69,7 @@ def test_the_short_timeout_requires_a_local_refusal(
     assert suspicion.deadline >= 106.0
 
 
-@given(st.lists(SAID, max_size=12), st.integers(1, 4), st.sampled_from("abcdef"))
+@given(st.lists(REPORTS, max_size=12), st.integers(1, 4), st.sampled_from("abcdef"))
 def test_refusals_from_a_single_member_never_shorten_the_timeout(
     reports: list[tuple[str, bool]], needed: int, confused: str
 ) -> None:
@@ -132,24 +132,27 @@ def test_the_shortest_suspicion_grows_with_the_logarithm(
 @pytest.mark.parametrize(
     ("profile", "alive", "bounds"),
     [
-        pytest.param(DEFAULT, 3, Bounds(2.0, 6.0, 12.0), id="a-few"),
-        pytest.param(DEFAULT, 1000, Bounds(6.0, 6.0, 36.0), id="a-thousand"),
-        pytest.param(LAN, 10, Bounds(4.0, 6.0, 24.0), id="lan"),
-        pytest.param(WAN, 10, Bounds(18.0, 18.0, 108.0), id="wan"),
+        pytest.param(DEFAULT, 3, SuspicionTimeouts(2.0, 6.0, 12.0), id="a-few"),
+        pytest.param(DEFAULT, 1000, SuspicionTimeouts(6.0, 6.0, 36.0), id="a-thousand"),
+        pytest.param(LAN, 10, SuspicionTimeouts(4.0, 6.0, 24.0), id="lan"),
+        pytest.param(WAN, 10, SuspicionTimeouts(18.0, 18.0, 108.0), id="wan"),
         pytest.param(
-            replace(DEFAULT, stillness_s=20.0), 3, Bounds(2.0, 20.0, 20.0), id="long-pause"
+            replace(DEFAULT, pause_tolerance_s=20.0),
+            3,
+            SuspicionTimeouts(2.0, 20.0, 20.0),
+            id="long-pause",
         ),
     ],
 )
 def test_suspicion_timeouts_by_profile_and_size(
-    profile: Profile, alive: int, bounds: Bounds
+    profile: Profile, alive: int, bounds: SuspicionTimeouts
 ) -> None:
     assert profile.suspicion_bounds(alive) == bounds
 
 
 @pytest.mark.parametrize(("alive", "sends"), [(1, 4), (10, 8), (99, 8), (100, 12), (1000, 16)])
 def test_the_retransmit_limit_is_four_times_the_rounded_logarithm(alive: int, sends: int) -> None:
-    assert DEFAULT.sends(alive) == sends
+    assert DEFAULT.retransmit_limit(alive) == sends
 
 
 @pytest.mark.parametrize(
@@ -161,21 +164,21 @@ def test_the_retransmit_limit_is_four_times_the_rounded_logarithm(alive: int, se
     ],
 )
 def test_each_missing_nack_raises_the_health_score(asked: int, nacks: int, score: int) -> None:
-    health = Health(7)
+    health = LocalHealth(7)
     health.probe_failed(asked, nacks)
     assert health.score == score
 
 
 @given(st.lists(st.integers(0, 3), max_size=40))
 def test_health_stays_within_its_bounds(happenings: list[int]) -> None:
-    health = Health(7)
+    health = LocalHealth(7)
     for happening in happenings:
         before = health.score
         match happening:
             case 0:
                 health.probe_succeeded()
             case 1:
-                health.was_doubted()
+                health.penalize()
             case _:
                 health.probe_failed(3, happening - 2)
         assert 0 <= health.score <= 7

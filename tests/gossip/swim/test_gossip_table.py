@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.cluster.gossip_profile import DEFAULT
-from swarmpy.gossip.swim.context import Desk
-from swarmpy.gossip.swim.events import EndpointChanged, EndpointGone, EndpointHidden
+from swarmpy.gossip.swim.context import SwimContext
+from swarmpy.gossip.swim.events import EndpointChanged, EndpointHidden, EndpointRemoved
 from swarmpy.gossip.swim.gossip import Gossip
-from swarmpy.gossip.swim.table import Table
+from swarmpy.gossip.swim.table import EndpointTable
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_HEALTH_UNHEALTHY,
     GOSSIP_STATE_ALIVE,
@@ -20,7 +20,7 @@ from swarmpy.pb.gossip_pb2 import (
     GossipEndpoint,
     GossipPacket,
 )
-from tests.gossip.swim.gossip_world import entry, node, packet, said, told
+from tests.gossip.swim.gossip_world import entry, member_info, node, packet, update_for
 
 ENTRIES = st.builds(
     lambda task, owner, epoch, sequence, removed: entry(
@@ -34,11 +34,11 @@ ENTRIES = st.builds(
 )
 
 
-def table(entries: list[GossipEndpoint]) -> Table:
-    made = Table(Desk(said("me"), DEFAULT, random.Random(1), 0.0))
+def table(entries: list[GossipEndpoint]) -> EndpointTable:
+    result = EndpointTable(SwimContext(member_info("me"), DEFAULT, random.Random(1), 0.0))
     for endpoint in entries:
-        made.merge(endpoint, 0.0)
-    return made
+        result.merge(endpoint, 0.0)
+    return result
 
 
 @given(st.lists(ENTRIES, max_size=8), st.randoms())
@@ -48,7 +48,7 @@ def test_merging_is_commutative_associative_and_idempotent(
     again = entries + entries[: len(entries) // 2]
     rng.shuffle(again)
     one, two = table(entries), table(again)
-    assert one.total == two.total
+    assert one.checksum == two.checksum
     assert [one.get(("net", t)) for t in ("t1", "t2", "t3")] == [
         two.get(("net", t)) for t in ("t1", "t2", "t3")
     ]
@@ -63,16 +63,16 @@ def test_two_halves_merged_are_the_whole(
         endpoint = table(left).get(("net", task))
         if endpoint is not None:
             merged.merge(endpoint, 0.0)
-    assert whole.total == merged.total
+    assert whole.checksum == merged.checksum
 
 
 @given(st.lists(ENTRIES, max_size=12))
 def test_a_version_never_goes_back(entries: list[GossipEndpoint]) -> None:
-    made = table([])
+    result = table([])
     for endpoint in entries:
-        before = made.get(("net", endpoint.task_id))
-        made.merge(endpoint, 0.0)
-        after = made.get(("net", endpoint.task_id))
+        before = result.get(("net", endpoint.task_id))
+        result.merge(endpoint, 0.0)
+        after = result.get(("net", endpoint.task_id))
         assert after is not None
         if before is not None:
             ranks = [(e.version.epoch, e.version.sequence) for e in (before, after)]
@@ -99,76 +99,76 @@ def test_equal_tables_have_equal_hashes_and_others_do_not() -> None:
     same = entry("t", "a")
     other = entry("t", "a")
     other.health = GOSSIP_HEALTH_UNHEALTHY
-    assert table([same]).total == table([entry("t", "a")]).total != table([other]).total
+    assert table([same]).checksum == table([entry("t", "a")]).checksum != table([other]).checksum
 
 
-def knows(gossip: Gossip, *endpoints: GossipEndpoint, now: float = 0.0) -> None:
+def deliver(gossip: Gossip, *endpoints: GossipEndpoint, now: float = 0.0) -> None:
     gossip.receive(GossipPacket(sender_id="a", endpoints=endpoints), now)
 
 
-def shown(gossip: Gossip) -> list[str]:
+def visible_tasks(gossip: Gossip) -> list[str]:
     return sorted(endpoint.task_id for endpoint in gossip.endpoints())
 
 
 def test_a_death_hides_endpoints_and_recovery_shows_them_at_once() -> None:
     gossip = node("a", "b", "x")
-    knows(gossip, entry("t", "x"), entry("u", "b"))
+    deliver(gossip, entry("t", "x"), entry("u", "b"))
     before = gossip.table_hash
-    gossip.receive(packet(told(GOSSIP_STATE_DEAD, "x")), 1.0)
-    assert shown(gossip) == ["u"]
+    gossip.receive(packet(update_for(GOSSIP_STATE_DEAD, "x")), 1.0)
+    assert visible_tasks(gossip) == ["u"]
     assert EndpointHidden(("net", "t")) in gossip.events()
     assert gossip.table_hash == before
-    gossip.receive(packet(told(GOSSIP_STATE_ALIVE, "x", 1, 1)), 2.0)
-    assert shown(gossip) == ["t", "u"]
+    gossip.receive(packet(update_for(GOSSIP_STATE_ALIVE, "x", 1, 1)), 2.0)
+    assert visible_tasks(gossip) == ["t", "u"]
     assert EndpointChanged(entry("t", "x")) in gossip.events()
 
 
 def test_an_endpoint_is_hidden_until_its_owner_is_known() -> None:
     gossip = node("a")
-    knows(gossip, entry("t", "stranger"))
-    assert shown(gossip) == []
-    gossip.receive(packet(told(GOSSIP_STATE_ALIVE, "stranger")), 1.0)
-    assert shown(gossip) == ["t"]
+    deliver(gossip, entry("t", "stranger"))
+    assert visible_tasks(gossip) == []
+    gossip.receive(packet(update_for(GOSSIP_STATE_ALIVE, "stranger")), 1.0)
+    assert visible_tasks(gossip) == ["t"]
 
 
 def test_changes_to_hidden_endpoints_appear_when_the_owner_recovers() -> None:
     gossip = node("a", "x")
-    knows(gossip, entry("t", "x"), entry("u", "x"))
-    gossip.receive(packet(told(GOSSIP_STATE_DEAD, "x")), 1.0)
-    knows(gossip, entry("t", "x", sequence=2, removed=True), entry("v", "x", sequence=3))
-    gossip.receive(packet(told(GOSSIP_STATE_ALIVE, "x", 1, 1)), 2.0)
-    assert shown(gossip) == ["u", "v"]
+    deliver(gossip, entry("t", "x"), entry("u", "x"))
+    gossip.receive(packet(update_for(GOSSIP_STATE_DEAD, "x")), 1.0)
+    deliver(gossip, entry("t", "x", sequence=2, removed=True), entry("v", "x", sequence=3))
+    gossip.receive(packet(update_for(GOSSIP_STATE_ALIVE, "x", 1, 1)), 2.0)
+    assert visible_tasks(gossip) == ["u", "v"]
 
 
 def test_a_tombstone_outlives_all_copies_of_its_endpoint() -> None:
-    made = table([entry("t", "a"), entry("u", "b")])
-    made.show("b")
-    made.merge(entry("t", "a", sequence=2, removed=True), 0.0)
-    made.reap(DEFAULT.hidden_s + 1)
-    assert made.get(("net", "t")) is None, "its owner was never up"
-    made.merge(entry("u", "b", sequence=2, removed=True), 10.0)
-    made.reap(10.0 + DEFAULT.tombstone_s)
-    assert made.get(("net", "u")) is not None
-    made.reap(11.0 + DEFAULT.tombstone_s)
-    assert made.get(("net", "u")) is None
-    assert made.total == 0
+    result = table([entry("t", "a"), entry("u", "b")])
+    result.show("b")
+    result.merge(entry("t", "a", sequence=2, removed=True), 0.0)
+    result.reap(DEFAULT.hidden_s + 1)
+    assert result.get(("net", "t")) is None, "its owner was never up"
+    result.merge(entry("u", "b", sequence=2, removed=True), 10.0)
+    result.reap(10.0 + DEFAULT.tombstone_s)
+    assert result.get(("net", "u")) is not None
+    result.reap(11.0 + DEFAULT.tombstone_s)
+    assert result.get(("net", "u")) is None
+    assert result.checksum == 0
 
 
 def test_entries_of_an_expired_owner_are_rejected_until_it_is_up() -> None:
-    made = table([entry("t", "a")])
-    made.reap(DEFAULT.hidden_s + 1)
-    assert not made.merge(entry("t", "a", sequence=2), 0.0)
-    made.show("a")
-    assert made.merge(entry("t", "a", sequence=2), 0.0)
+    result = table([entry("t", "a")])
+    result.reap(DEFAULT.hidden_s + 1)
+    assert not result.merge(entry("t", "a", sequence=2), 0.0)
+    result.show("a")
+    assert result.merge(entry("t", "a", sequence=2), 0.0)
 
 
 def test_forgetting_a_node_drops_all_it_owns() -> None:
     gossip = node("a", "x")
-    knows(gossip, entry("t", "x"))
+    deliver(gossip, entry("t", "x"))
     gossip.forget("x", 1.0)
-    assert shown(gossip) == []
-    assert EndpointGone(("net", "t")) in gossip.events()
-    knows(gossip, entry("t", "x", sequence=5), now=2.0)
+    assert visible_tasks(gossip) == []
+    assert EndpointRemoved(("net", "t")) in gossip.events()
+    deliver(gossip, entry("t", "x", sequence=5), now=2.0)
     assert gossip.table_hash == 0
 
 
@@ -193,24 +193,24 @@ def test_only_real_changes_get_a_new_version() -> None:
 
 def test_endpoints_of_an_earlier_epoch_stay_until_settle() -> None:
     gossip = node("a")
-    knows(gossip, entry("kept", "me", 4, 1), entry("gone", "me", 4, 2))
+    deliver(gossip, entry("kept", "me", 4, 1), entry("gone", "me", 4, 2))
     gossip.put(entry("kept"), 1.0)
-    assert shown(gossip) == ["gone", "kept"]
+    assert visible_tasks(gossip) == ["gone", "kept"]
     gossip.settle(2.0)
-    assert shown(gossip) == ["kept"]
+    assert visible_tasks(gossip) == ["kept"]
 
 
 def test_foreign_entries_in_the_local_nodes_name_are_overwritten() -> None:
     gossip = node("a")
     gossip.put(entry("t"), 0.0)
     gossip.settle(0.0)
-    knows(gossip, entry("t", "me", 5, 9), entry("ghost", "me", 4, 2), now=1.0)
+    deliver(gossip, entry("t", "me", 5, 9), entry("ghost", "me", 4, 2), now=1.0)
     assert written(gossip) == [("t", 5, 10)]
 
 
 def test_only_the_owner_can_remove_an_endpoint() -> None:
     gossip = node("a", "x")
-    knows(gossip, entry("t", "x"))
+    deliver(gossip, entry("t", "x"))
     gossip.remove(("net", "t"), 1.0)
     gossip.settle(1.0)
-    assert shown(gossip) == ["t"]
+    assert visible_tasks(gossip) == ["t"]

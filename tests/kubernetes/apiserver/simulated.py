@@ -12,7 +12,7 @@ import yaml
 
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
-from swarmpy.kubernetes.apiserver.server import Api
+from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manager.forwarding import FOR_ACCOUNT
 from swarmpy.testing.memory_transport import MemoryTransport
@@ -29,7 +29,7 @@ OBJECTS = Path(__file__).with_name("objects.yaml").read_text()
 
 def manifests(name):
     """Return kind -> manifest, with names that start with `name`."""
-    return {one["kind"]: one for one in yaml.safe_load_all(OBJECTS.replace("NAME", name))}
+    return {item["kind"]: item for item in yaml.safe_load_all(OBJECTS.replace("NAME", name))}
 
 
 @dataclass(frozen=True)
@@ -45,7 +45,7 @@ class SimulatedApi:
         transport = MemoryTransport(swarm.network, PEOPLE, swarm.hosts["m1"].identity)
         metadata = [(FOR_ACCOUNT, account_id)]
         self.client = Client(Connection([f"m1:{API_PORT}"], transport.channel, metadata=metadata))
-        self.api = Api(self.client, swarm.hosts["m1"].clock.now)
+        self.api = ApiServer(self.client, swarm.hosts["m1"].clock.now)
         self._app = self.api.app()
 
     @property
@@ -58,7 +58,7 @@ class SimulatedApi:
 
     async def apply(self, *objects, container_labels=()):
         text = yaml.safe_dump_all(objects)
-        request = load_objects([("objects", text)], namespace="shop").asked.request()
+        request = load_objects([("objects", text)], namespace="shop").builder.request()
         for service in request.stacks[0].services:
             service.task.containers[0].labels.update(dict(container_labels))
         await self.client.apply_objects(request)
@@ -91,7 +91,9 @@ class SimulatedApi:
         await self._app(scope, incoming.get, send)
         start, *chunks = sent
         warnings = [value.decode() for name, value in start["headers"] if name == b"warning"]
-        return Reply(start["status"], json.loads(b"".join(one["body"] for one in chunks)), warnings)
+        return Reply(
+            start["status"], json.loads(b"".join(item["body"] for item in chunks)), warnings
+        )
 
 
 def _named(name):

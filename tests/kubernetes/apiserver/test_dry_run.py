@@ -42,7 +42,7 @@ def mutating_routes():
     """Yield (root path, resource, verb) for every mutating route that discovery advertises."""
     for version in dict.fromkeys(kind.api_version for kind in KINDS):
         root = f"/apis/{version}" if "/" in version else f"/api/{version}"
-        for resource in discovery.answer(root)["resources"]:
+        for resource in discovery.discovery_document(root)["resources"]:
             name = resource["name"]
             is_current = any(
                 kind.plural == name.partition("/")[0] and kind.api_version == version
@@ -67,11 +67,11 @@ def protobuf(kind, raw):
     return MAGIC + field(1, field(1, b"v1") + field(2, kind.encode())) + field(2, raw)
 
 
-def dry_runs(part, verb, body, content_type):
+def dry_runs(subresource, verb, body, content_type):
     """Yield (query, body, content type) for every way in which a client can request a dry run."""
     options, encoded = {"dryRun": ["All"]}, field(5, b"All")
     yield "dryRun=All", body, content_type
-    if part == "eviction":
+    if subresource == "eviction":
         yield "", {**body, "deleteOptions": options}, JSON
         yield "", protobuf("Eviction", field(2, encoded)), PROTOBUF
     if METHODS[verb] == "DELETE":
@@ -82,24 +82,24 @@ def dry_runs(part, verb, body, content_type):
 
 async def requests_for(api, root, resource, verb):  # noqa: C901  one case for each verb
     """Return (URL, body, content type) of requests that change something; the first is typical."""
-    plural, _, part = resource.partition("/")
-    kind = next(one for one in KINDS if one.plural == plural)
+    plural, _, subresource = resource.partition("/")
+    kind = next(item for item in KINDS if item.plural == plural)
     collection = f"{root}{'/namespaces/shop' if kind.has_namespace else ''}/{plural}"
     manifest = manifests("old").get(kind.name)
     if manifest is None or kind.name == "PersistentVolume":
         name = (await api("GET", collection)).body["items"][0]["metadata"]["name"]
     else:
         name = manifest["metadata"]["name"]
-    url = f"{collection}/{name}/{part}".rstrip("/")
+    url = f"{collection}/{name}/{subresource}".rstrip("/")
     if manifest is None:
         manifest = (await api("GET", url)).body
-    change = {"spec": {"replicas": 2}} if part == "scale" else LABELS
+    change = {"spec": {"replicas": 2}} if subresource == "scale" else LABELS
     if kind.name in {"HorizontalPodAutoscaler", "PodDisruptionBudget"}:
         key = "maxReplicas" if "maxReplicas" in manifest["spec"] else "maxUnavailable"
         change = {"spec": {**manifest["spec"], key: 5}}
-    changed = change if part else manifest | change
+    changed = change if subresource else manifest | change
     changed = changed | {"metadata": {**changed.get("metadata", {}), "name": name}}
-    match part, verb:
+    match subresource, verb:
         case "", "create":
             new = manifests("new").get(kind.name, manifest)
             if kind.name == "HorizontalPodAutoscaler":
@@ -142,7 +142,7 @@ def test_a_rest_dry_run_changes_nothing(root, resource, verb):
         # Without the option the same request has the same status, and it does change the store.
         real = await api(METHODS[verb], *requests[0])
         same_request = replies[: len(replies) // len(requests)]
-        assert {one.code for one in same_request} == {real.code}, (real, same_request)
+        assert {item.code for item in same_request} == {real.code}, (real, same_request)
         is_refused = (resource, verb) in REFUSED
         assert (real.code >= 400) == is_refused, real
         assert (api.state() == before) == (is_refused or (resource, verb) in NOT_STORED)

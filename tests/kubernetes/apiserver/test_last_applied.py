@@ -14,25 +14,25 @@ WEB: dict[str, Any] = {
 }
 
 
-def _shown(applied: LastApplied, one: dict[str, Any]) -> Any:
-    return applied.shown(one)["metadata"]["annotations"][ANNOTATION]
+def _annotation(applied: LastApplied, obj: dict[str, Any]) -> Any:
+    return applied.annotate(obj)["metadata"]["annotations"][ANNOTATION]
 
 
 def test_the_annotation_has_only_the_requested_fields() -> None:
-    said = json.loads(_shown(LastApplied(), WEB))
-    assert said["spec"] == {"template": {"spec": {"containers": []}}}
-    assert said["metadata"] == {"name": "web"}
-    assert "status" not in said
+    manifest = json.loads(_annotation(LastApplied(), WEB))
+    assert manifest["spec"] == {"template": {"spec": {"containers": []}}}
+    assert manifest["metadata"] == {"name": "web"}
+    assert "status" not in manifest
 
 
 def test_the_original_text_is_returned_while_the_object_is_unchanged() -> None:
     applied, text = LastApplied(), "the original text"
-    applied.note(WEB, {"metadata": {"annotations": {ANNOTATION: text}}})
-    assert _shown(applied, WEB) == text
-    assert _shown(applied, {**WEB, "spec": {**WEB["spec"], "replicas": 9}}) == text
-    assert _shown(applied, {**WEB, "spec": {"template": {}}}) != text
+    applied.record(WEB, {"metadata": {"annotations": {ANNOTATION: text}}})
+    assert _annotation(applied, WEB) == text
+    assert _annotation(applied, {**WEB, "spec": {**WEB["spec"], "replicas": 9}}) == text
+    assert _annotation(applied, {**WEB, "spec": {"template": {}}}) != text
 
 
 def test_the_annotation_can_be_removed() -> None:
-    shown = LastApplied().shown(WEB)
-    assert without_annotation(shown) == WEB
+    annotated = LastApplied().annotate(WEB)
+    assert without_annotation(annotated) == WEB

@@ -132,7 +132,7 @@ def test_matching_preconditions_allow_a_delete():
 
 
 async def names(api, url):
-    return [one["metadata"]["name"] for one in (await api("GET", url)).body["items"]]
+    return [item["metadata"]["name"] for item in (await api("GET", url)).body["items"]]
 
 
 def test_a_collection_delete_removes_only_what_both_selectors_match():
@@ -222,7 +222,7 @@ def test_field_validation_can_allow_unknown_fields(validation, warnings):
         ):
             reply = await api(method, url + query, body, content_type)
             assert reply.code in {200, 201}, reply
-            assert ["unknown field 'extra'" in one for one in reply.warnings] == [True] * warnings
+            assert ["unknown field 'extra'" in item for item in reply.warnings] == [True] * warnings
         assert (await api("GET", MAP)).body["data"] == DATA["data"]
         assert await names(api, MAPS) == ["new", "old"]
 
@@ -248,8 +248,8 @@ def test_strings_round_trip_through_every_kind_of_write(seed):
             ("PATCH", url, "application/apply-patch+yaml"),
         ):
             values = random_strings(rng, 25)
-            env = [{"name": f"K{number:02}", "value": one} for number, one in enumerate(values)]
-            annotations = {one["name"]: one["value"] for one in env}
+            env = [{"name": f"K{number:02}", "value": item} for number, item in enumerate(values)]
+            annotations = {item["name"]: item["value"] for item in env}
             manifest = manifests("new")["Deployment"]
             manifest["metadata"]["annotations"] = annotations
             manifest["spec"]["template"]["spec"]["containers"][0] |= {"env": env, "args": values}

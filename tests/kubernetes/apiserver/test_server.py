@@ -15,9 +15,9 @@ import pytest
 import uvicorn
 
 from swarmpy.client.client import Client
-from swarmpy.kubernetes.apiserver.server import Api
+from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.task_group import TaskGroup
-from tests.cli.kubectl.sample import NOON_MS, stock
+from tests.cli.kubectl.sample import NOON_MS, populate
 from tests.client.fake_control import FakeControl, serving
 
 PODS = "/api/v1/namespaces/default/pods"
@@ -25,7 +25,7 @@ TABLE = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io,application/jso
 JSON = {"Content-Type": "application/json"}
 
 
-class Asker:
+class HttpClient:
     def __init__(self, port: int) -> None:
         self._root = f"http://127.0.0.1:{port}"
 
@@ -42,13 +42,13 @@ class Asker:
         request = urllib.request.Request(
             self._root + path, data, headers={**JSON, **(headers or {})}, method=method
         )
-        return await asyncio.to_thread(self._ask, request)
+        return await asyncio.to_thread(self._send, request)
 
     @staticmethod
-    def _ask(request: urllib.request.Request) -> tuple[int, Any]:
+    def _send(request: urllib.request.Request) -> tuple[int, Any]:
         try:
-            with urllib.request.urlopen(request, timeout=10) as answer:
-                code, text = answer.status, answer.read().decode()
+            with urllib.request.urlopen(request, timeout=10) as response:
+                code, text = response.status, response.read().decode()
         except urllib.error.HTTPError as error:
             with error:
                 code, text = error.code, error.read().decode()
@@ -57,41 +57,41 @@ class Asker:
 
 
 @pytest.fixture
-async def call(tmp_path: Path) -> AsyncIterator[Asker]:
+async def call(tmp_path: Path) -> AsyncIterator[HttpClient]:
     control = FakeControl()
-    stock(control)
+    populate(control)
     async with (
         serving(control, tmp_path / "s.sock") as address,
         await Client.connect(address) as client,
         TaskGroup() as group,
     ):
         with socket.create_server(("127.0.0.1", 0)) as listening:
-            app = Api(client, lambda: NOON_MS / 1000).app()
+            app = ApiServer(client, lambda: NOON_MS / 1000).app()
             server = uvicorn.Server(uvicorn.Config(app, lifespan="off", ws="wsproto"))
             running = group.create_task(server.serve([listening]))
-            yield Asker(listening.getsockname()[1])
+            yield HttpClient(listening.getsockname()[1])
             server.should_exit = True
             await running
 
 
-async def test_pods_can_be_listed_and_read(call: Asker) -> None:
+async def test_pods_can_be_listed_and_read(call: HttpClient) -> None:
     code, found = await call(PODS)
     assert (code, found["kind"]) == (200, "PodList")
-    assert "db-0" in [one["metadata"]["name"] for one in found["items"]]
-    assert {one["metadata"]["namespace"] for one in found["items"]} == {"default"}
+    assert "db-0" in [item["metadata"]["name"] for item in found["items"]]
+    assert {item["metadata"]["namespace"] for item in found["items"]} == {"default"}
     code, pod = await call(f"{PODS}/db-0")
     assert (code, pod["kind"], pod["spec"]["nodeName"]) == (200, "Pod", "beta")
 
 
-async def test_selectors_filter_a_list(call: Asker) -> None:
+async def test_selectors_filter_a_list(call: HttpClient) -> None:
     _, found = await call(f"{PODS}?labelSelector=color%3Dblue&fieldSelector=status.phase%3DRunning")
     assert found["items"]
-    assert all(one["metadata"]["labels"]["color"] == "blue" for one in found["items"])
+    assert all(item["metadata"]["labels"]["color"] == "blue" for item in found["items"])
 
 
-async def test_kubectl_gets_a_table(call: Asker) -> None:
+async def test_kubectl_gets_a_table(call: HttpClient) -> None:
     _, found = await call("/api/v1/nodes", headers=TABLE)
-    assert [one["name"] for one in found["columnDefinitions"]][:3] == ["NAME", "STATUS", "ROLES"]
+    assert [item["name"] for item in found["columnDefinitions"]][:3] == ["NAME", "STATUS", "ROLES"]
     assert found["rows"][0]["cells"][:3] == ["alpha", "Ready", "control-plane"]
     assert found["rows"][0]["object"]["kind"] == "PartialObjectMetadata"
 
@@ -106,42 +106,42 @@ async def test_kubectl_gets_a_table(call: Asker) -> None:
     ],
 )
 async def test_an_error_is_returned_as_a_status(
-    call: Asker, path: str, headers: Mapping[str, str], code: int, message: str
+    call: HttpClient, path: str, headers: Mapping[str, str], code: int, message: str
 ) -> None:
     found, status = await call(path, headers=headers)
     assert (found, status["kind"], status["code"]) == (code, "Status", code)
     assert message in status["message"]
 
 
-async def test_an_unknown_host_header_is_rejected(call: Asker) -> None:
+async def test_an_unknown_host_header_is_rejected(call: HttpClient) -> None:
     """Otherwise a web page could read the responses through DNS rebinding to 127.0.0.1."""
     with pytest.raises(IndexError):
         await call(PODS, headers={"Host": "example.com"})
 
 
-async def test_a_watch_resumes_from_a_list(call: Asker) -> None:
+async def test_a_watch_resumes_from_a_list(call: HttpClient) -> None:
     _, listed = await call(PODS)
     since = listed["metadata"]["resourceVersion"]
     _, events = await call(f"{PODS}?watch=true&timeoutSeconds=0.2&resourceVersion={since}")
     assert events == []
     _, events = await call(f"{PODS}?watch=true&timeoutSeconds=0.2&resourceVersion=1")
-    assert [(one["type"], one["object"]["code"]) for one in events] == [("ERROR", 410)]
+    assert [(item["type"], item["object"]["code"]) for item in events] == [("ERROR", 410)]
     _, events = await call(f"{PODS}?watch=true&timeoutSeconds=0.2&sendInitialEvents=true")
-    assert [one["type"] for one in events] == ["ADDED"] * len(listed["items"]) + ["BOOKMARK"]
+    assert [item["type"] for item in events] == ["ADDED"] * len(listed["items"]) + ["BOOKMARK"]
 
 
-async def test_the_scale_subresource_can_be_read_and_patched(call: Asker) -> None:
+async def test_the_scale_subresource_can_be_read_and_patched(call: HttpClient) -> None:
     path = "/apis/apps/v1/namespaces/default/deployments/webserver-blue/scale"
     _, scale = await call(path)
     assert (scale["kind"], scale["spec"]["replicas"]) == ("Scale", 3)
     patch = {"Content-Type": "application/merge-patch+json"}
     _, scale = await call(path, method="PATCH", headers=patch, body={"spec": {"replicas": 5}})
     assert scale["spec"]["replicas"] == 5
-    _, one = await call(path.removesuffix("/scale"))
-    assert one["spec"]["replicas"] == 5
+    _, item = await call(path.removesuffix("/scale"))
+    assert item["spec"]["replicas"] == 5
 
 
-async def test_create_rejects_duplicates_and_invalid_bodies(call: Asker) -> None:
+async def test_create_rejects_duplicates_and_invalid_bodies(call: HttpClient) -> None:
     body = {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
@@ -155,8 +155,8 @@ async def test_create_rejects_duplicates_and_invalid_bodies(call: Asker) -> None
         },
     }
     path = "/apis/apps/v1/namespaces/default/deployments"
-    code, made = await call(path, method="POST", body=body)
-    assert (code, made["metadata"]["name"]) == (201, "new")
+    code, created = await call(path, method="POST", body=body)
+    assert (code, created["metadata"]["name"]) == (201, "new")
     code, status = await call(path, method="POST", body=body)
     assert (code, status["reason"]) == (409, "AlreadyExists")
     body["metadata"] = {"name": "new", "namespace": "other"}
@@ -191,7 +191,7 @@ async def test_create_rejects_duplicates_and_invalid_bodies(call: Asker) -> None
     ids=str,
 )
 @pytest.mark.parametrize("part", ["", "/scale"])
-async def test_a_malformed_body_is_rejected(call: Asker, body: object, part: str) -> None:
+async def test_a_malformed_body_is_rejected(call: HttpClient, body: object, part: str) -> None:
     path = f"/apis/apps/v1/namespaces/default/deployments/webserver-blue{part}"
     for method, kind in (("PATCH", "strategic-merge-patch+json"), ("PUT", "json")):
         headers = {"Content-Type": f"application/{kind}"}

@@ -24,10 +24,10 @@ def outcome(path: Path) -> str:
         loaded = load_objects([(path.name, path.read_text())])
     except SwarmPyError as error:
         return f"{type(error).__name__}\n{error.message}\n"
-    said = [f"warning: {warning}\n" for warning in loaded.warnings]
-    objects = [f"{one.kind}/{one.name}\n" for one in loaded.asked.objects]
-    fields = MessageToDict(loaded.asked.request(), preserving_proto_field_name=True)
-    return "".join([*said, *objects, yaml.safe_dump(fields, width=100, allow_unicode=True)])
+    warnings = [f"warning: {warning}\n" for warning in loaded.warnings]
+    objects = [f"{obj.kind}/{obj.name}\n" for obj in loaded.builder.objects]
+    fields = MessageToDict(loaded.builder.request(), preserving_proto_field_name=True)
+    return "".join([*warnings, *objects, yaml.safe_dump(fields, width=100, allow_unicode=True)])
 
 
 if __name__ == "__main__":

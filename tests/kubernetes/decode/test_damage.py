@@ -15,11 +15,14 @@ from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.load import load_objects
 from tests.kubernetes.decode.recorded import CASES
 
-WHOLE = ("deployment", "node-agent", "pod", "supporting-objects", "traffic", "workloads")
+VALID_CASES = ("deployment", "node-agent", "pod", "supporting-objects", "traffic", "workloads")
 OBJECTS = [
-    item for case in CASES if case.stem in WHOLE for item in yaml.safe_load_all(case.read_text())
+    item
+    for case in CASES
+    if case.stem in VALID_CASES
+    for item in yaml.safe_load_all(case.read_text())
 ]
-ODD = st.one_of(
+ODD_VALUES = st.one_of(
     st.none(),
     st.booleans(),
     st.integers(),
@@ -29,23 +32,23 @@ ODD = st.one_of(
 )
 
 
-def places(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
+def field_paths(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
     """Yield the path of everything below `value`."""
     if not isinstance(value, (dict, list)):
         return
-    for key, one in value.items() if isinstance(value, dict) else enumerate(value):
+    for key, child in value.items() if isinstance(value, dict) else enumerate(value):
         yield (*path, key)
-        yield from places(one, (*path, key))
+        yield from field_paths(child, (*path, key))
 
 
 @settings(max_examples=300)
 @given(st.data())
 def test_a_corrupted_manifest_is_decoded_or_rejected(data: st.DataObject) -> None:
     item = copy.deepcopy(data.draw(st.sampled_from(OBJECTS)))
-    *above, last = data.draw(st.sampled_from(list(places(item))))
+    *above, last = data.draw(st.sampled_from(list(field_paths(item))))
     holder = item
     for key in above:
         holder = holder[key]
-    holder[last] = data.draw(ODD)
+    holder[last] = data.draw(ODD_VALUES)
     with contextlib.suppress(InvalidInput):
-        load_objects([("odd.yaml", yaml.safe_dump(item))]).asked.request()
+        load_objects([("odd.yaml", yaml.safe_dump(item))]).builder.request()

@@ -16,9 +16,9 @@ NAMES = ("configmap", "cronjob", "deployment-green", "secrets", "service")
 def test_json_and_yaml_decode_to_the_same_request(name: str) -> None:
     written = (Path(__file__).parent / "cases" / f"tutorial-{name}.yaml").read_text()
     text = re.sub(r"\s+//.*", "", written)
-    [one] = yaml.safe_load_all(text)
-    as_json = json.dumps(one, default=str)
-    requests = [load_objects([("it", said)]).asked.request() for said in (text, as_json)]
+    [obj] = yaml.safe_load_all(text)
+    as_json = json.dumps(obj, default=str)
+    requests = [load_objects([("it", source)]).builder.request() for source in (text, as_json)]
     assert requests[0] == requests[1]
 
 
@@ -31,4 +31,4 @@ def test_json_objects_may_be_concatenated(indent: int | None) -> None:
         for name in NAMES
     ]
     loaded = load_objects([("it", "\n".join(written))])
-    assert [one.name for one in loaded.asked.objects] == list(NAMES)
+    assert [obj.name for obj in loaded.builder.objects] == list(NAMES)

@@ -22,10 +22,10 @@ KINDS = (
 )
 REFUSED = {"csi", "ephemeralContainers", "flexVolume", "resource"}
 """Rejected with a specific remedy."""
-ELSEWHERE = {"externalName", "status", "subjects"}
+NOT_CHECKED = {"externalName", "status", "subjects"}
 """Only read where they apply, or ignored entirely."""
-DEEPEST = 8
-OF = re.compile(r"(?:list|dict)[\[(](?:str, )?(.*)[\])]")
+DEPTH_MAX = 8
+CONTAINER_TYPE = re.compile(r"(?:list|dict)[\[(](?:str, )?(.*)[\])]")
 
 
 def unknown(model: Any, kind: str, path: tuple[str, ...]) -> Iterator[str]:
@@ -34,15 +34,15 @@ def unknown(model: Any, kind: str, path: tuple[str, ...]) -> Iterator[str]:
     if not known:  # an ignored field or a scalar
         return
     for attribute, name in model.attribute_map.items():
-        if name in REFUSED | ELSEWHERE:
+        if name in REFUSED | NOT_CHECKED:
             continue
         if name not in known:
             yield ".".join((kind, *path, name))
             continue
         inner = model.openapi_types[attribute]
-        if match := OF.fullmatch(inner):
+        if match := CONTAINER_TYPE.fullmatch(inner):
             inner = match[1]
-        if inner.startswith("V") and len(path) < DEEPEST:
+        if inner.startswith("V") and len(path) < DEPTH_MAX:
             yield from unknown(getattr(models, inner), kind, (*path, name))
 
 

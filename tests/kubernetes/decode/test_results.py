@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.kubernetes.decode.load import results
-from swarmpy.kubernetes.decode.request import AskedObject
-from swarmpy.manifest.tree import Place
+from swarmpy.kubernetes.decode.load import apply_outcomes
+from swarmpy.kubernetes.decode.request import ManifestObject
+from swarmpy.manifest.tree import SourcePosition
 from swarmpy.pb.control_pb2 import ObjectName, StackChange
 
 
@@ -25,8 +25,8 @@ from swarmpy.pb.control_pb2 import ObjectName, StackChange
 def test_the_first_part_decides_unless_only_another_part_changed(
     actions: tuple[str, ...], word: str
 ) -> None:
-    changes = [StackChange(kind="k", name=str(n), action=one) for n, one in enumerate(actions)]
-    parts = tuple(ObjectName(kind=one.kind, name=one.name) for one in changes)
-    assert list(results([AskedObject("pod", "a", Place("f", 1, 1), parts)], changes)) == [
-        ("pod/a", word)
-    ]
+    changes = [StackChange(kind="k", name=str(n), action=item) for n, item in enumerate(actions)]
+    parts = tuple(ObjectName(kind=item.kind, name=item.name) for item in changes)
+    assert list(
+        apply_outcomes([ManifestObject("pod", "a", SourcePosition("f", 1, 1), parts)], changes)
+    ) == [("pod/a", word)]

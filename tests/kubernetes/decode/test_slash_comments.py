@@ -8,15 +8,15 @@ from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.kubernetes.decode.slash_comments import read_tolerantly
 from swarmpy.manifest.problems import Problems
-from swarmpy.manifest.tree import Fields, Items
+from swarmpy.manifest.tree import MappingNode, SequenceNode
 
 INVALID_PREFIX = "other:   // makes the file invalid YAML\n  a: b\n"
 
 
 def plain(value):
-    if isinstance(value, Fields):
+    if isinstance(value, MappingNode):
         return {key: plain(entry.value) for key, entry in value.entries.items()}
-    return [plain(one) for one in value] if isinstance(value, Items) else value.text
+    return [plain(item) for item in value] if isinstance(value, SequenceNode) else value.text
 
 
 def read(text):

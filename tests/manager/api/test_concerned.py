@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.manager.api.lookup import concerned
+from swarmpy.manager.api.lookup import relevant_files
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import FileReference
@@ -61,5 +61,5 @@ VIEW = view_of(
 def test_only_relevant_configs_are_returned(
     names: tuple[str, ...], services: tuple[ServiceSpec, ...], stack_id: str, found: str
 ) -> None:
-    rows = concerned(VIEW.configs, names, services, stack_id)
+    rows = relevant_files(VIEW.configs, names, services, stack_id)
     assert sorted(row.id for row in rows) == list(found)

@@ -7,7 +7,7 @@ import pytest
 from swarmpy.errors import AlreadyExists, Conflict, InUse, InvalidInput, NotFound
 from swarmpy.manager.api.cron_jobs import CronJobs
 from swarmpy.manager.api.files import Configs
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     CreateConfigRequest,
     CreateCronJobRequest,
@@ -22,34 +22,34 @@ from swarmpy.pb.objects_pb2 import CronJob, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, ConfigSpec, CronJobSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import FileReference
 from swarmpy.testing.builders import cron_job_spec
-from tests.manager.one_manager import leading_seat, put
+from tests.manager.one_manager import leader_context, put
 
 
-async def created(seat: Seat, spec: CronJobSpec | None = None) -> CronJob:
-    return await CronJobs(seat).create_cron_job(CreateCronJobRequest(spec=spec or cron_job_spec()))
+async def created(ctx: ManagerContext, spec: CronJobSpec | None = None) -> CronJob:
+    return await CronJobs(ctx).create_cron_job(CreateCronJobRequest(spec=spec or cron_job_spec()))
 
 
-async def updated(seat: Seat, spec: CronJobSpec, version: int = 0) -> CronJob:
+async def updated(ctx: ManagerContext, spec: CronJobSpec, version: int = 0) -> CronJob:
     request = UpdateCronJobRequest(cron_job="nightly", spec=spec, version=version)
-    return await CronJobs(seat).update_cron_job(request)
+    return await CronJobs(ctx).update_cron_job(request)
 
 
 async def test_times_before_creation_are_ignored() -> None:
-    seat = await leading_seat()
-    assert (await created(seat)).considered_until_ms == seat.now_ms
+    ctx = await leader_context()
+    assert (await created(ctx)).considered_until_ms == ctx.now_ms
     with pytest.raises(AlreadyExists):
-        await created(seat)
+        await created(ctx)
 
 
 async def test_an_invalid_cron_job_is_not_stored() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     with pytest.raises(InvalidInput, match="schedule: is 'soon'"):
-        await created(seat, cron_job_spec(schedule="soon"))
+        await created(ctx, cron_job_spec(schedule="soon"))
     missing = cron_job_spec()
     missing.job.task.containers[0].secrets.append(FileReference(name="key", target="/key"))
     with pytest.raises(NotFound, match="secret 'key' not found"):
-        await created(seat, missing)
-    assert not list(seat.store.view.cron_jobs)
+        await created(ctx, missing)
+    assert not list(ctx.store.view.cron_jobs)
 
 
 @pytest.mark.parametrize(
@@ -65,64 +65,64 @@ async def test_an_invalid_cron_job_is_not_stored() -> None:
 async def test_a_timing_change_restarts_the_schedule(
     change: dict[str, object], restarts: bool
 ) -> None:
-    seat = await leading_seat()
-    row = await created(seat)
-    async with seat.store.update() as tx:
+    ctx = await leader_context()
+    row = await created(ctx)
+    async with ctx.store.update() as tx:
         with tx.cron_jobs.edit(row.id) as edited:
             edited.considered_until_ms = 1
     spec = cron_job_spec()
     spec.MergeFrom(CronJobSpec(**change))  # type: ignore[arg-type]
-    assert (await updated(seat, spec)).considered_until_ms == (seat.now_ms if restarts else 1)
+    assert (await updated(ctx, spec)).considered_until_ms == (ctx.now_ms if restarts else 1)
 
 
 async def test_an_update_with_a_stale_version_conflicts() -> None:
-    seat = await leading_seat()
-    row = await created(seat)
-    await updated(seat, cron_job_spec(schedule="@daily"), row.version)
+    ctx = await leader_context()
+    row = await created(ctx)
+    await updated(ctx, cron_job_spec(schedule="@daily"), row.version)
     with pytest.raises(Conflict):
-        await updated(seat, cron_job_spec(schedule="@hourly"), row.version)
+        await updated(ctx, cron_job_spec(schedule="@hourly"), row.version)
 
 
 async def test_a_run_can_be_started_regardless_of_the_schedule() -> None:
-    seat = await leading_seat()
-    row = await created(seat)
-    run = await CronJobs(seat).run_cron_job(RunCronJobRequest(cron_job="nightly"))
+    ctx = await leader_context()
+    row = await created(ctx)
+    run = await CronJobs(ctx).run_cron_job(RunCronJobRequest(cron_job="nightly"))
     assert (run.cron_job_id, run.scheduled_at_ms, run.spec_version) == (row.id, 0, 1)
     assert run.spec.name.startswith("nightly-")
-    found = await CronJobs(seat).get_cron_job(GetCronJobRequest(cron_job="nightly"))
-    assert [one.id for one in found.runs] == [run.id]
-    (summary,) = (await CronJobs(seat).list_cron_jobs(ListCronJobsRequest())).cron_jobs
+    found = await CronJobs(ctx).get_cron_job(GetCronJobRequest(cron_job="nightly"))
+    assert [listed.id for listed in found.runs] == [run.id]
+    (summary,) = (await CronJobs(ctx).list_cron_jobs(ListCronJobsRequest())).cron_jobs
     assert summary == found.summary
     assert (summary.active, summary.next_ms % 300_000) == (1, 0)
-    assert summary.next_ms > seat.now_ms
+    assert summary.next_ms > ctx.now_ms
 
 
 async def test_removal_is_idempotent_and_prevents_new_runs() -> None:
-    seat = await leading_seat()
-    row = await created(seat)
+    ctx = await leader_context()
+    row = await created(ctx)
     for _ in range(2):
-        await CronJobs(seat).remove_cron_job(RemoveCronJobRequest(cron_job="nightly"))
-    assert seat.store.view.cron_jobs.get(row.id).removing
+        await CronJobs(ctx).remove_cron_job(RemoveCronJobRequest(cron_job="nightly"))
+    assert ctx.store.view.cron_jobs.get(row.id).removing
     with pytest.raises(InUse, match="is being removed"):
-        await CronJobs(seat).run_cron_job(RunCronJobRequest(cron_job="nightly"))
+        await CronJobs(ctx).run_cron_job(RunCronJobRequest(cron_job="nightly"))
 
 
 async def test_a_config_that_a_cron_job_references_is_in_use() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     config = ConfigSpec(name="motd", data=b"hello")
-    await Configs(seat).create_config(CreateConfigRequest(spec=config))
+    await Configs(ctx).create_config(CreateConfigRequest(spec=config))
     spec = cron_job_spec()
     spec.job.task.containers[0].configs.append(FileReference(name="motd", target="/motd"))
-    await created(seat, spec)
+    await created(ctx, spec)
     with pytest.raises(InUse, match="config 'motd' is used by nightly"):
-        await Configs(seat).remove_config(RemoveConfigRequest(config="motd"))
+        await Configs(ctx).remove_config(RemoveConfigRequest(config="motd"))
 
 
 async def test_a_cron_job_cannot_mount_a_per_slot_volume() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     row = Volume(id="v", spec=VolumeSpec(name="data", scope=VOLUME_SCOPE_SLOT))
-    await put(seat.store, volumes=[row])
+    await put(ctx.store, volumes=[row])
     spec = cron_job_spec()
     spec.job.task.containers[0].mounts.add(source="data", target="/data")
     with pytest.raises(InvalidInput, match="'nightly' is not stateful"):
-        await CronJobs(seat).create_cron_job(CreateCronJobRequest(spec=spec))
+        await CronJobs(ctx).create_cron_job(CreateCronJobRequest(spec=spec))

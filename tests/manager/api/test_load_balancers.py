@@ -6,7 +6,7 @@ import pytest
 
 from swarmpy.errors import AlreadyExists, Conflict, InvalidInput, NotFound
 from swarmpy.manager.api.load_balancers import LoadBalancers
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     CreateLoadBalancerRequest,
     GetLoadBalancerRequest,
@@ -18,7 +18,7 @@ from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import BalancedPort, LoadBalancerSpec, TaskWeight
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.testing import builders
-from tests.manager.one_manager import leading_seat, put
+from tests.manager.one_manager import leader_context, put
 
 V1 = TaskWeight(label="v", value="1", weight=9)
 
@@ -29,9 +29,9 @@ def front(*ports: BalancedPort, **selector: str) -> LoadBalancerSpec:
     )
 
 
-async def seat_with_tasks() -> Seat:
+async def context_with_tasks() -> ManagerContext:
     """Return a context with two ready app=web tasks: one in stack k1 and one in no stack."""
-    seat = await leading_seat()
+    ctx = await leader_context()
     services, tasks = [], []
     for name, stack_id in (("alone", ""), ("shop_web", "k1")):
         service = builders.service(name)
@@ -39,12 +39,12 @@ async def seat_with_tasks() -> Seat:
         service.spec.task.labels["app"] = "web"
         services.append(service)
         tasks.append(builders.task(f"t-{name}", of=service, on="m1", state=TASK_STATE_RUNNING))
-    await put(seat.store, stacks=[Stack(id="k1", name="shop")], services=services, tasks=tasks)
-    return seat
+    await put(ctx.store, stacks=[Stack(id="k1", name="shop")], services=services, tasks=tasks)
+    return ctx
 
 
 async def test_the_summary_counts_backends_or_explains_why_there_are_none() -> None:
-    api = LoadBalancers(await seat_with_tasks())
+    api = LoadBalancers(await context_with_tasks())
     await api.create_load_balancer(CreateLoadBalancerRequest(spec=front()))
     found = await api.get_load_balancer(GetLoadBalancerRequest(load_balancer="front"))
     assert (found.tasks_ready, found.trouble) == (2, "")
@@ -57,17 +57,17 @@ async def test_the_summary_counts_backends_or_explains_why_there_are_none() -> N
 
 
 async def test_a_stacks_load_balancer_selects_only_that_stacks_tasks() -> None:
-    seat = await seat_with_tasks()
-    row = await LoadBalancers(seat).create_load_balancer(CreateLoadBalancerRequest(spec=front()))
-    async with seat.store.update() as tx:
+    ctx = await context_with_tasks()
+    row = await LoadBalancers(ctx).create_load_balancer(CreateLoadBalancerRequest(spec=front()))
+    async with ctx.store.update() as tx:
         with tx.load_balancers.edit(row.id) as edited:
             edited.stack_id = "k1"
     request = GetLoadBalancerRequest(load_balancer="front")
-    assert (await LoadBalancers(seat).get_load_balancer(request)).tasks_ready == 1
+    assert (await LoadBalancers(ctx).get_load_balancer(request)).tasks_ready == 1
 
 
 async def test_names_are_unique_and_a_load_balancer_can_be_removed() -> None:
-    api = LoadBalancers(await leading_seat())
+    api = LoadBalancers(await leader_context())
     await api.create_load_balancer(CreateLoadBalancerRequest(spec=front()))
     with pytest.raises(AlreadyExists, match="a load balancer named 'front'"):
         await api.create_load_balancer(CreateLoadBalancerRequest(spec=front()))
@@ -81,7 +81,7 @@ async def test_an_unknown_network_is_rejected() -> None:
     spec = front()
     spec.networks.add(network="nowhere")
     with pytest.raises(NotFound, match="no network is named 'nowhere'"):
-        await LoadBalancers(await leading_seat()).create_load_balancer(
+        await LoadBalancers(await leader_context()).create_load_balancer(
             CreateLoadBalancerRequest(spec=spec)
         )
 
@@ -117,6 +117,6 @@ async def test_an_unknown_network_is_rejected() -> None:
 )
 async def test_an_invalid_spec_is_rejected(spec: LoadBalancerSpec, expected: str) -> None:
     with pytest.raises(InvalidInput, match=expected):
-        await LoadBalancers(await leading_seat()).create_load_balancer(
+        await LoadBalancers(await leader_context()).create_load_balancer(
             CreateLoadBalancerRequest(spec=spec)
         )

@@ -9,22 +9,22 @@ import pytest
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.api.nodes import Rebalance
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.nodes import BALANCE, INTERVAL_S, RebalanceLoop
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.nodes import INTERVAL_S, REBALANCE_KEY, RebalanceController
 from swarmpy.pb.control_pb2 import RebalanceRequest, UpdateClusterRequest, UpdateNodeRequest
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, MaintenanceWindow, RebalancePolicy
 from swarmpy.testing import builders
-from tests.manager.one_manager import leading_seat, nodes_of, put
+from tests.manager.one_manager import leader_context, nodes_api, put
 
 WEB = builders.service("s1", builders.service_spec("web", replicas=4))
 
 
-async def lopsided() -> Seat:
+async def unbalanced_swarm() -> ManagerContext:
     """Return a swarm with four tasks on one of its two workers."""
-    seat = await leading_seat()
+    ctx = await leader_context()
     await put(
-        seat.store,
+        ctx.store,
         nodes=[builders.node("w1"), builders.node("w2")],
         services=[WEB],
         tasks=[
@@ -32,41 +32,39 @@ async def lopsided() -> Seat:
             for slot in (1, 2, 3, 4)
         ],
     )
-    return seat
+    return ctx
 
 
-def evicted(seat: Seat) -> list[str]:
-    return [task.id for task in seat.store.view.tasks if task.HasField("eviction")]
+def evicted(ctx: ManagerContext) -> list[str]:
+    return [task.id for task in ctx.store.view.tasks if task.HasField("eviction")]
 
 
 async def test_a_dry_run_lists_moves_without_evicting() -> None:
-    seat = await lopsided()
-    answer = await Rebalance(seat).rebalance(RebalanceRequest(dry_run=True))
-    assert [move.to_node_id for move in answer.moves] == ["w2", "w2"]
-    assert not evicted(seat)
+    ctx = await unbalanced_swarm()
+    response = await Rebalance(ctx).rebalance(RebalanceRequest(dry_run=True))
+    assert [move.to_node_id for move in response.moves] == ["w2", "w2"]
+    assert not evicted(ctx)
 
 
 @pytest.mark.parametrize(("most", "count"), [(0, 2), (1, 1)], ids=["all", "at most one"])
 async def test_moved_tasks_are_evicted(most: int, count: int) -> None:
-    seat = await lopsided()
-    answer = await Rebalance(seat).rebalance(RebalanceRequest(most=most))
-    assert evicted(seat) == sorted(move.task.id for move in answer.moves)
-    assert len(answer.moves) == count
-    again = await Rebalance(seat).rebalance(RebalanceRequest())
+    ctx = await unbalanced_swarm()
+    response = await Rebalance(ctx).rebalance(RebalanceRequest(most=most))
+    assert evicted(ctx) == sorted(move.task.id for move in response.moves)
+    assert len(response.moves) == count
+    again = await Rebalance(ctx).rebalance(RebalanceRequest())
     assert not again.moves, "no new moves while evictions are pending"
 
 
 async def test_automatic_rebalancing_moves_a_few_tasks_at_a_time() -> None:
-    seat = await lopsided()
-    loop = RebalanceLoop(seat.store, seat.clock, seat.ids)
-    assert not loop.decide(seat.store.view, BALANCE, 0).actions
+    ctx = await unbalanced_swarm()
+    controller = RebalanceController(ctx.store, ctx.clock, ctx.ids)
+    assert not controller.decide(ctx.store.view, REBALANCE_KEY, 0).actions
     policy = RebalancePolicy(automatic=True)
-    await Clusters(seat).update_cluster(
-        UpdateClusterRequest(settings=ClusterSpec(rebalance=policy))
-    )
-    decision = loop.decide(seat.store.view, BALANCE, 0)
+    await Clusters(ctx).update_cluster(UpdateClusterRequest(settings=ClusterSpec(rebalance=policy)))
+    decision = controller.decide(ctx.store.view, REBALANCE_KEY, 0)
     assert len(decision.actions) == 1
-    assert decision.look_again_ms == INTERVAL_S * 1000
+    assert decision.requeue_at_ms == INTERVAL_S * 1000
 
 
 @pytest.mark.parametrize(
@@ -75,17 +73,17 @@ async def test_automatic_rebalancing_moves_a_few_tasks_at_a_time() -> None:
     ids=["too many", "too often"],
 )
 async def test_an_invalid_policy_is_rejected(policy: dict[str, Any], field: str) -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     request = UpdateClusterRequest(
         settings=ClusterSpec(rebalance=RebalancePolicy(automatic=True, **policy))
     )
     with pytest.raises(InvalidInput, match=field):
-        await Clusters(seat).update_cluster(request)
+        await Clusters(ctx).update_cluster(request)
 
 
 async def test_a_maintenance_window_is_stored_and_can_be_cleared() -> None:
-    seat = await lopsided()
-    nodes = nodes_of(seat)
+    ctx = await unbalanced_swarm()
+    nodes = nodes_api(ctx)
     window = MaintenanceWindow(starts_at_ms=1000, ends_at_ms=2000)
     node = await nodes.update_node(UpdateNodeRequest(node="w1", maintenance=window))
     assert node.spec.maintenance == window
@@ -101,7 +99,7 @@ async def test_a_maintenance_window_is_stored_and_can_be_cleared() -> None:
     ids=["no time", "backwards", "no start", "more than a week"],
 )
 async def test_an_invalid_window_is_rejected(starts_at_ms: int, ends_at_ms: int) -> None:
-    seat = await lopsided()
+    ctx = await unbalanced_swarm()
     window = MaintenanceWindow(starts_at_ms=starts_at_ms, ends_at_ms=ends_at_ms)
     with pytest.raises(InvalidInput, match=r"maintenance\.ends_at_ms"):
-        await nodes_of(seat).update_node(UpdateNodeRequest(node="w1", maintenance=window))
+        await nodes_api(ctx).update_node(UpdateNodeRequest(node="w1", maintenance=window))

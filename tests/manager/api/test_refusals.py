@@ -27,13 +27,15 @@ from swarmpy.pb.types_pb2 import (
     UpdateConfig,
 )
 from swarmpy.testing import builders
-from tests.manager.one_manager import leading_seat, put
+from tests.manager.one_manager import leader_context, put
 
 NOTHING_MOVES = UpdateConfig(max_surge=Budget(count=0), max_unavailable=Budget(count=0))
 BATCHES_AND_BUDGETS = UpdateConfig(parallelism=2, max_surge=Budget(count=1))
-TOO_MUCH = TaskSpec(reservations=Resources(nano_cpus=2 * 10**9), limits=Resources(nano_cpus=10**9))
-CROSSED = AutoscaleConfig(min_replicas=5, max_replicas=2, cpu_ratio=0.5)
-TWICE = [PortConfig(target=80, published=8080), PortConfig(target=81, published=8080)]
+RESERVATION_OVER_LIMIT = TaskSpec(
+    reservations=Resources(nano_cpus=2 * 10**9), limits=Resources(nano_cpus=10**9)
+)
+MIN_OVER_MAX = AutoscaleConfig(min_replicas=5, max_replicas=2, cpu_ratio=0.5)
+DUPLICATE_PORTS = [PortConfig(target=80, published=8080), PortConfig(target=81, published=8080)]
 
 
 @pytest.mark.parametrize(
@@ -46,14 +48,18 @@ TWICE = [PortConfig(target=80, published=8080), PortConfig(target=81, published=
         ),
         (ServiceSpec(update=BATCHES_AND_BUDGETS), "update.parallelism", "max_surge or max_unavail"),
         (ServiceSpec(update=UpdateConfig(parallelism=0)), "update.parallelism", "is 0, expected 1"),
-        (ServiceSpec(autoscale=CROSSED), "autoscale.min_replicas", "is 5, more than max_replicas"),
         (
-            ServiceSpec(task=TOO_MUCH),
+            ServiceSpec(autoscale=MIN_OVER_MAX),
+            "autoscale.min_replicas",
+            "is 5, more than max_replicas",
+        ),
+        (
+            ServiceSpec(task=RESERVATION_OVER_LIMIT),
             "task.reservations.nano_cpus",
             "more than the limit of",
         ),
         (
-            ServiceSpec(endpoint=EndpointSpec(ports=TWICE)),
+            ServiceSpec(endpoint=EndpointSpec(ports=DUPLICATE_PORTS)),
             "endpoint.ports",
             "has a duplicate '8080/tcp'",
         ),
@@ -78,42 +84,42 @@ async def test_an_invalid_service_is_rejected(
 ) -> None:
     spec = builders.service_spec("web")
     spec.MergeFrom(override)
-    seat = await leading_seat()
+    ctx = await leader_context()
     with pytest.raises(InvalidInput) as refused:
-        await Services(seat).create_service(CreateServiceRequest(spec=spec))
+        await Services(ctx).create_service(CreateServiceRequest(spec=spec))
     assert field in refused.value.fields["paths"].split()
-    [line] = [one for one in refused.value.message.splitlines() if one.startswith(f"{field}: ")]
+    [line] = [item for item in refused.value.message.splitlines() if item.startswith(f"{field}: ")]
     assert reason in line
     assert refused.value.remedy
-    assert not list(seat.store.view.services)
+    assert not list(ctx.store.view.services)
 
 
 async def test_a_schedule_that_never_fires_is_rejected() -> None:
     spec = builders.cron_job_spec()
     spec.schedule = "0 0 30 2 *"
     with pytest.raises(InvalidInput, match=r"^schedule: .* which never fires"):
-        await CronJobs(await leading_seat()).create_cron_job(CreateCronJobRequest(spec=spec))
+        await CronJobs(await leader_context()).create_cron_job(CreateCronJobRequest(spec=spec))
 
 
 async def test_a_dependency_cycle_is_rejected() -> None:
     specs = [builders.service_spec(f"shop_{name}") for name in "abc"]
-    for one, other in zip(specs, (*specs[1:], specs[0]), strict=True):
-        one.depends_on.add(service=other.name)
+    for item, other in zip(specs, (*specs[1:], specs[0]), strict=True):
+        item.depends_on.add(service=other.name)
     stack = StackSpec(name="shop", services=specs)
     with pytest.raises(
         InvalidInput, match=r"^services\[shop_.\].depends_on: has a dependency cycle"
     ):
-        await Stacks(await leading_seat()).deploy_stack(DeployStackRequest(spec=stack))
+        await Stacks(await leader_context()).deploy_stack(DeployStackRequest(spec=stack))
 
 
 async def test_an_unknown_secret_key_is_rejected() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     await put(
-        seat.store, secrets=[Secret(id="s1", spec=SecretSpec(name="api", entries={"id": b"x"}))]
+        ctx.store, secrets=[Secret(id="s1", spec=SecretSpec(name="api", entries={"id": b"x"}))]
     )
     spec = builders.service_spec("web")
     spec.task.containers[0].secrets.append(FileReference(name="api", key="password", target="/key"))
     with pytest.raises(
         InvalidInput, match="secret 'api' has no key 'password'; available keys: id"
     ):
-        await Services(seat).create_service(CreateServiceRequest(spec=spec))
+        await Services(ctx).create_service(CreateServiceRequest(spec=spec))

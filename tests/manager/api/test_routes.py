@@ -7,9 +7,9 @@ import pytest
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.networks import Routes
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.certs.host_certificates import LIFETIME_S, HostCertificates
-from swarmpy.manager.context import Seat
-from swarmpy.manager.leader import Lead
+from swarmpy.manager.certs.host_certificates import LIFETIME_S, HostCertificateIssuer
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.leader import LeaderState
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     ExplainUrlRequest,
@@ -23,7 +23,7 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, PortConfig
 from swarmpy.security.host_certificate import read_host_certificate
 from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
-from tests.manager.one_manager import AUTHORITY, leading_seat
+from tests.manager.one_manager import AUTHORITY, leader_context
 from tests.manager.stopped_clock import EPOCH_S, StoppedClock
 
 
@@ -38,8 +38,8 @@ def shop(tls: RouteTls | None = None, *secrets: SecretSpec, service: str = "shop
     return StackSpec(name="shop", services=[web], secrets=secrets, routes=[route])
 
 
-async def deploy(seat: Seat, spec: StackSpec) -> None:
-    await Stacks(seat).deploy_stack(DeployStackRequest(spec=spec))
+async def deploy(ctx: ManagerContext, spec: StackSpec) -> None:
+    await Stacks(ctx).deploy_stack(DeployStackRequest(spec=spec))
 
 
 def secret(host: str = "shop.example", *, now_s: float = EPOCH_S, key_of: str = "") -> SecretSpec:
@@ -50,26 +50,26 @@ def secret(host: str = "shop.example", *, now_s: float = EPOCH_S, key_of: str = 
 
 
 async def test_routes_are_listed_with_their_problems(swarm: Swarm) -> None:
-    lead = Lead(swarm.seat)
-    routes = Routes(swarm.seat, lambda: lead)
-    await deploy(swarm.seat, shop(service="missing"))
-    lead = Lead(swarm.seat)
+    leader_state = LeaderState(swarm.ctx)
+    routes = Routes(swarm.ctx, lambda: leader_state)
+    await deploy(swarm.ctx, shop(service="missing"))
+    leader_state = LeaderState(swarm.ctx)
     (listed,) = (await routes.list_routes(ListRoutesRequest(stack="shop"))).routes
     assert listed.troubles == ["points to missing, which does not exist"]
     assert listed == await routes.get_route(GetRouteRequest(route="shop_web"))
 
 
 async def test_a_url_is_explained_with_the_routers_table() -> None:
-    seat = await leading_seat()
-    await deploy(seat, shop(RouteTls(cluster=True)))
-    await HostCertificates(seat).look()
-    lead = Lead(seat)
-    routes = Routes(seat, lambda: lead)
-    said = await routes.explain_url(ExplainUrlRequest(url="https://shop.example/"))
-    assert said.summary.endswith("returns 503: no task is ready")
-    assert said.certificate == "shop.example"
-    said = await routes.explain_url(ExplainUrlRequest(url="https://other.example/"))
-    assert said.summary == "no route matches host other.example: the response is 421"
+    ctx = await leader_context()
+    await deploy(ctx, shop(RouteTls(cluster=True)))
+    await HostCertificateIssuer(ctx).run_once()
+    leader_state = LeaderState(ctx)
+    routes = Routes(ctx, lambda: leader_state)
+    explanation = await routes.explain_url(ExplainUrlRequest(url="https://shop.example/"))
+    assert explanation.summary.endswith("returns 503: no task is ready")
+    assert explanation.certificate == "shop.example"
+    explanation = await routes.explain_url(ExplainUrlRequest(url="https://other.example/"))
+    assert explanation.summary == "no route matches host other.example: the response is 421"
     assert not (await routes.get_ingress(GetIngressRequest())).nodes
 
 
@@ -88,32 +88,32 @@ async def test_a_url_is_explained_with_the_routers_table() -> None:
     ids=["other host", "other key", "expired", "no keys", "no PEM"],
 )
 async def test_an_unusable_certificate_is_rejected(given: SecretSpec, message: str) -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     with pytest.raises(InvalidInput) as caught:
-        await deploy(seat, shop(RouteTls(secret="shop_cert"), given))
+        await deploy(ctx, shop(RouteTls(secret="shop_cert"), given))
     assert caught.value.message.startswith("routes[shop_web].tls.secret: shop_cert")
     assert message in caught.value.message
-    await deploy(seat, shop(RouteTls(secret="shop_cert"), secret()))
+    await deploy(ctx, shop(RouteTls(secret="shop_cert"), secret()))
 
 
 async def test_the_cluster_ca_issues_and_renews_a_host_certificate() -> None:
     clock = StoppedClock()
-    seat = await leading_seat(clock)
-    duty = HostCertificates(seat)
-    await deploy(seat, shop(RouteTls(cluster=True)))
-    await duty.look()
-    (first,) = seat.store.view.certificates
+    ctx = await leader_context(clock)
+    issuer = HostCertificateIssuer(ctx)
+    await deploy(ctx, shop(RouteTls(cluster=True)))
+    await issuer.run_once()
+    (first,) = ctx.store.view.certificates
     found = read_host_certificate(first.chain_pem, first.key_pem, clock.now())
     assert found.names == ("shop.example",)
-    await duty.look()
-    assert list(seat.store.view.certificates) == [first], "it is signed once"
+    await issuer.run_once()
+    assert list(ctx.store.view.certificates) == [first], "it is signed once"
     await clock.advance(LIFETIME_S * 0.7)
-    await duty.look()
-    (second,) = seat.store.view.certificates
+    await issuer.run_once()
+    (second,) = ctx.store.view.certificates
     assert second.expires_at_ms > first.expires_at_ms
-    await deploy(seat, shop())
-    await duty.look()
-    assert not list(seat.store.view.certificates), "no route needs it any more"
+    await deploy(ctx, shop())
+    await issuer.run_once()
+    assert not list(ctx.store.view.certificates), "no route needs it any more"
 
 
 def test_host_certificates_are_not_issued_for_node_names() -> None:

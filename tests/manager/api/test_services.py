@@ -18,7 +18,7 @@ from swarmpy.errors import (
 )
 from swarmpy.manager.api.rollouts import Rollouts
 from swarmpy.manager.api.services import Services
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     GetServiceRequest,
@@ -44,12 +44,12 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing import builders
 from tests.manager.fake_quorum import FakeQuorum
-from tests.manager.one_manager import leading_seat, put
+from tests.manager.one_manager import leader_context, put
 
 
-async def created(seat: Seat, spec: ServiceSpec | None = None) -> Service:
+async def created(ctx: ManagerContext, spec: ServiceSpec | None = None) -> Service:
     request = CreateServiceRequest(spec=spec or builders.service_spec("web", replicas=2))
-    return await Services(seat).create_service(request)
+    return await Services(ctx).create_service(request)
 
 
 def changed(service: Service, image: str) -> ServiceSpec:
@@ -60,72 +60,72 @@ def changed(service: Service, image: str) -> ServiceSpec:
 
 
 async def test_a_new_service_is_stored_as_its_first_version() -> None:
-    seat = await leading_seat()
-    service = await created(seat)
+    ctx = await leader_context()
+    service = await created(ctx)
     assert service.spec.name == "web"
     assert (service.spec_version, service.ports_allocated) == (1, False)
-    assert await Services(seat).get_service(GetServiceRequest(service="web")) == service
+    assert await Services(ctx).get_service(GetServiceRequest(service="web")) == service
 
 
 async def test_concurrent_creations_cannot_share_a_name() -> None:
-    seat = await leading_seat()
-    results = await asyncio.gather(*(created(seat) for _ in range(4)), return_exceptions=True)
+    ctx = await leader_context()
+    results = await asyncio.gather(*(created(ctx) for _ in range(4)), return_exceptions=True)
     assert sum(isinstance(result, Service) for result in results) == 1
     assert sum(isinstance(result, AlreadyExists) for result in results) == 3
 
 
 async def test_a_dependency_cycle_is_rejected() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     for name, other in (("a", "b"), ("b", "c")):
         spec = builders.service_spec(name)
         spec.depends_on.add(service=other)
-        await created(seat, spec)
+        await created(ctx, spec)
     last = builders.service_spec("c")
-    await created(seat, last)
+    await created(ctx, last)
     last.depends_on.add(service="a")
     with pytest.raises(InvalidInput, match="depends_on: has a dependency cycle: "):
-        await Services(seat).update_service(UpdateServiceRequest(service="c", spec=last))
+        await Services(ctx).update_service(UpdateServiceRequest(service="c", spec=last))
 
 
 async def test_an_invalid_spec_is_not_stored() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     with pytest.raises(InvalidInput):
-        await created(seat, ServiceSpec(name="web"))
-    assert len(seat.store.view.services) == 0
+        await created(ctx, ServiceSpec(name="web"))
+    assert len(ctx.store.view.services) == 0
 
 
 async def test_references_are_resolved_to_ids() -> None:
-    seat = await leading_seat()
-    await put(seat.store, secrets=[Secret(id="x1", spec=SecretSpec(name="key", data=b"k"))])
+    ctx = await leader_context()
+    await put(ctx.store, secrets=[Secret(id="x1", spec=SecretSpec(name="key", data=b"k"))])
     spec = builders.service_spec("web")
     spec.task.containers[0].secrets.append(FileReference(name="key", target="/run/key"))
-    service = await created(seat, spec)
+    service = await created(ctx, spec)
     assert service.spec.task.containers[0].secrets[0].id == "x1"
     spec.name = "other"
     spec.task.containers[0].secrets[0].name = "missing"
     with pytest.raises(NotFound, match="missing"):
-        await created(seat, spec)
+        await created(ctx, spec)
 
 
 async def test_a_published_port_conflict_is_rejected_immediately() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     port = PortConfig(target=80, published=8080)
-    await created(seat, builders.service_spec("web", ports=[port]))
+    await created(ctx, builders.service_spec("web", ports=[port]))
     with pytest.raises(InUse, match="8080") as refused:
-        await created(seat, builders.service_spec("other", ports=[port]))
+        await created(ctx, builders.service_spec("other", ports=[port]))
     assert "web" in refused.value.message
     assert refused.value.exit_code == 6
 
 
 async def test_a_task_spec_change_is_a_new_version_and_resets_the_rollout() -> None:
-    seat = await leading_seat()
-    service = await created(seat)
-    async with seat.store.update() as tx:
+    ctx = await leader_context()
+    service = await created(ctx)
+    async with ctx.store.update() as tx:
         with tx.services.edit(service.id) as row:
             row.rollout.state = ROLLOUT_STATE_PAUSED
             row.ports_allocated = True
     request = UpdateServiceRequest(service="web", spec=changed(service, "demo:2"))
-    updated = await Services(seat).update_service(request)
+    updated = await Services(ctx).update_service(request)
     assert updated.spec_version == 2
     assert updated.previous_spec == service.spec
     assert updated.rollout.state == ROLLOUT_STATE_NONE
@@ -133,44 +133,44 @@ async def test_a_task_spec_change_is_a_new_version_and_resets_the_rollout() -> N
 
 
 async def test_other_changes_keep_the_spec_version() -> None:
-    seat = await leading_seat()
-    service = await created(seat)
-    async with seat.store.update() as tx:
+    ctx = await leader_context()
+    service = await created(ctx)
+    async with ctx.store.update() as tx:
         with tx.services.edit(service.id) as row:
             row.ports_allocated = True
     spec = ServiceSpec()
     spec.CopyFrom(service.spec)
     spec.replicated.replicas = 5
     spec.endpoint.ports.append(PortConfig(target=80, published=8080))
-    updated = await Services(seat).update_service(UpdateServiceRequest(service="web", spec=spec))
+    updated = await Services(ctx).update_service(UpdateServiceRequest(service="web", spec=spec))
     assert updated.spec_version == 1
     assert not updated.ports_allocated
 
 
 async def test_an_update_of_an_older_version_is_a_conflict() -> None:
-    seat = await leading_seat()
-    service = await created(seat)
+    ctx = await leader_context()
+    service = await created(ctx)
     request = UpdateServiceRequest(
         service="web", version=service.version, spec=changed(service, "demo:2")
     )
-    await Services(seat).update_service(request)
+    await Services(ctx).update_service(request)
     with pytest.raises(Conflict):
-        await Services(seat).update_service(request)
+        await Services(ctx).update_service(request)
 
 
 async def test_a_name_cannot_change() -> None:
-    seat = await leading_seat()
-    service = await created(seat)
+    ctx = await leader_context()
+    service = await created(ctx)
     spec = changed(service, "demo:2")
     spec.name = "renamed"
     with pytest.raises(InvalidInput):
-        await Services(seat).update_service(UpdateServiceRequest(service="web", spec=spec))
+        await Services(ctx).update_service(UpdateServiceRequest(service="web", spec=spec))
 
 
 async def test_scaling_creates_no_version_and_no_rollback_target() -> None:
-    seat = await leading_seat()
-    service = await created(seat)
-    scaled = await Services(seat).scale_service(ScaleServiceRequest(service="web", replicas=9))
+    ctx = await leader_context()
+    service = await created(ctx)
+    scaled = await Services(ctx).scale_service(ScaleServiceRequest(service="web", replicas=9))
     assert scaled.spec.replicated.replicas == 9
     assert scaled.spec_version == service.spec_version
     assert not scaled.HasField("previous_spec")
@@ -186,56 +186,56 @@ async def test_scaling_creates_no_version_and_no_rollback_target() -> None:
 async def test_an_invalid_scale_request_is_rejected(
     replicas: int, error: type[SwarmPyError]
 ) -> None:
-    seat = await leading_seat()
-    await created(seat, builders.service_spec("web", replicas=None))
+    ctx = await leader_context()
+    await created(ctx, builders.service_spec("web", replicas=None))
     with pytest.raises(error):
-        await Services(seat).scale_service(ScaleServiceRequest(service="web", replicas=replicas))
+        await Services(ctx).scale_service(ScaleServiceRequest(service="web", replicas=replicas))
 
 
 async def test_a_rollback_returns_to_the_previous_spec_once() -> None:
-    seat = await leading_seat()
-    services, service = Services(seat), await created(seat)
+    ctx = await leader_context()
+    services, service = Services(ctx), await created(ctx)
     await services.update_service(
         UpdateServiceRequest(service="web", spec=changed(service, "demo:2"))
     )
-    back = await Rollouts(seat).rollback_service(RollbackServiceRequest(service="web"))
+    back = await Rollouts(ctx).rollback_service(RollbackServiceRequest(service="web"))
     assert back.spec == service.spec
     assert (back.spec_version, back.rollout.spec_version) == (3, 3)
     assert back.rollout.state == ROLLOUT_STATE_ROLLING_BACK
     with pytest.raises(WrongState):
-        await Rollouts(seat).rollback_service(RollbackServiceRequest(service="web"))
+        await Rollouts(ctx).rollback_service(RollbackServiceRequest(service="web"))
 
 
 async def test_a_removed_service_waits_for_its_tasks_and_cannot_be_changed() -> None:
-    seat = await leading_seat()
-    service = await created(seat)
+    ctx = await leader_context()
+    service = await created(ctx)
     for _ in range(2):
-        await Services(seat).remove_service(RemoveServiceRequest(service="web"))
-    assert seat.store.view.services.get(service.id).removing
+        await Services(ctx).remove_service(RemoveServiceRequest(service="web"))
+    assert ctx.store.view.services.get(service.id).removing
     with pytest.raises(InUse):
-        await Services(seat).scale_service(ScaleServiceRequest(service="web", replicas=1))
+        await Services(ctx).scale_service(ScaleServiceRequest(service="web", replicas=1))
     with pytest.raises(InUse, match="'web' is still being removed"):
-        await created(seat)
+        await created(ctx)
 
 
 async def test_the_list_includes_running_and_desired_counts() -> None:
-    seat = await leading_seat()
-    service = await created(seat)
+    ctx = await leader_context()
+    service = await created(ctx)
     await put(
-        seat.store,
+        ctx.store,
         tasks=[
             builders.task("t1", of=service, slot=1, on="w1", state=TASK_STATE_RUNNING),
             builders.task("t2", of=service, slot=2, on="w1", state=TASK_STATE_FAILED),
         ],
     )
-    listed = await Services(seat).list_services(ListServicesRequest())
+    listed = await Services(ctx).list_services(ListServicesRequest())
     assert [row.id for row in listed.services] == [service.id]
     assert [(t.service_id, t.running, t.wanted) for t in listed.tallies] == [(service.id, 1, 2)]
 
 
 async def test_a_write_with_an_unknown_outcome_is_not_retried() -> None:
     quorum = FakeQuorum()
-    seat = await leading_seat(quorum=quorum)
+    ctx = await leader_context(quorum=quorum)
     quorum.failing = True
     with pytest.raises(OutcomeUnknown):
-        await created(seat)
+        await created(ctx)

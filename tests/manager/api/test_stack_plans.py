@@ -7,7 +7,7 @@ import pytest
 from swarmpy.core.stack.history import REVISIONS_KEPT
 from swarmpy.errors import Clash, NotFound
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -17,7 +17,7 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, StackSpec
 from swarmpy.pb.types_pb2 import FileReference
 from swarmpy.testing import builders
-from tests.manager.one_manager import leading_seat, put
+from tests.manager.one_manager import leader_context, put
 
 
 def shop(image: str = "web:1", page: bytes = b"one", key: bytes = b"k1") -> StackSpec:
@@ -33,81 +33,83 @@ def shop(image: str = "web:1", page: bytes = b"one", key: bytes = b"k1") -> Stac
     )
 
 
-async def deploy(seat: Seat, spec: StackSpec, **fields: object) -> DeployStackResponse:
+async def deploy(ctx: ManagerContext, spec: StackSpec, **fields: object) -> DeployStackResponse:
     request = DeployStackRequest(spec=spec, **fields)  # type: ignore[arg-type]
-    return await Stacks(seat).deploy_stack(request)
+    return await Stacks(ctx).deploy_stack(request)
 
 
-async def numbers(seat: Seat) -> list[int]:
-    answer = await Stacks(seat).list_stack_revisions(ListStackRevisionsRequest(stack="shop"))
-    return [row.number for row in answer.revisions]
+async def numbers(ctx: ManagerContext) -> list[int]:
+    response = await Stacks(ctx).list_stack_revisions(ListStackRevisionsRequest(stack="shop"))
+    return [row.number for row in response.revisions]
 
 
 async def test_a_plan_reports_changes_without_applying_them() -> None:
-    seat = await leading_seat()
-    await put(seat.store, nodes=[builders.node("n1")])
-    before = seat.store.index
-    planned = await deploy(seat, shop(), dry_run=True)
-    assert seat.store.index == before
+    ctx = await leader_context()
+    await put(ctx.store, nodes=[builders.node("n1")])
+    before = ctx.store.index
+    planned = await deploy(ctx, shop(), dry_run=True)
+    assert ctx.store.index == before
     assert {change.action for change in planned.changes} == {"created"}
-    (told,) = planned.forecasts
-    assert (told.service, told.started) == ("shop_web", 1)
-    await deploy(seat, shop())
-    planned = await deploy(seat, shop("web:2", b"two"), dry_run=True)
+    (forecast,) = planned.forecasts
+    assert (forecast.service, forecast.started) == ("shop_web", 1)
+    await deploy(ctx, shop())
+    planned = await deploy(ctx, shop("web:2", b"two"), dry_run=True)
     (web,) = [change for change in planned.changes if change.kind == "service"]
-    assert {one.field.rpartition(".")[2]: one.after for one in web.fields} == {
+    assert {
+        field_change.field.rpartition(".")[2]: field_change.after for field_change in web.fields
+    } == {
         "image": "web:2",
         "id": "shop_page.2",
     }
-    assert not (await deploy(seat, shop(), dry_run=True)).forecasts
+    assert not (await deploy(ctx, shop(), dry_run=True)).forecasts
 
 
 async def test_a_plan_reports_that_no_node_has_a_volume_driver() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     node = builders.node("n1")
     node.description.plugins.append("volume/local")
-    await put(seat.store, nodes=[node])
+    await put(ctx.store, nodes=[node])
     wanted = shop()
     wanted.volumes.add(name="shop_data", driver="nodriver")
     wanted.services[0].task.containers[0].mounts.add(source="shop_data", target="/d")
-    (told,) = (await deploy(seat, wanted, dry_run=True)).forecasts
-    assert not told.nodes
-    assert "volume driver nodriver" in told.reason
+    (forecast,) = (await deploy(ctx, wanted, dry_run=True)).forecasts
+    assert not forecast.nodes
+    assert "volume driver nodriver" in forecast.reason
 
 
 async def test_a_plan_that_is_out_of_date_is_refused() -> None:
-    seat = await leading_seat()
-    first = await deploy(seat, shop(), dry_run=True)
-    deployed = await deploy(seat, shop(), check_index=first.index)
+    ctx = await leader_context()
+    first = await deploy(ctx, shop(), dry_run=True)
+    deployed = await deploy(ctx, shop(), check_index=first.index)
     with pytest.raises(Clash, match="has changed"):
-        await deploy(seat, shop("web:2"), check_index=first.index)
-    again = await deploy(seat, shop("web:2"), dry_run=True)
+        await deploy(ctx, shop("web:2"), check_index=first.index)
+    again = await deploy(ctx, shop("web:2"), dry_run=True)
     assert again.index == deployed.index
-    assert (await deploy(seat, shop("web:2"), check_index=again.index)).index != again.index
+    assert (await deploy(ctx, shop("web:2"), check_index=again.index)).index != again.index
 
 
 async def test_a_stack_rollback_restores_its_configs_and_secrets() -> None:
-    seat = await leading_seat()
-    await deploy(seat, shop())
-    await deploy(seat, shop("web:2", b"two", b"k2"))
-    await deploy(seat, shop("web:2", b"two", b"k2"))
-    assert await numbers(seat) == [1, 2]
-    assert b"k2" not in b"".join(row.SerializeToString() for row in seat.store.view.stack_revisions)
-    answer = await deploy(seat, StackSpec(name="shop"), revision=1)
-    container = answer.services[0].spec.task.containers[0]
-    view = seat.store.view
+    ctx = await leader_context()
+    await deploy(ctx, shop())
+    await deploy(ctx, shop("web:2", b"two", b"k2"))
+    await deploy(ctx, shop("web:2", b"two", b"k2"))
+    assert await numbers(ctx) == [1, 2]
+    assert b"k2" not in b"".join(row.SerializeToString() for row in ctx.store.view.stack_revisions)
+    response = await deploy(ctx, StackSpec(name="shop"), revision=1)
+    container = response.services[0].spec.task.containers[0]
+    view = ctx.store.view
     assert container.image == "web:1"
     assert view.configs.get(container.configs[0].id).spec.data == b"one"
     assert view.secrets.get(container.secrets[0].id).spec.data == b"k1"
-    assert await numbers(seat) == [1, 2, 3]
+    assert await numbers(ctx) == [1, 2, 3]
     with pytest.raises(NotFound, match="no revision 9"):
-        await deploy(seat, StackSpec(name="shop"), revision=9)
+        await deploy(ctx, StackSpec(name="shop"), revision=9)
 
 
 async def test_the_number_of_stack_revisions_is_limited() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     for number in range(REVISIONS_KEPT + 3):
-        await deploy(seat, shop(f"web:{number}"))
-    assert await numbers(seat) == list(range(4, REVISIONS_KEPT + 4))
-    await Stacks(seat).remove_stack(RemoveStackRequest(stack="shop"))
-    assert seat.store.view.stacks.by("name", "shop")[0].removing
+        await deploy(ctx, shop(f"web:{number}"))
+    assert await numbers(ctx) == list(range(4, REVISIONS_KEPT + 4))
+    await Stacks(ctx).remove_stack(RemoveStackRequest(stack="shop"))
+    assert ctx.store.view.stacks.by("name", "shop")[0].removing

@@ -8,13 +8,13 @@ from collections.abc import AsyncIterator
 import pytest
 
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.manager.api.watch import COMMITS_WAITING, Watch
-from swarmpy.manager.context import Seat
+from swarmpy.manager.api.watch import MAX_PENDING_COMMITS, Watch
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import WatchBatch, WatchRequest
 from swarmpy.pb.objects_pb2 import Event, Stack
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.testing import builders
-from tests.manager.one_manager import leading_seat, put
+from tests.manager.one_manager import leader_context, put
 from tests.manager.stopped_clock import settle
 
 WEB = builders.service("s1", builders.service_spec("web"))
@@ -22,13 +22,13 @@ OTHER = builders.service("s2", builders.service_spec("other"))
 
 
 class Watching:
-    def __init__(self, ctx: Seat, request: WatchRequest) -> None:
+    def __init__(self, ctx: ManagerContext, request: WatchRequest) -> None:
         self.batches: list[WatchBatch] = []
         self.may_read = asyncio.Event()
         self.may_read.set()
-        self.task = asyncio.create_task(Watch(ctx).watch(request, self._hear))
+        self.task = asyncio.create_task(Watch(ctx).watch(request, self._receive))
 
-    async def _hear(self, batch: WatchBatch) -> None:
+    async def _receive(self, batch: WatchBatch) -> None:
         await self.may_read.wait()
         self.batches.append(batch)
 
@@ -43,8 +43,8 @@ class Watching:
 
 
 @pytest.fixture
-async def ctx() -> Seat:
-    ctx = await leading_seat()
+async def ctx() -> ManagerContext:
+    ctx = await leader_context()
     await put(
         ctx.store,
         stacks=[Stack(id="k1", name="shop")],
@@ -54,7 +54,7 @@ async def ctx() -> Seat:
     return ctx
 
 
-async def watch(ctx: Seat, **request: object) -> AsyncIterator[Watching]:
+async def watch(ctx: ManagerContext, **request: object) -> AsyncIterator[Watching]:
     watching = Watching(ctx, WatchRequest(**request))  # type: ignore[arg-type]
     await settle()
     try:
@@ -64,7 +64,9 @@ async def watch(ctx: Seat, **request: object) -> AsyncIterator[Watching]:
         await asyncio.wait([watching.task])
 
 
-async def test_the_first_batch_is_everything_and_later_ones_are_changes(ctx: Seat) -> None:
+async def test_the_first_batch_is_everything_and_later_ones_are_changes(
+    ctx: ManagerContext,
+) -> None:
     async for watching in watch(ctx, tables=["services", "tasks"]):
         assert watching.batches[0].resync
         assert watching.rows(0) == {"service s1", "service s2", "task t1", "task t2"}
@@ -77,7 +79,7 @@ async def test_the_first_batch_is_everything_and_later_ones_are_changes(ctx: Sea
         assert watching.batches[1].index < watching.batches[2].index == ctx.store.index
 
 
-async def test_a_watch_of_a_service_sees_it_its_tasks_and_their_events(ctx: Seat) -> None:
+async def test_a_watch_of_a_service_sees_it_its_tasks_and_their_events(ctx: ManagerContext) -> None:
     async for watching in watch(ctx, service="web"):
         assert watching.rows(0) == {"service s1", "task t1"}
         await put(
@@ -89,7 +91,7 @@ async def test_a_watch_of_a_service_sees_it_its_tasks_and_their_events(ctx: Seat
         assert watching.rows(1) == {"task t3", "event e1"}
 
 
-async def test_a_watch_of_a_stack_includes_services_created_later(ctx: Seat) -> None:
+async def test_a_watch_of_a_stack_includes_services_created_later(ctx: ManagerContext) -> None:
     async for watching in watch(ctx, stack="shop"):
         assert watching.rows(0) == {"stack k1"}
         new = builders.service("s3", builders.service_spec("shop_web"))
@@ -106,16 +108,16 @@ async def test_a_watch_of_a_stack_includes_services_created_later(ctx: Seat) -> 
         assert watching.rows(3) == {"-tasks t9"}, "even if deleted after its service"
 
 
-async def test_a_slow_client_is_resynced(ctx: Seat) -> None:
+async def test_a_slow_client_is_resynced(ctx: ManagerContext) -> None:
     async for watching in watch(ctx, tables=["tasks"]):
         watching.may_read.clear()
-        for number in range(COMMITS_WAITING + 10):
+        for number in range(MAX_PENDING_COMMITS + 10):
             async with ctx.store.update() as tx:
                 with tx.tasks.edit("t1") as task:
                     task.pending_reason = str(number)
         await put(ctx.store, tasks=[builders.task("t3", of=WEB, state=TASK_STATE_RUNNING)])
         watching.may_read.set()
-        await settle(COMMITS_WAITING)
+        await settle(MAX_PENDING_COMMITS)
         assert len(watching.batches) < 30
         resyncs = [n for n, batch in enumerate(watching.batches) if batch.resync]
         assert len(resyncs) == 2
@@ -124,12 +126,14 @@ async def test_a_slow_client_is_resynced(ctx: Seat) -> None:
 
 
 @pytest.mark.parametrize("table", ["clusters", "join_tokens", "nonsense"])
-async def test_unknown_and_sensitive_tables_cannot_be_watched(ctx: Seat, table: str) -> None:
+async def test_unknown_and_sensitive_tables_cannot_be_watched(
+    ctx: ManagerContext, table: str
+) -> None:
     with pytest.raises(InvalidInput, match=table):
         await Watch(ctx).watch(WatchRequest(tables=[table]), _never)
 
 
-async def test_watching_a_missing_service_fails(ctx: Seat) -> None:
+async def test_watching_a_missing_service_fails(ctx: ManagerContext) -> None:
     with pytest.raises(NotFound):
         await Watch(ctx).watch(WatchRequest(service="missing"), _never)
 

@@ -15,7 +15,7 @@ from swarmpy.manager.api.files import Configs, Secrets
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
 from swarmpy.manager.api.watch import Watch
-from swarmpy.manager.context import Seat
+from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     CreateConfigRequest,
     CreateSecretRequest,
@@ -37,23 +37,23 @@ from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, StackSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, FileReference
 from swarmpy.security.tokens import hash_secret, parse
 from swarmpy.testing import builders
-from tests.manager.one_manager import AUTHORITY, Sent, leading_seat
+from tests.manager.one_manager import AUTHORITY, Sent, leader_context
 from tests.manager.stopped_clock import settle
 
 CANARY = b"canary-4711"
 
 
-async def with_secret(seat: Seat) -> None:
+async def with_secret(ctx: ManagerContext) -> None:
     spec = SecretSpec(name="key", data=CANARY)
-    await Secrets(seat).create_secret(CreateSecretRequest(spec=spec))
+    await Secrets(ctx).create_secret(CreateSecretRequest(spec=spec))
 
 
 async def test_no_response_contains_secret_data() -> None:
-    seat = await leading_seat()
+    ctx = await leader_context()
     sent = Sent()
-    watching = asyncio.create_task(Watch(seat).watch(WatchRequest(), sent))
-    answers: list[Any] = [
-        await Secrets(seat).create_secret(
+    watching = asyncio.create_task(Watch(ctx).watch(WatchRequest(), sent))
+    responses: list[Any] = [
+        await Secrets(ctx).create_secret(
             CreateSecretRequest(spec=SecretSpec(name="key", data=CANARY))
         )
     ]
@@ -61,59 +61,59 @@ async def test_no_response_contains_secret_data() -> None:
     stack.services.append(builders.service_spec("shop_web"))
     reference = FileReference(name="shop_key", target="/key")
     stack.services[0].task.containers[0].secrets.append(reference)
-    answers.append(await Stacks(seat).deploy_stack(DeployStackRequest(spec=stack)))
-    answers.append(await Stacks(seat).get_stack(GetStackRequest(stack="shop")))
-    answers.append(await Secrets(seat).list_secrets(ListSecretsRequest()))
-    answers.append(await Services(seat).list_services(ListServicesRequest()))
+    responses.append(await Stacks(ctx).deploy_stack(DeployStackRequest(spec=stack)))
+    responses.append(await Stacks(ctx).get_stack(GetStackRequest(stack="shop")))
+    responses.append(await Secrets(ctx).list_secrets(ListSecretsRequest()))
+    responses.append(await Services(ctx).list_services(ListServicesRequest()))
     await settle()
     watching.cancel()
     late = Sent()
-    resync = asyncio.create_task(Watch(seat).watch(WatchRequest(tables=["secrets"]), late))
+    resync = asyncio.create_task(Watch(ctx).watch(WatchRequest(tables=["secrets"]), late))
     await settle()
     resync.cancel()
-    answers.extend((*sent.messages, *late.messages))
+    responses.extend((*sent.messages, *late.messages))
     assert any(batch.changes for batch in late.messages), "the secrets were sent, without data"
-    assert all(CANARY not in answer.SerializeToString() for answer in answers)
-    assert [row.spec.data for row in seat.store.view.secrets] == [CANARY, CANARY]
+    assert all(CANARY not in response.SerializeToString() for response in responses)
+    assert [row.spec.data for row in ctx.store.view.secrets] == [CANARY, CANARY]
 
 
 async def test_the_ca_key_is_not_returned() -> None:
-    seat = await leading_seat()
-    cluster = await Clusters(seat).get_cluster(GetClusterRequest())
+    ctx = await leader_context()
+    cluster = await Clusters(ctx).get_cluster(GetClusterRequest())
     assert cluster.ca_certificate_pem == AUTHORITY.ca_certificate_pem
     assert not cluster.ca_key_pem
-    assert seat.store.view.cluster.ca_key_pem, "it is still stored"
+    assert ctx.store.view.cluster.ca_key_pem, "it is still stored"
 
 
 async def test_the_gossip_keys_are_not_returned() -> None:
-    seat = await leading_seat()
-    cluster = await Clusters(seat).get_cluster(GetClusterRequest())
+    ctx = await leader_context()
+    cluster = await Clusters(ctx).get_cluster(GetClusterRequest())
     assert not cluster.HasField("gossip_keys")
-    assert seat.store.view.cluster.gossip_keys.keys, "they are still stored"
+    assert ctx.store.view.cluster.gossip_keys.keys, "they are still stored"
 
 
 async def test_a_tokens_secret_is_shown_once_and_stored_hashed() -> None:
-    seat = await leading_seat()
-    made = await Tokens(seat).create_token(CreateTokenRequest(role=NODE_ROLE_WORKER))
-    token = parse(made.secret)
+    ctx = await leader_context()
+    created = await Tokens(ctx).create_token(CreateTokenRequest(role=NODE_ROLE_WORKER))
+    token = parse(created.secret)
     assert token.ca_digest == AUTHORITY.digest
-    assert list(made.join_addresses) == ["m1:2377"]
-    (stored,) = seat.store.view.join_tokens
+    assert list(created.join_addresses) == ["m1:2377"]
+    (stored,) = ctx.store.view.join_tokens
     assert stored.secret_hash == hash_secret(token.secret)
     assert token.secret not in stored.SerializeToString()
-    (listed,) = (await Tokens(seat).list_tokens(ListTokensRequest())).tokens
+    (listed,) = (await Tokens(ctx).list_tokens(ListTokensRequest())).tokens
     assert not listed.secret_hash
-    assert not made.token.secret_hash
-    assert (listed.uses_left, listed.expires_at_ms) == (1, seat.now_ms + 3_600_000)
+    assert not created.token.secret_hash
+    assert (listed.uses_left, listed.expires_at_ms) == (1, ctx.now_ms + 3_600_000)
 
 
 async def test_a_revoked_token_is_deleted() -> None:
-    seat = await leading_seat()
-    made = await Tokens(seat).create_token(CreateTokenRequest(role=NODE_ROLE_MANAGER, uses=5))
-    await Tokens(seat).revoke_token(RevokeTokenRequest(id=made.token.id))
-    assert len(seat.store.view.join_tokens) == 0
+    ctx = await leader_context()
+    created = await Tokens(ctx).create_token(CreateTokenRequest(role=NODE_ROLE_MANAGER, uses=5))
+    await Tokens(ctx).revoke_token(RevokeTokenRequest(id=created.token.id))
+    assert len(ctx.store.view.join_tokens) == 0
     with pytest.raises(NotFound):
-        await Tokens(seat).revoke_token(RevokeTokenRequest(id=made.token.id))
+        await Tokens(ctx).revoke_token(RevokeTokenRequest(id=created.token.id))
 
 
 @pytest.mark.parametrize(
@@ -130,43 +130,43 @@ async def test_a_revoked_token_is_deleted() -> None:
 )
 async def test_an_invalid_token_request_is_rejected(request_: CreateTokenRequest) -> None:
     with pytest.raises(InvalidInput):
-        await Tokens(await leading_seat()).create_token(request_)
+        await Tokens(await leader_context()).create_token(request_)
 
 
 async def test_two_tokens_never_share_a_secret() -> None:
-    seat = await leading_seat()
-    assert isinstance(seat.rng, random.Random)
+    ctx = await leader_context()
+    assert isinstance(ctx.rng, random.Random)
     request = CreateTokenRequest(role=NODE_ROLE_WORKER)
-    made = [await Tokens(seat).create_token(request) for _ in range(2)]
-    assert parse(made[0].secret).secret != parse(made[1].secret).secret
+    created = [await Tokens(ctx).create_token(request) for _ in range(2)]
+    assert parse(created[0].secret).secret != parse(created[1].secret).secret
 
 
 async def test_configs_and_secrets_in_use_cannot_be_removed() -> None:
-    seat = await leading_seat()
-    await with_secret(seat)
+    ctx = await leader_context()
+    await with_secret(ctx)
     config = ConfigSpec(name="conf", data=b"a")
-    await Configs(seat).create_config(CreateConfigRequest(spec=config))
+    await Configs(ctx).create_config(CreateConfigRequest(spec=config))
     spec = builders.service_spec("web")
     spec.task.containers[0].secrets.append(FileReference(name="key", target="/key"))
     spec.task.containers[0].configs.append(FileReference(name="conf", target="/conf"))
-    await Services(seat).create_service(CreateServiceRequest(spec=spec))
+    await Services(ctx).create_service(CreateServiceRequest(spec=spec))
     with pytest.raises(InUse, match="web"):
-        await Secrets(seat).remove_secret(RemoveSecretRequest(secret="key"))
+        await Secrets(ctx).remove_secret(RemoveSecretRequest(secret="key"))
     with pytest.raises(InUse, match="web"):
-        await Configs(seat).remove_config(RemoveConfigRequest(config="conf"))
+        await Configs(ctx).remove_config(RemoveConfigRequest(config="conf"))
 
 
 async def test_names_are_unique_and_unused_objects_can_be_removed() -> None:
-    seat = await leading_seat()
-    await with_secret(seat)
+    ctx = await leader_context()
+    await with_secret(ctx)
     with pytest.raises(AlreadyExists):
-        await with_secret(seat)
-    await Secrets(seat).remove_secret(RemoveSecretRequest(secret="key"))
+        await with_secret(ctx)
+    await Secrets(ctx).remove_secret(RemoveSecretRequest(secret="key"))
     request = CreateConfigRequest(spec=ConfigSpec(name="conf", data=b"a"))
-    await Configs(seat).create_config(request)
+    await Configs(ctx).create_config(request)
     with pytest.raises(AlreadyExists):
-        await Configs(seat).create_config(request)
-    (listed,) = (await Configs(seat).list_configs(ListConfigsRequest())).configs
+        await Configs(ctx).create_config(request)
+    (listed,) = (await Configs(ctx).list_configs(ListConfigsRequest())).configs
     assert listed.spec.data == b"a", "config data is not redacted"
-    await Configs(seat).remove_config(RemoveConfigRequest(config="conf"))
-    assert len(seat.store.view.configs) == len(seat.store.view.secrets) == 0
+    await Configs(ctx).remove_config(RemoveConfigRequest(config="conf"))
+    assert len(ctx.store.view.configs) == len(ctx.store.view.secrets) == 0

@@ -9,9 +9,9 @@ from collections.abc import AsyncIterator
 import pytest
 
 from swarmpy.core.model.actions import Decision
-from swarmpy.core.model.task import keeps_slot
+from swarmpy.core.model.task import occupies_slot
 from swarmpy.ids import IdSource
-from swarmpy.manager.controllers.orchestrators import ReplicatedLoop
+from swarmpy.manager.controllers.orchestrators import ReplicatedController
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_STARTED
 from swarmpy.pb.types_pb2 import (
@@ -24,28 +24,28 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.testing.builders import node, service, service_spec, task
-from tests.manager.hand_clock import HandClock, settle
+from tests.manager.hand_clock import ManualClock, settle
 from tests.store.lone_consensus import LoneConsensus
 
 
-class Loop(ReplicatedLoop):
+class CountingController(ReplicatedController):
     """Counts its reconciliations."""
 
-    looks = 0
+    reconciliations = 0
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
-        self.looks += 1
+        self.reconciliations += 1
         return super().decide_for(view, service, now_ms)
 
 
 @pytest.fixture
-async def controller() -> AsyncIterator[Loop]:
+async def controller() -> AsyncIterator[CountingController]:
     """Yield a controller that has just created the two tasks of s1."""
     store = LoneConsensus().new_store()
     async with store.update() as tx:
         tx.nodes.create(node("n1"))
         tx.services.create(service("s1", service_spec("web", replicas=2)))
-    controller = Loop(store, HandClock(), IdSource(random.Random(1)))
+    controller = CountingController(store, ManualClock(), IdSource(random.Random(1)))
     running = asyncio.create_task(controller.run())
     await settle()
     yield controller
@@ -60,7 +60,7 @@ async def assign(store: Store, task_id: str) -> None:
 
 
 async def test_a_task_assigned_to_a_draining_node_is_replaced(
-    controller: Loop,
+    controller: CountingController,
 ) -> None:
     first, _ = controller.store.view.tasks
     async with controller.store.update() as tx:
@@ -69,26 +69,26 @@ async def test_a_task_assigned_to_a_draining_node_is_replaced(
     await settle()
     await assign(controller.store, first.id)
     assert len(controller.store.view.tasks) == 3
-    assert not keeps_slot(controller.store.view.tasks.get(first.id))
+    assert not occupies_slot(controller.store.view.tasks.get(first.id))
 
 
 async def test_creating_and_assigning_tasks_takes_one_reconciliation(
-    controller: Loop,
+    controller: CountingController,
 ) -> None:
     for row in list(controller.store.view.tasks):
         await assign(controller.store, row.id)
-    assert controller.looks == 1
+    assert controller.reconciliations == 1
 
 
-async def test_a_surplus_task_is_removed(controller: Loop) -> None:
+async def test_a_surplus_task_is_removed(controller: CountingController) -> None:
     async with controller.store.update() as tx:
         tx.tasks.create(task("t3", of=controller.store.view.services.get("s1"), slot=3))
     await settle()
-    assert sum(map(keeps_slot, controller.store.view.tasks)) == 2
+    assert sum(map(occupies_slot, controller.store.view.tasks)) == 2
 
 
 async def test_a_dependent_service_starts_when_its_dependencys_node_recovers(
-    controller: Loop,
+    controller: CountingController,
 ) -> None:
     db = service("s2", service_spec("db"))
     db.spec.stateful.replicas = 1

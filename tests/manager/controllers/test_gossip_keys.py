@@ -1,26 +1,33 @@
 from __future__ import annotations
 
-from swarmpy.core.cluster.keyring import ROTATE_EVERY_MS, SPREAD_MS, SPREAD_SOON_MS
-from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.gossip_keys import GossipKeyDuty
-from swarmpy.manager.removal import remember_removed
-from tests.manager.one_manager import GOSSIP_KEY, leading_seat
+from swarmpy.core.cluster.keyring import PROPAGATION_MS, ROTATION_INTERVAL_MS, URGENT_PROPAGATION_MS
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.gossip_keys import GossipKeyRotator
+from swarmpy.manager.removal import record_node_removal
+from tests.manager.one_manager import GOSSIP_KEY, leader_context
 from tests.manager.stopped_clock import StoppedClock
 
 
-def ids(seat: Seat) -> tuple[list[int], int]:
-    ring = seat.store.view.cluster.gossip_keys
+def ids(ctx: ManagerContext) -> tuple[list[int], int]:
+    ring = ctx.store.view.cluster.gossip_keys
     return [key.id for key in ring.keys], ring.primary_id
 
 
 async def test_the_swarms_keys_are_rotated_step_by_step() -> None:
     clock = StoppedClock()
-    seat = await leading_seat(clock)
-    duty, seen = GossipKeyDuty(seat), []
-    for wait_ms in (0, ROTATE_EVERY_MS, SPREAD_MS, ROTATE_EVERY_MS, SPREAD_MS, SPREAD_MS):
+    ctx = await leader_context(clock)
+    rotator, seen = GossipKeyRotator(ctx), []
+    for wait_ms in (
+        0,
+        ROTATION_INTERVAL_MS,
+        PROPAGATION_MS,
+        ROTATION_INTERVAL_MS,
+        PROPAGATION_MS,
+        PROPAGATION_MS,
+    ):
         await clock.advance(wait_ms / 1000)
-        await duty.look()
-        seen.append(ids(seat))
+        await rotator.run_once()
+        seen.append(ids(ctx))
     assert seen == [
         ([1], 1),
         ([1, 2], 1),
@@ -29,36 +36,36 @@ async def test_the_swarms_keys_are_rotated_step_by_step() -> None:
         ([1, 2, 3], 3),
         ([2, 3], 3),
     ]
-    keys = [one.key for one in seat.store.view.cluster.gossip_keys.keys]
+    keys = [entry.key for entry in ctx.store.view.cluster.gossip_keys.keys]
     assert GOSSIP_KEY not in keys
     assert len({*keys}) == len(keys)
 
 
 async def test_a_swarm_without_gossip_keys_gets_one() -> None:
-    seat = await leading_seat()
-    async with seat.store.update() as tx:
+    ctx = await leader_context()
+    async with ctx.store.update() as tx:
         with tx.clusters.edit("c1") as cluster:
             cluster.ClearField("gossip_keys")
-    await GossipKeyDuty(seat).look()
-    assert ids(seat) == ([1], 1)
+    await GossipKeyRotator(ctx).run_once()
+    assert ids(ctx) == ([1], 1)
 
 
 async def test_nothing_is_written_when_no_rotation_is_due() -> None:
-    seat = await leading_seat()
-    before = seat.store.index
-    await GossipKeyDuty(seat).look()
-    assert seat.store.index == before
+    ctx = await leader_context()
+    before = ctx.store.index
+    await GossipKeyRotator(ctx).run_once()
+    assert ctx.store.index == before
 
 
 async def test_a_removed_nodes_keys_are_retired_within_minutes() -> None:
     clock = StoppedClock()
-    seat = await leading_seat(clock)
-    async with seat.store.update() as tx:
+    ctx = await leader_context(clock)
+    async with ctx.store.update() as tx:
         with tx.clusters.edit("c1") as cluster:
-            remember_removed(cluster, "w9")
-    duty, seen = GossipKeyDuty(seat), []
-    for wait_ms in (0, SPREAD_SOON_MS, SPREAD_SOON_MS):
+            record_node_removal(cluster, "w9")
+    rotator, seen = GossipKeyRotator(ctx), []
+    for wait_ms in (0, URGENT_PROPAGATION_MS, URGENT_PROPAGATION_MS):
         await clock.advance(wait_ms / 1000)
-        await duty.look()
-        seen.append(ids(seat))
+        await rotator.run_once()
+        seen.append(ids(ctx))
     assert seen == [([1, 2], 1), ([1, 2], 2), ([2], 2)]

@@ -17,7 +17,7 @@ __all__ = ["manager"]
 DATA = Volume(id="v-data", spec=VolumeSpec(name="data", scope=VOLUME_SCOPE_SLOT))
 
 
-def of_slot(on: str) -> Volume:
+def slot_volume(on: str) -> Volume:
     row = Volume(id="v0", service_id="s1", slot=1, node_ids=[on], spec=DATA.spec)
     row.spec.name = "data-db-0"
     return row
@@ -41,7 +41,7 @@ async def test_the_first_task_binds_its_volume_to_a_node(manager: Manager) -> No
 
 async def test_a_later_task_is_scheduled_on_its_volumes_node(manager: Manager) -> None:
     nodes = [builders.node(name) for name in ("a", "b", "c")]
-    await put(manager.store, nodes=nodes, volumes=[DATA, of_slot("b")], tasks=[db_task()])
+    await put(manager.store, nodes=nodes, volumes=[DATA, slot_volume("b")], tasks=[db_task()])
     await settle()
     assert manager.task("t1").node_id == "b"
 
@@ -81,7 +81,7 @@ async def test_a_task_that_waits_for_its_volumes_node_reports_a_remedy(
         b.spec.availability = AVAILABILITY_DRAIN
     b.in_maintenance = where == "maintained"
     nodes = [builders.node("a"), *([b] if where != "gone" else [])]
-    await put(manager.store, nodes=nodes, volumes=[DATA, of_slot("b")], tasks=[db_task()])
+    await put(manager.store, nodes=nodes, volumes=[DATA, slot_volume("b")], tasks=[db_task()])
     await settle()
     assert manager.task("t1").pending_reason == reason
 
@@ -99,5 +99,5 @@ async def test_one_task_with_a_pinned_volume_is_scheduled_before_the_others(
     assert sum("has no node until db.1 is scheduled" in reason for reason in waiting) == 3
     await put(manager.store, nodes=[builders.node(name) for name in ("a", "b", "c")])
     await settle()
-    [home] = manager.store.view.volumes.get("v-data").node_ids
-    assert manager.nodes_of_tasks() == {home: 4}
+    [node_id] = manager.store.view.volumes.get("v-data").node_ids
+    assert manager.nodes_of_tasks() == {node_id: 4}

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from swarmpy.ids import IdSource
-from swarmpy.manager.controllers.registry import PLACEMENT_LOOPS
+from swarmpy.manager.controllers.registry import PLACEMENT_CONTROLLERS
 from swarmpy.pb.objects_pb2 import Cluster, Service, Task
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
@@ -21,21 +21,23 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
 )
 from swarmpy.store.store import Store
-from swarmpy.store.transaction import Editor
+from swarmpy.store.transaction import Transaction
 from tests.core.scheduler.placement_rows import mesh, network, node, service, task
-from tests.manager.hand_clock import HandClock, settle
+from tests.manager.hand_clock import ManualClock, settle
 
 
 class Manager:
     """A store with the placement controllers and a commit counter."""
 
     def __init__(self) -> None:
-        self.clock = HandClock()
+        self.clock = ManualClock()
         self.ids = IdSource(random.Random(1))
         self.store = Store(self.clock, self.ids, guarded=True)
         self.store.connect(self._propose)
         self.commits = 0
-        self.loops = [loop(self.store, self.clock, self.ids) for loop in PLACEMENT_LOOPS]
+        self.controllers = [
+            controller(self.store, self.clock, self.ids) for controller in PLACEMENT_CONTROLLERS
+        ]
 
     async def _propose(self, entry: bytes) -> int:
         await asyncio.sleep(0)
@@ -60,15 +62,15 @@ class Manager:
 
 @pytest.fixture
 async def manager() -> AsyncIterator[Manager]:
-    it = Manager()
+    harness = Manager()
     async with asyncio.TaskGroup() as group:
-        running = [group.create_task(loop.run()) for loop in it.loops]
-        yield it
-        for one in running:
-            one.cancel()
+        running = [group.create_task(controller.run()) for controller in harness.controllers]
+        yield harness
+        for running_task in running:
+            running_task.cancel()
 
 
-def create(tx: Editor, *rows: Service | Task) -> None:
+def create(tx: Transaction, *rows: Service | Task) -> None:
     for row in rows:
         if isinstance(row, Task):
             tx.tasks.create(row)
@@ -159,7 +161,7 @@ async def test_an_exhausted_network_records_one_event_and_reuses_freed_addresses
 ) -> None:
     async with manager.store.update() as tx:
         tx.nodes.create(node("a"))
-        tx.networks.create(network("back", asks="10.5.0.0/26"))
+        tx.networks.create(network("back", requested="10.5.0.0/26"))
         create(tx, service("web"), *(new(f"t{i}", network_name="back") for i in range(63)))
     await settle()
     waiting = [row.id for row in manager.store.view.tasks if row.status.state == TASK_STATE_NEW]
@@ -198,13 +200,13 @@ async def test_subnets_are_allocated_from_the_clusters_address_pools(manager: Ma
 async def test_a_network_gets_no_subnet_that_overlaps_a_host_subnet(
     manager: Manager,
 ) -> None:
-    here = node("a")
-    here.description.subnets.add(subnet="10.9.0.0/24", interface="eth0")
+    host = node("a")
+    host.description.subnets.add(subnet="10.9.0.0/24", interface="eth0")
     async with manager.store.update() as tx:
         cluster = Cluster(id="c")
         cluster.spec.address_pools.append("10.9.0.0/24")
         tx.clusters.create(cluster)
-        tx.nodes.create(here)
+        tx.nodes.create(host)
         tx.networks.create(network("back"))
     await settle()
     assert not manager.store.view.networks.get("id-back").subnet

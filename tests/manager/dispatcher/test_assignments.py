@@ -7,12 +7,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.manager.dispatcher.assignments import (
-    Held,
-    addition,
-    difference,
-    held_by,
+    Assignments,
+    add_tasks,
+    assignments_for,
+    diff_assignments,
+    full_set,
     only_adds,
-    whole_set,
 )
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.pb.dispatcher_pb2 import Assignment, NewestFile
@@ -29,7 +29,7 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.store.view import View
 from swarmpy.testing import builders
 
-NOBODY = Balancers()
+NO_BALANCERS = Balancers()
 
 
 def view_with(*tasks: Task) -> View:
@@ -42,7 +42,9 @@ def view_with(*tasks: Task) -> View:
     return view
 
 
-def needy(task_id: str, on: str, state: TaskState.ValueType = TASK_STATE_ASSIGNED) -> Task:
+def task_with_references(
+    task_id: str, on: str, state: TaskState.ValueType = TASK_STATE_ASSIGNED
+) -> Task:
     task = builders.task(task_id, on=on, state=state)
     task.spec.containers[0].secrets.append(FileReference(id="x1", name="key"))
     task.spec.containers[0].configs.append(FileReference(id="c1", name="conf"))
@@ -51,21 +53,34 @@ def needy(task_id: str, on: str, state: TaskState.ValueType = TASK_STATE_ASSIGNE
 
 
 def test_a_node_holds_what_its_tasks_refer_to() -> None:
-    held = held_by("w1", view_with(needy("t1", "w1")), NOBODY)
-    assert set(held) == {("tasks", "t1"), ("configs", "c1"), ("secrets", "x1"), ("networks", "n1")}
+    assignments = assignments_for("w1", view_with(task_with_references("t1", "w1")), NO_BALANCERS)
+    assert set(assignments) == {
+        ("tasks", "t1"),
+        ("configs", "c1"),
+        ("secrets", "x1"),
+        ("networks", "n1"),
+    }
 
 
 def test_a_node_without_a_task_that_needs_it_never_holds_a_secret() -> None:
-    held = held_by("w2", view_with(needy("t1", "w1"), builders.task("t2", on="w2")), NOBODY)
-    assert ("secrets", "x1") not in held
+    assignments = assignments_for(
+        "w2",
+        view_with(task_with_references("t1", "w1"), builders.task("t2", on="w2")),
+        NO_BALANCERS,
+    )
+    assert ("secrets", "x1") not in assignments
 
 
 def test_a_secret_is_removed_when_its_last_task_has_finished() -> None:
-    before = held_by("w1", view_with(needy("t1", "w1", TASK_STATE_RUNNING)), NOBODY)
-    after = held_by("w1", view_with(needy("t1", "w1", TASK_STATE_FAILED)), NOBODY)
-    diff = difference(before, after, 4)
+    before = assignments_for(
+        "w1", view_with(task_with_references("t1", "w1", TASK_STATE_RUNNING)), NO_BALANCERS
+    )
+    after = assignments_for(
+        "w1", view_with(task_with_references("t1", "w1", TASK_STATE_FAILED)), NO_BALANCERS
+    )
+    diff = diff_assignments(before, after, 4)
     assert diff is not None
-    assert ("secrets", "x1") in {(gone.table, gone.id) for gone in diff.removed}
+    assert ("secrets", "x1") in {(removed.table, removed.id) for removed in diff.removed}
     assert (diff.applies_to, diff.results_in) == (4, 5)
 
 
@@ -74,14 +89,14 @@ def test_a_live_reference_gets_the_newest_version() -> None:
     live = FileReference(name="conf", on_change=FILE_CHANGE_LIVE)
     task.spec.containers[0].configs.append(live)
     view = view_with(task)
-    before = held_by("w1", view, NOBODY)
+    before = assignments_for("w1", view, NO_BALANCERS)
     assert ("configs", "c1") in before
     view.configs.put("c2", Config(id="c2", spec=ConfigSpec(name="conf.2"), number=2))
-    after = held_by("w1", view, NOBODY)
-    diff = difference(before, after, 4)
+    after = assignments_for("w1", view, NO_BALANCERS)
+    diff = diff_assignments(before, after, 4)
     assert diff is not None
-    assert {one.WhichOneof("item") for one in diff.changed} == {"config", "newest"}
-    assert [(gone.table, gone.id) for gone in diff.removed] == [("configs", "c1")]
+    assert {entry.WhichOneof("item") for entry in diff.changed} == {"config", "newest"}
+    assert [(removed.table, removed.id) for removed in diff.removed] == [("configs", "c1")]
     newest = after["newest", "configs/conf"]
     assert isinstance(newest, NewestFile)
     assert newest.row_id == "c2"
@@ -89,12 +104,12 @@ def test_a_live_reference_gets_the_newest_version() -> None:
 
 @pytest.mark.parametrize("field", ["version", "updated_at_ms"])
 def test_store_metadata_changes_cause_no_diff(field: str) -> None:
-    before, after = needy("t1", "w1"), needy("t1", "w1")
+    before, after = task_with_references("t1", "w1"), task_with_references("t1", "w1")
     setattr(after, field, 7)
-    assert difference({("tasks", "t1"): before}, {("tasks", "t1"): after}, 1) is None
+    assert diff_assignments({("tasks", "t1"): before}, {("tasks", "t1"): after}, 1) is None
 
 
-def _held(numbers: dict[int, int]) -> Held:
+def _assignments(numbers: dict[int, int]) -> Assignments:
     return {
         ("tasks", f"t{n}"): builders.task(f"t{n}", on="w1", slot=slot)
         for n, slot in numbers.items()
@@ -109,15 +124,15 @@ def test_applying_a_set_and_a_diff_gives_the_current_assignments(
     before: dict[int, int], after: dict[int, int]
 ) -> None:
     agent: dict[tuple[str, str], Assignment] = {}
-    for item in whole_set(_held(before), 1).items:
+    for item in full_set(_assignments(before), 1).items:
         agent["tasks", item.task.id] = item
-    diff = difference(_held(before), _held(after), 1)
+    diff = diff_assignments(_assignments(before), _assignments(after), 1)
     if diff is not None:
         for item in diff.changed:
             agent["tasks", item.task.id] = item
-        for gone in diff.removed:
-            del agent[gone.table, gone.id]
-    assert {key: item.task for key, item in agent.items()} == _held(after)
+        for removed in diff.removed:
+            del agent[removed.table, removed.id]
+    assert {key: item.task for key, item in agent.items()} == _assignments(after)
 
 
 @given(
@@ -127,23 +142,23 @@ def test_applying_a_set_and_a_diff_gives_the_current_assignments(
 def test_incremental_additions_match_a_full_recomputation(
     before: list[tuple[int, str]], added: list[int]
 ) -> None:
-    tasks = {f"t{number}": needy(f"t{number}", on) for number, on in before}
-    held = held_by("w1", view_with(*tasks.values()), NOBODY)
-    newer = [needy(f"t{number}", "w1", TASK_STATE_RUNNING) for number in added]
+    tasks = {f"t{number}": task_with_references(f"t{number}", on) for number, on in before}
+    assignments = assignments_for("w1", view_with(*tasks.values()), NO_BALANCERS)
+    newer = [task_with_references(f"t{number}", "w1", TASK_STATE_RUNNING) for number in added]
     tasks.update((task.id, task) for task in newer)
     after = view_with(*tasks.values())
-    told = [task.id for task in newer if ("tasks", task.id) not in held]
+    expected = [task.id for task in newer if ("tasks", task.id) not in assignments]
     assert only_adds("w1", newer)
-    message = addition(held, newer, after, NOBODY, 7)
+    message = add_tasks(assignments, newer, after, NO_BALANCERS, 7)
     diff = None if message is None else message.diff
-    assert held == held_by("w1", after, NOBODY)
-    named = [one.task.id for one in diff.changed if one.HasField("task")] if diff else []
-    assert sorted(named) == sorted(set(told))
+    assert assignments == assignments_for("w1", after, NO_BALANCERS)
+    named = [entry.task.id for entry in diff.changed if entry.HasField("task")] if diff else []
+    assert sorted(named) == sorted(set(expected))
 
 
 @pytest.mark.parametrize(
     "task",
-    [None, needy("t", "w2"), needy("t", "w1", TASK_STATE_FAILED)],
+    [None, task_with_references("t", "w2"), task_with_references("t", "w1", TASK_STATE_FAILED)],
     ids=["deleted", "another node's", "ended"],
 )
 def test_a_change_that_can_remove_assignments_is_not_incremental(task: Task | None) -> None:

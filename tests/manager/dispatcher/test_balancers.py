@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.manager.dispatcher.balancers import Balancers, Concerned
+from swarmpy.manager.dispatcher.balancers import AffectedNodes, Balancers
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, NetworkPolicy, Node, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import (
     BalancedPort,
@@ -49,13 +49,13 @@ def network(name: str) -> Network:
     return Network(id=f"id-{name}", spec=NetworkSpec(name=name), subnet="10.5.0.0/24")
 
 
-def told(balancers: Balancers, *networks: str) -> list[str]:
-    return [one.name for one in balancers.told_on([f"id-{name}" for name in networks])]
+def names_on(balancers: Balancers, *networks: str) -> list[str]:
+    return [entry.name for entry in balancers.endpoints_on([f"id-{name}" for name in networks])]
 
 
-def followed(view: View) -> tuple[Balancers, Concerned]:
+def synced_balancers(view: View) -> tuple[Balancers, AffectedNodes]:
     balancers = Balancers()
-    return balancers, balancers.follow(view, [Commit(1, resync=True)])
+    return balancers, balancers.update(view, [Commit(1, resync=True)])
 
 
 def small_view() -> View:
@@ -69,15 +69,15 @@ def small_view() -> View:
 
 
 def test_a_node_receives_mesh_ports_and_the_services_on_its_networks() -> None:
-    balancers, concerned = followed(small_view())
-    assert told(balancers) == ["web"]
-    assert told(balancers, "back") == ["db", "web"]
-    assert concerned == Concerned(everybody=True, networks={"id-back", "id-front"})
+    balancers, affected = synced_balancers(small_view())
+    assert names_on(balancers) == ["web"]
+    assert names_on(balancers, "back") == ["db", "web"]
+    assert affected == AffectedNodes(all_nodes=True, networks={"id-back", "id-front"})
 
 
 def test_a_service_is_plaintext_only_if_no_task_is_on_an_encrypted_network() -> None:
     def is_plaintext() -> bool:
-        (balancer,) = followed(view)[0].told_on([])
+        (balancer,) = synced_balancers(view)[0].endpoints_on([])
         return balancer.plaintext
 
     view = small_view()
@@ -92,16 +92,16 @@ def test_a_service_is_plaintext_only_if_no_task_is_on_an_encrypted_network() -> 
 
 def test_endpoints_include_a_services_addresses_and_names() -> None:
     view = view_of_a_stack()
-    (balancer,) = followed(view)[0].told_on(["id-back"])
+    (balancer,) = synced_balancers(view)[0].endpoints_on(["id-back"])
     assert (balancer.name, balancer.stack) == ("db", "shop")
-    assert [(one.network_id, one.virtual_address) for one in balancer.networks] == [
+    assert [(entry.network_id, entry.virtual_address) for entry in balancer.networks] == [
         ("id-back", "10.5.0.9"),
         ("id-old", ""),
     ]
     assert list(balancer.networks[0].aliases) == ["also"]
     (member,) = balancer.members
     assert (member.task_id, member.node_id, member.name) == ("t1", "n1", "db-0")
-    assert [one.network_id for one in member.addresses] == ["id-back", "id-old"]
+    assert [entry.network_id for entry in member.addresses] == ["id-back", "id-old"]
 
 
 def view_of_a_stack() -> View:
@@ -120,34 +120,34 @@ def view_of_a_stack() -> View:
 
 def test_a_change_to_an_internal_service_affects_only_its_networks() -> None:
     view = small_view()
-    balancers, _ = followed(view)
+    balancers, _ = synced_balancers(view)
     ready = task("t1", view.services.get("db"), "n1", "back")
     view.tasks.put("t1", ready)
     change = RowChange("tasks", "t1", None, ready)
-    assert balancers.follow(view, [Commit(2, (change,))]) == Concerned(networks={"id-back"})
-    assert balancers.follow(view, [Commit(3, (change,))]) == Concerned(), "nothing is new"
+    assert balancers.update(view, [Commit(2, (change,))]) == AffectedNodes(networks={"id-back"})
+    assert balancers.update(view, [Commit(3, (change,))]) == AffectedNodes(), "nothing is new"
 
 
 def test_a_deleted_service_is_dropped() -> None:
     view = small_view()
-    balancers, _ = followed(view)
-    gone = view.services.get("db")
+    balancers, _ = synced_balancers(view)
+    removed = view.services.get("db")
     view.services.drop("db")
-    concerned = balancers.follow(view, [Commit(2, (RowChange("services", "db", gone, None),))])
-    assert concerned == Concerned(networks={"id-back"})
-    assert told(balancers, "back") == ["web"]
+    affected = balancers.update(view, [Commit(2, (RowChange("services", "db", removed, None),))])
+    assert affected == AffectedNodes(networks={"id-back"})
+    assert names_on(balancers, "back") == ["web"]
 
 
 def test_a_node_status_change_affects_no_routes() -> None:
     view = small_view()
-    balancers, _ = followed(view)
+    balancers, _ = synced_balancers(view)
     view.tasks.put("t1", task("t1", view.services.get("web"), "n1", "front"))
-    balancers.follow(view, [Commit(2, resync=True)])
+    balancers.update(view, [Commit(2, resync=True)])
     old, new = view.nodes.get("n1"), Node(id="n1")
     new.status.disk_pressure = "full"
     view.nodes.put("n1", new)
     change = RowChange("nodes", "n1", old, new)
-    assert balancers.follow(view, [Commit(3, (change,))]) == Concerned()
+    assert balancers.update(view, [Commit(3, (change,))]) == AffectedNodes()
 
 
 def test_tasks_on_down_nodes_are_omitted_unless_no_others_remain() -> None:
@@ -156,52 +156,54 @@ def test_tasks_on_down_nodes_are_omitted_unless_no_others_remain() -> None:
     for number in (1, 2):
         ready = task(f"t{number}", view.services.get("db"), f"n{number}", "back")
         view.tasks.put(ready.id, ready)
-    balancers, _ = followed(view)
+    balancers, _ = synced_balancers(view)
 
-    def becomes(node_id: str, state: NodeState.ValueType) -> tuple[Concerned, list[str]]:
+    def becomes(node_id: str, state: NodeState.ValueType) -> tuple[AffectedNodes, list[str]]:
         old, new = view.nodes.get(node_id), Node(id=node_id)
         new.status.state = state
         view.nodes.put(node_id, new)
         change = RowChange("nodes", node_id, old, new)
-        concerned = balancers.follow(view, [Commit(2, (change,))])
-        (db,) = (one for one in balancers.told_on(["id-back"]) if one.name == "db")
-        return concerned, [member.task_id for member in db.members]
+        affected = balancers.update(view, [Commit(2, (change,))])
+        (db,) = (entry for entry in balancers.endpoints_on(["id-back"]) if entry.name == "db")
+        return affected, [member.task_id for member in db.members]
 
-    there = Concerned(networks={"id-back"})
-    assert becomes("n1", NODE_STATE_DOWN) == (there, ["t2"])
-    assert becomes("n2", NODE_STATE_DOWN) == (there, ["t1", "t2"])
-    assert becomes("n1", NODE_STATE_READY) == (there, ["t1"])
-    assert becomes("n2", NODE_STATE_READY) == (there, ["t1", "t2"])
+    on_back = AffectedNodes(networks={"id-back"})
+    assert becomes("n1", NODE_STATE_DOWN) == (on_back, ["t2"])
+    assert becomes("n2", NODE_STATE_DOWN) == (on_back, ["t1", "t2"])
+    assert becomes("n1", NODE_STATE_READY) == (on_back, ["t1"])
+    assert becomes("n2", NODE_STATE_READY) == (on_back, ["t1", "t2"])
 
 
 async def test_only_nodes_on_a_network_receive_its_services(swarm: Swarm) -> None:
     db = service("db", "back")
-    await put(swarm.seat.store, networks=[network("back")], services=[db])
-    await put(swarm.seat.store, tasks=[task("t1", db, "w1", "back")])
-    on_it, elsewhere = await swarm.connect("w1"), await swarm.connect("w2")
+    await put(swarm.ctx.store, networks=[network("back")], services=[db])
+    await put(swarm.ctx.store, tasks=[task("t1", db, "w1", "back")])
+    attached, elsewhere = await swarm.connect("w1"), await swarm.connect("w2")
     await swarm.clock.advance(DIFF_S)
-    before = len(elsewhere.heard)
-    await put(swarm.seat.store, tasks=[task("t2", db, "w1", "back")])
+    before = len(elsewhere.received)
+    await put(swarm.ctx.store, tasks=[task("t2", db, "w1", "back")])
     await swarm.clock.advance(DIFF_S)
-    (told,) = [one for one in on_it.last("diff").changed if one.HasField("service_endpoints")]
-    assert [one.task_id for one in told.service_endpoints.members] == ["t1", "t2"]
+    (sent,) = [
+        entry for entry in attached.last("diff").changed if entry.HasField("service_endpoints")
+    ]
+    assert [entry.task_id for entry in sent.service_endpoints.members] == ["t1", "t2"]
     assert elsewhere.kinds()[before:] == []
 
 
 async def test_the_first_task_on_a_network_brings_its_services(swarm: Swarm) -> None:
     db = service("db", "back")
-    await put(swarm.seat.store, networks=[network("back")], services=[db])
+    await put(swarm.ctx.store, networks=[network("back")], services=[db])
     agent = await swarm.connect("w1")
     await swarm.clock.advance(DIFF_S)
-    await put(swarm.seat.store, tasks=[task("t1", db, "w1", "back")])
+    await put(swarm.ctx.store, tasks=[task("t1", db, "w1", "back")])
     await swarm.clock.advance(DIFF_S)
     kinds = {item.WhichOneof("item") for item in agent.last("diff").changed}
     assert kinds == {"task", "network", "service_endpoints"}
-    async with swarm.seat.store.update() as tx:
+    async with swarm.ctx.store.update() as tx:
         tx.tasks.delete("t1")
     await swarm.clock.advance(DIFF_S)
-    gone = {(one.table, one.id) for one in agent.last("diff").removed}
-    assert gone == {("tasks", "t1"), ("networks", "id-back"), ("service_endpoints", "db")}
+    removed = {(entry.table, entry.id) for entry in agent.last("diff").removed}
+    assert removed == {("tasks", "t1"), ("networks", "id-back"), ("service_endpoints", "db")}
 
 
 async def test_a_selector_change_updates_the_backends_immediately(swarm: Swarm) -> None:
@@ -214,7 +216,7 @@ async def test_a_selector_change_updates_the_backends_immediately(swarm: Swarm) 
     spec = LoadBalancerSpec(name="web", selector={"color": "blue"}, ports=[port])
     spec.networks.add(network="back")
     await put(
-        swarm.seat.store,
+        swarm.ctx.store,
         networks=[network("back")],
         services=[blue, green],
         load_balancers=[LoadBalancer(id="lb", spec=spec)],
@@ -222,13 +224,13 @@ async def test_a_selector_change_updates_the_backends_immediately(swarm: Swarm) 
     )
     agent = await swarm.connect("w1")
     await swarm.clock.advance(DIFF_S)
-    async with swarm.seat.store.update() as tx:
+    async with swarm.ctx.store.update() as tx:
         with tx.load_balancers.edit("lb") as balancer:
             balancer.spec.selector["color"] = "green"
     await swarm.clock.advance(DIFF_S)
-    (told,) = agent.last("diff").changed
-    assert [one.task_id for one in told.service_endpoints.members] == ["green"]
-    assert dict(told.service_endpoints.balancer.ports[0].targets) == {"green": 8080}
+    (sent,) = agent.last("diff").changed
+    assert [entry.task_id for entry in sent.service_endpoints.members] == ["green"]
+    assert dict(sent.service_endpoints.balancer.ports[0].targets) == {"green": 8080}
 
 
 async def test_a_node_receives_the_policies_that_select_its_tasks(
@@ -238,19 +240,19 @@ async def test_a_node_receives_the_policies_that_select_its_tasks(
     rule = PolicyRule(peers=[PolicyPeer(tasks=LabelSelector())])
     spec = NetworkPolicySpec(name="p", limits_ingress=True, ingress=[rule])
     await put(
-        swarm.seat.store,
+        swarm.ctx.store,
         networks=[network("back")],
         services=[db],
         network_policies=[NetworkPolicy(id="p", spec=spec)],
     )
-    on_it, elsewhere = await swarm.connect("w1"), await swarm.connect("w2")
-    await put(swarm.seat.store, tasks=[task("t1", db, "w1", "back")])
+    attached, elsewhere = await swarm.connect("w1"), await swarm.connect("w2")
+    await put(swarm.ctx.store, tasks=[task("t1", db, "w1", "back")])
     await swarm.clock.advance(DIFF_S)
-    (told,) = [one.guard for one in on_it.last("diff").changed if one.HasField("guard")]
-    assert list(told.addresses) == ["10.0.0.2"]
-    assert list(told.ingress[0].subnets) == ["10.0.0.2/32"]
-    assert not any(one.HasField("guard") for one in elsewhere.last("assignments").items)
-    async with swarm.seat.store.update() as tx:
+    (sent,) = [entry.guard for entry in attached.last("diff").changed if entry.HasField("guard")]
+    assert list(sent.addresses) == ["10.0.0.2"]
+    assert list(sent.ingress[0].subnets) == ["10.0.0.2/32"]
+    assert not any(entry.HasField("guard") for entry in elsewhere.last("assignments").items)
+    async with swarm.ctx.store.update() as tx:
         tx.network_policies.delete("p")
     await swarm.clock.advance(DIFF_S)
-    assert [(one.table, one.id) for one in on_it.last("diff").removed] == [("guards", "p")]
+    assert [(entry.table, entry.id) for entry in attached.last("diff").removed] == [("guards", "p")]

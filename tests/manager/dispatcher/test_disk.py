@@ -12,15 +12,15 @@ FULL = "0.5 GiB of 20.0 GiB are free at /d"
 async def test_disk_pressure_is_stored_and_each_change_records_one_event(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     for pressure in ("", FULL, FULL, ""):
-        agent.say(disk=DiskReport(pressure=pressure))
+        agent.send(disk=DiskReport(pressure=pressure))
         await settle()
-        assert swarm.seat.store.view.nodes.get("w1").status.disk_pressure == pressure
-    told = [
+        assert swarm.ctx.store.view.nodes.get("w1").status.disk_pressure == pressure
+    recorded = [
         (event.reason, event.message)
-        for event in swarm.seat.store.view.events
+        for event in swarm.ctx.store.view.events
         if event.reason.startswith("Disk")
     ]
-    assert told == [
+    assert recorded == [
         ("DiskPressure", f"not accepting new tasks: {FULL}"),
         ("DiskRoom", "disk pressure has ended"),
     ]

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import pytest
 
 from swarmpy.core.model.labels import selects
-from swarmpy.manager.dispatcher.guards import Guards
+from swarmpy.manager.dispatcher.guards import NetworkPolicyCache
 from swarmpy.pb.objects_pb2 import NetworkPolicy, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import (
     LabelSelector,
@@ -67,18 +67,18 @@ def swarm(tasks: int) -> View:
 def test_a_new_task_recompiles_only_its_stacks_policy(
     tasks: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    view, guards = swarm(tasks), Guards()
-    guards.follow(view, [Commit(1, resync=True)])
-    asked: list[LabelSelector] = []
+    view, cache = swarm(tasks), NetworkPolicyCache()
+    cache.update(view, [Commit(1, resync=True)])
+    evaluated: list[LabelSelector] = []
 
     def counted(selector: LabelSelector, labels: Mapping[str, str]) -> bool:
-        asked.append(selector)
+        evaluated.append(selector)
         return selects(selector, labels)
 
     monkeypatch.setattr("swarmpy.core.network.policy.selects", counted)
-    news = change(view, "tasks", "new", task(STACKS * 50))
-    assert guards.follow(view, [Commit(2, (news,))]) == {"n0"}
-    assert 0 < len(asked) < 10
+    row_change = change(view, "tasks", "new", task(STACKS * 50))
+    assert cache.update(view, [Commit(2, (row_change,))]) == {"n0"}
+    assert 0 < len(evaluated) < 10
 
 
 PEERS = (
@@ -88,7 +88,7 @@ PEERS = (
 )
 
 
-def anything(rng: random.Random, view: View) -> RowChange:
+def random_change(rng: random.Random, view: View) -> RowChange:
     """Change a task, a policy or a stack."""
     table = rng.choice(["tasks", "network_policies", "stacks"])
     number = rng.randrange(80 if table == "tasks" else STACKS)
@@ -104,14 +104,17 @@ def anything(rng: random.Random, view: View) -> RowChange:
 
 
 def test_incremental_updates_match_a_full_recompilation() -> None:
-    rng, view, following = random.Random(7), swarm(60), Guards()
-    following.follow(view, [Commit(1, resync=True)])
+    rng, view, incremental = random.Random(7), swarm(60), NetworkPolicyCache()
+    incremental.update(view, [Commit(1, resync=True)])
     for index in range(150):
-        news = anything(rng, view)
-        following.follow(view, [Commit(index, (news,))])
-        anew = Guards()
-        anew.follow(view, [Commit(index, resync=True)])
+        row_change = random_change(rng, view)
+        incremental.update(view, [Commit(index, (row_change,))])
+        fresh = NetworkPolicyCache()
+        fresh.update(view, [Commit(index, resync=True)])
         everywhere = {held.address.split("/")[0] for row in view.tasks for held in row.addresses}
-        told = {one.id: one for one in following.about(everywhere)}
-        assert told, "no policy selects any task"
-        assert told == {one.id: one for one in anew.about(everywhere)}, (index, news)
+        compiled = {entry.id: entry for entry in incremental.selecting(everywhere)}
+        assert compiled, "no policy selects any task"
+        assert compiled == {entry.id: entry for entry in fresh.selecting(everywhere)}, (
+            index,
+            row_change,
+        )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.manager.dispatcher.endpoint_drain import Leaving
+from swarmpy.manager.dispatcher.endpoint_drain import EndpointDrainTracker
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
@@ -19,62 +19,62 @@ DIFF_S = 0.03
 PUBLISHED = builders.service(
     "s1", builders.service_spec("web", ports=[PortConfig(target=80, published=8080)])
 )
-ALONE = builders.service("s2", builders.service_spec("batch"))
+UNPUBLISHED = builders.service("s2", builders.service_spec("batch"))
 
 
 async def stop_a_task(swarm: Swarm, service: Service = PUBLISHED) -> None:
     """Run a task on w1, then stop it."""
     running = builders.task("t1", of=service, on="w1", state=TASK_STATE_RUNNING)
     running.status.ports.append(PortBinding(target=80, host_port=30000))
-    await put(swarm.seat.store, services=[service], tasks=[running])
+    await put(swarm.ctx.store, services=[service], tasks=[running])
     await swarm.clock.advance(DIFF_S)
-    async with swarm.seat.store.update() as tx:
+    async with swarm.ctx.store.update() as tx:
         with tx.tasks.edit("t1") as stopping:
             stopping.desired_state = TASK_STATE_SHUTDOWN
     await swarm.clock.advance(DIFF_S)
 
 
-def left(agent: FakeAgent) -> list[str]:
-    return [task_id for message in agent.heard for task_id in message.left.ids]
+def drained_ids(agent: FakeAgent) -> list[str]:
+    return [task_id for message in agent.received for task_id in message.left.ids]
 
 
-async def follow(agent: FakeAgent) -> None:
+async def acknowledge_routes(agent: FakeAgent) -> None:
     """Acknowledge the last diff, as an agent does once it has updated its routes."""
-    agent.say(routes_index=agent.last("diff").routes_index)
+    agent.send(routes_index=agent.last("diff").routes_index)
     await settle()
 
 
 async def test_a_task_is_drained_only_when_every_node_has_acknowledged(swarm: Swarm) -> None:
-    here, there = await swarm.connect("w1"), await swarm.connect("w2")
+    owner, other = await swarm.connect("w1"), await swarm.connect("w2")
     await stop_a_task(swarm)
-    await follow(here)
-    assert left(here) == []
-    await follow(there)
-    assert left(here) == ["t1"]
-    assert left(there) == []
+    await acknowledge_routes(owner)
+    assert drained_ids(owner) == []
+    await acknowledge_routes(other)
+    assert drained_ids(owner) == ["t1"]
+    assert drained_ids(other) == []
 
 
 async def test_nodes_that_never_routed_to_the_task_are_not_awaited(swarm: Swarm) -> None:
-    here = await swarm.connect("w1")
+    owner = await swarm.connect("w1")
     await swarm.connect("w2")
-    await stop_a_task(swarm, ALONE)
-    assert left(here) == ["t1"]
+    await stop_a_task(swarm, UNPUBLISHED)
+    assert drained_ids(owner) == ["t1"]
 
 
 async def test_a_ready_node_without_a_session_is_awaited(swarm: Swarm) -> None:
-    here = await swarm.connect("w1")
+    owner = await swarm.connect("w1")
     await stop_a_task(swarm)
-    await follow(here)
-    assert left(here) == [], "w2 may still use another leader's routes"
+    await acknowledge_routes(owner)
+    assert drained_ids(owner) == [], "w2 may still use another leader's routes"
     back = await swarm.connect("w2")
-    back.say(routes_index=back.last("assignments").routes_index)
+    back.send(routes_index=back.last("assignments").routes_index)
     await settle()
-    assert left(here) == ["t1"]
+    assert drained_ids(owner) == ["t1"]
 
 
 def test_an_expired_drain_is_dropped() -> None:
-    leaving = Leaving()
-    leaving.begin(1, [builders.task("t1")], {"w1"}, now_s=0)
-    leaving.begin(2, [builders.task("t2")], {"w1"}, now_s=60)
-    leaving.follows("w1", 2)
-    assert [task.id for task in leaving.taken()] == ["t2"]
+    tracker = EndpointDrainTracker()
+    tracker.begin(1, [builders.task("t1")], {"w1"}, now_s=0)
+    tracker.begin(2, [builders.task("t2")], {"w1"}, now_s=60)
+    tracker.acknowledge("w1", 2)
+    assert [task.id for task in tracker.pop_drained()] == ["t2"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.manager.dispatcher.liveness import states_to_store
+from swarmpy.manager.dispatcher.liveness import state_changes
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT, GossipState
 from swarmpy.pb.types_pb2 import (
@@ -25,11 +25,11 @@ TAKEOVER_S = ManagerSettings().takeover_s
 
 
 def state_of(swarm: Swarm, node_id: str) -> NodeState.ValueType:
-    return swarm.seat.store.view.nodes.get(node_id).status.state
+    return swarm.ctx.store.view.nodes.get(node_id).status.state
 
 
-def told(swarm: Swarm, node_id: str) -> list[str]:
-    return [event.reason for event in swarm.seat.store.view.events.by("object_id", node_id)]
+def event_reasons(swarm: Swarm, node_id: str) -> list[str]:
+    return [event.reason for event in swarm.ctx.store.view.events.by("object_id", node_id)]
 
 
 async def test_a_silent_node_is_down_after_three_periods_and_not_earlier(swarm: Swarm) -> None:
@@ -38,7 +38,7 @@ async def test_a_silent_node_is_down_after_three_periods_and_not_earlier(swarm: 
     assert state_of(swarm, "w1") == NODE_STATE_READY
     await swarm.clock.advance(PERIOD_S / 2 + 0.1)
     assert state_of(swarm, "w1") == NODE_STATE_DOWN
-    assert told(swarm, "w1")[-1] == "NodeDown"
+    assert event_reasons(swarm, "w1")[-1] == "NodeDown"
 
 
 async def test_heartbeats_keep_a_node_up_and_are_never_stored(swarm: Swarm) -> None:
@@ -46,23 +46,23 @@ async def test_heartbeats_keep_a_node_up_and_are_never_stored(swarm: Swarm) -> N
     other = await swarm.connect("w2")
     other_manager = await swarm.connect("m1")
     await swarm.clock.advance(0.1)
-    before = swarm.seat.store.index
+    before = swarm.ctx.store.index
     for _ in range(20):
         await swarm.clock.advance(PERIOD_S)
-        for one in (agent, other, other_manager):
-            one.beat(swarm.seat.now_ms)
+        for sender in (agent, other, other_manager):
+            sender.heartbeat(swarm.ctx.now_ms)
     assert state_of(swarm, "w1") == NODE_STATE_READY
-    assert swarm.seat.store.index == before
+    assert swarm.ctx.store.index == before
 
 
 async def test_a_down_node_is_ready_after_its_next_heartbeat(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     await swarm.clock.advance(4 * PERIOD_S)
     assert state_of(swarm, "w1") == NODE_STATE_DOWN
-    agent.beat(swarm.seat.now_ms)
+    agent.heartbeat(swarm.ctx.now_ms)
     await swarm.clock.advance(PERIOD_S)
     assert state_of(swarm, "w1") == NODE_STATE_READY
-    assert told(swarm, "w1")[-2:] == ["NodeDown", "NodeReady"]
+    assert event_reasons(swarm, "w1")[-2:] == ["NodeDown", "NodeReady"]
 
 
 async def test_a_reconnecting_node_is_ready_after_its_hello(swarm: Swarm) -> None:
@@ -81,7 +81,7 @@ async def test_a_new_leader_waits_longer_for_nodes_that_have_not_connected(swarm
 
 async def test_a_stalled_leader_marks_no_node_down(swarm: Swarm) -> None:
     await swarm.connect("w1")
-    await swarm.clock.oversleep(60)
+    await swarm.clock.jump(60)
     assert state_of(swarm, "w1") == NODE_STATE_READY
     await swarm.clock.advance(4 * PERIOD_S)
     assert state_of(swarm, "w1") == NODE_STATE_DOWN, "the timeout restarts after the stall"
@@ -105,27 +105,27 @@ def test_only_differences_are_stored(
     expected: NodeState.ValueType | None,
 ) -> None:
     node = builders.node("w1", state=stored)
-    changes = states_to_store(
+    changes = state_changes(
         [node],
         {"w1": quiet_s},
-        silence_s=6.0,
-        dead_silence_s=2.0,
+        timeout_s=6.0,
+        dead_timeout_s=2.0,
         connected=["w1"] if connected else [],
         dead=[],
     )
     assert changes.get("w1") == expected
 
 
-async def gossip_about(swarm: Swarm, nodes: int) -> FakeGossip:
+async def start_gossip(swarm: Swarm, nodes: int) -> FakeGossip:
     """Connect w1, w2 and so on, and add them all to the leader's gossip membership."""
-    neighbours = swarm.seat.neighbours
+    neighbours = swarm.ctx.neighbours
     assert isinstance(neighbours, FakeNeighbours)
     ring = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(32))], primary_id=1)
     neighbours.set_keys(ring)
     for number in range(1, nodes + 1):
         name = f"w{number}"
-        if name not in swarm.seat.store.view.nodes:
-            await put(swarm.seat.store, nodes=[builders.node(name)])
+        if name not in swarm.ctx.store.view.nodes:
+            await put(swarm.ctx.store, nodes=[builders.node(name)])
         await swarm.connect(name)
         FakeNeighbours(neighbours.gossip, name, f"{name}:7947").set_keys(ring)
     return neighbours.gossip
@@ -135,7 +135,7 @@ async def gossip_about(swarm: Swarm, nodes: int) -> FakeGossip:
 async def test_a_node_that_gossip_reports_gone_is_down_after_one_period(
     swarm: Swarm, state: GossipState.ValueType
 ) -> None:
-    gossip = await gossip_about(swarm, 1)
+    gossip = await start_gossip(swarm, 1)
     gossip.set_state("w1", state)
     await swarm.clock.advance(PERIOD_S - 0.1)
     assert state_of(swarm, "w1") == NODE_STATE_READY
@@ -145,24 +145,24 @@ async def test_a_node_that_gossip_reports_gone_is_down_after_one_period(
 
 async def test_heartbeats_override_gossip(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
-    gossip = await gossip_about(swarm, 0)
-    FakeNeighbours(gossip, "w1", "w1:7947").set_keys(swarm.seat.neighbours.keys)
+    gossip = await start_gossip(swarm, 0)
+    FakeNeighbours(gossip, "w1", "w1:7947").set_keys(swarm.ctx.neighbours.keys)
     gossip.kill("w1")
     for _ in range(6):
-        agent.beat(swarm.seat.now_ms)
+        agent.heartbeat(swarm.ctx.now_ms)
         await swarm.clock.advance(PERIOD_S / 2)
     assert state_of(swarm, "w1") == NODE_STATE_READY
 
 
 async def test_an_uncertain_death_waits_for_heartbeats(swarm: Swarm) -> None:
-    gossip = await gossip_about(swarm, 1)
+    gossip = await start_gossip(swarm, 1)
     gossip.kill("w1", certain=False)
     await swarm.clock.advance(2 * PERIOD_S)
     assert state_of(swarm, "w1") == NODE_STATE_READY
 
 
 async def test_gossip_is_ignored_when_it_reports_many_deaths_at_once(swarm: Swarm) -> None:
-    gossip = await gossip_about(swarm, 5)
+    gossip = await start_gossip(swarm, 5)
     for name in ("w1", "w2", "w3"):
         gossip.kill(name)
     await swarm.clock.advance(2 * PERIOD_S)
@@ -175,6 +175,6 @@ async def test_gossip_is_ignored_when_it_reports_many_deaths_at_once(swarm: Swar
 async def test_clock_skew_records_one_event(swarm: Swarm, skew_ms: int, events: int) -> None:
     agent = await swarm.connect("w1")
     for _ in range(3):
-        agent.beat(swarm.seat.now_ms + skew_ms)
+        agent.heartbeat(swarm.ctx.now_ms + skew_ms)
         await swarm.clock.advance(1)
-    assert told(swarm, "w1").count("ClockSkew") == events
+    assert event_reasons(swarm, "w1").count("ClockSkew") == events

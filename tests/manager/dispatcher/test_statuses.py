@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from swarmpy.manager.dispatcher.session import Session
-from swarmpy.manager.dispatcher.statuses import STATUSES_PER_TRANSACTION, Statuses
+from swarmpy.manager.dispatcher.statuses import STATUSES_PER_TRANSACTION, StatusBatcher
 from swarmpy.pb.dispatcher_pb2 import TaskReport
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import (
@@ -33,50 +33,50 @@ from tests.manager.stopped_clock import settle
 BATCH_S = 0.06
 
 
-async def have_task(
+async def add_task(
     swarm: Swarm, task_id: str, on: str, state: TaskState.ValueType = TASK_STATE_ASSIGNED
 ) -> None:
-    await put(swarm.seat.store, tasks=[builders.task(task_id, on=on, state=state)])
+    await put(swarm.ctx.store, tasks=[builders.task(task_id, on=on, state=state)])
 
 
 def state_of(swarm: Swarm, task_id: str) -> TaskState.ValueType:
-    return swarm.seat.store.view.tasks.get(task_id).status.state
+    return swarm.ctx.store.view.tasks.get(task_id).status.state
 
 
 async def test_reports_of_all_agents_within_50_ms_are_one_commit(swarm: Swarm) -> None:
     for number, node in enumerate(["w1", "w2"] * 5):
-        await have_task(swarm, f"t{number}", node)
-    one, other = await swarm.connect("w1"), await swarm.connect("w2")
-    one.report("t0", TASK_STATE_STARTING, sequence=1)  # the first is stored at once
+        await add_task(swarm, f"t{number}", node)
+    first, other = await swarm.connect("w1"), await swarm.connect("w2")
+    first.report("t0", TASK_STATE_STARTING, sequence=1)  # the first is stored at once
     await settle()
-    before = swarm.seat.store.index
+    before = swarm.ctx.store.index
     for number in range(10):
-        agent = one if number % 2 == 0 else other
+        agent = first if number % 2 == 0 else other
         agent.report(f"t{number}", TASK_STATE_PREPARING, sequence=10 + number)
         agent.report(f"t{number}", TASK_STATE_RUNNING, sequence=20 + number)
     await swarm.clock.advance(BATCH_S)
-    assert swarm.seat.store.index == before + 1
+    assert swarm.ctx.store.index == before + 1
     assert {state_of(swarm, f"t{number}") for number in range(10)} == {TASK_STATE_RUNNING}
-    assert one.last("acknowledged").sequence == 28
+    assert first.last("acknowledged").sequence == 28
     assert other.last("acknowledged").sequence == 29
 
 
 async def test_nothing_is_acknowledged_before_it_is_stored(swarm: Swarm) -> None:
-    await have_task(swarm, "t1", "w1")
+    await add_task(swarm, "t1", "w1")
     agent = await swarm.connect("w1")
-    stored_when_heard = []
-    tell = swarm.seat.store.observers.append
-    tell(lambda _: stored_when_heard.append("acknowledged" in agent.kinds()))
+    acknowledged_at_commit = []
+    observe = swarm.ctx.store.observers.append
+    observe(lambda _: acknowledged_at_commit.append("acknowledged" in agent.kinds()))
     agent.report("t1", TASK_STATE_RUNNING, sequence=1)
     await swarm.clock.advance(BATCH_S)
-    assert stored_when_heard == [False]
+    assert acknowledged_at_commit == [False]
     assert "acknowledged" in agent.kinds()
 
 
 async def test_a_report_about_another_nodes_task_is_refused(swarm: Swarm) -> None:
-    await have_task(swarm, "t1", "w2")
-    thief, owner = await swarm.connect("w1"), await swarm.connect("w2")
-    thief.report("t1", TASK_STATE_FAILED, sequence=1)
+    await add_task(swarm, "t1", "w2")
+    intruder, owner = await swarm.connect("w1"), await swarm.connect("w2")
+    intruder.report("t1", TASK_STATE_FAILED, sequence=1)
     owner.report("t1", TASK_STATE_STARTING, sequence=1)
     await swarm.clock.advance(BATCH_S)
     assert state_of(swarm, "t1") == TASK_STATE_STARTING
@@ -112,7 +112,7 @@ async def test_states_only_advance(
     reported: TaskState.ValueType,
     after: TaskState.ValueType,
 ) -> None:
-    await have_task(swarm, "t1", "w1", stored)
+    await add_task(swarm, "t1", "w1", stored)
     agent = await swarm.connect("w1")
     agent.report("t1", reported, sequence=7)
     await swarm.clock.advance(BATCH_S)
@@ -128,18 +128,18 @@ async def test_a_report_about_a_deleted_task_is_acknowledged(swarm: Swarm) -> No
 
 
 async def test_a_batch_that_conflicts_is_retried(swarm: Swarm) -> None:
-    await have_task(swarm, "t1", "w1")
+    await add_task(swarm, "t1", "w1")
     agent = await swarm.connect("w1")
-    store = swarm.seat.store
+    store = swarm.ctx.store
     async with asyncio.TaskGroup() as group:
         agent.report("t1", TASK_STATE_RUNNING, sequence=1)
 
-        async def want_it_gone() -> None:
+        async def shut_down() -> None:
             async with store.update() as tx:
                 with tx.tasks.edit("t1") as task:
                     task.desired_state = TASK_STATE_SHUTDOWN
 
-        group.create_task(want_it_gone())
+        group.create_task(shut_down())
     await swarm.clock.advance(2 * BATCH_S)
     task = store.view.tasks.get("t1")
     assert (task.status.state, task.desired_state) == (TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN)
@@ -149,10 +149,10 @@ async def test_a_batch_that_conflicts_is_retried(swarm: Swarm) -> None:
 async def test_one_transaction_is_bounded(swarm: Swarm) -> None:
     many = STATUSES_PER_TRANSACTION + 1
     await put(
-        swarm.seat.store,
+        swarm.ctx.store,
         tasks=[builders.task(f"t{n}", on="w1", state=TASK_STATE_ASSIGNED) for n in range(many)],
     )
-    statuses, session = Statuses(swarm.seat), Session("w1", NODE_ROLE_WORKER)
+    statuses, session = StatusBatcher(swarm.ctx), Session("w1", NODE_ROLE_WORKER)
     statuses.report(
         session,
         [
@@ -160,8 +160,8 @@ async def test_one_transaction_is_bounded(swarm: Swarm) -> None:
             for n in range(many)
         ],
     )
-    before = swarm.seat.store.index
+    before = swarm.ctx.store.index
     swarm.run(statuses.run())
     await settle()
-    assert swarm.seat.store.index == before + 2
+    assert swarm.ctx.store.index == before + 2
     assert state_of(swarm, f"t{many - 1}") == TASK_STATE_RUNNING

@@ -12,13 +12,13 @@ from tests.manager.stopped_clock import settle
 
 
 async def connect(swarm, peer, **versions):
-    greeting = hello(peer.node_id)
-    greeting.description.hostname = peer.node_id
+    message = hello(peer.node_id)
+    message.description.hostname = peer.node_id
     ranges = {name: VersionRange(*ends) for name, ends in versions.items()}
-    greeting.description.protocols.extend(to_wire(ranges))
+    message.description.protocols.extend(to_wire(ranges))
     agent = FakeAgent(peer)
-    agent.say(hello=greeting)
-    swarm.run(agent.attend(swarm.agents, swarm.lead))
+    agent.send(hello=message)
+    swarm.run(agent.run_session(swarm.agents, swarm.leader_state))
     await settle()
     return agent
 
@@ -35,10 +35,10 @@ async def test_an_incompatible_node_is_refused_and_marked_once(swarm, protocol):
         agent = await connect(swarm, worker("w1"), **{protocol: (8, 9)})
     assert isinstance(agent.error, WrongState)
     assert f"node w1 supports {protocol} versions 8 to 9, the leader supports" in str(agent.error)
-    assert agent.heard == []
-    view = swarm.seat.store.view
+    assert agent.received == []
+    view = swarm.ctx.store.view
     assert is_incompatible(view.nodes.get("w1"))
-    assert [one.reason for one in view.events].count("NodeIncompatible") == 1
+    assert [event.reason for event in view.events].count("NodeIncompatible") == 1
 
 
 async def test_raft_versions_matter_only_for_managers(swarm):
@@ -50,7 +50,7 @@ async def test_raft_versions_matter_only_for_managers(swarm):
 async def test_the_mark_is_cleared_when_the_node_is_compatible_again(swarm):
     await connect(swarm, worker("w1"), gossip=(9, 9))
     await connect(swarm, worker("w1"), gossip=(1, 9))
-    status = swarm.seat.store.view.nodes.get("w1").status
+    status = swarm.ctx.store.view.nodes.get("w1").status
     assert (status.state, status.incompatibility) == (NODE_STATE_READY, "")
 
 

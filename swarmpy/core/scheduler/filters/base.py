@@ -14,18 +14,18 @@ from typing import ClassVar
 from swarmpy.core.auth.pod_security import checks_image_user
 from swarmpy.core.container.devices import plugins_of
 from swarmpy.core.model.requests import reservations_of
-from swarmpy.core.scheduler.affinity import SkewRule, Term, skew_rules, terms_of
-from swarmpy.core.scheduler.node_info import HostPort, NodeTally, host_ports
-from swarmpy.core.scheduler.taint import Tolerance, tolerances
-from swarmpy.core.scheduler.topology import Domains, Neighbours
+from swarmpy.core.scheduler.affinity import AffinityTerm, SkewRule, affinity_terms, skew_rules
+from swarmpy.core.scheduler.node_info import HostPort, NodeInfo, host_ports
+from swarmpy.core.scheduler.taint import TolerationRule, toleration_rules
+from swarmpy.core.scheduler.topology import GroupTopology, TopologyIndex
 from swarmpy.pb.objects_pb2 import Task
 
-_SAME_ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}
+_ARCHITECTURE_ALIASES = {"x86_64": "amd64", "aarch64": "arm64"}
 """Architecture names that some engines report -> canonical names."""
 
 
 @dataclass(frozen=True, slots=True)
-class Need:
+class TaskRequirements:
     """What a task requires of a node. It is the same for all tasks of one service version."""
 
     service_id: str
@@ -38,8 +38,8 @@ class Need:
     platforms: frozenset[tuple[str, str]]
     max_replicas_per_node: int
     ports: frozenset[HostPort]
-    tolerated: tuple[Tolerance, ...]
-    terms: tuple[Term, ...]
+    tolerated: tuple[TolerationRule, ...]
+    terms: tuple[AffinityTerm, ...]
     skews: tuple[SkewRule, ...]
     plugins: frozenset[str] = frozenset()
     """Engine plugins, such as "log/journald" or "volume/nfs"."""
@@ -48,24 +48,26 @@ class Need:
     """The Pod Security Standard that the task was admitted under, if any."""
     checks_image_user: bool = False
     """The node must verify that the image's user is not root."""
-    neighbours: Neighbours | None = field(default=None, compare=False)
+    group_topology: GroupTopology | None = field(default=None, compare=False)
 
     @property
-    def around(self) -> Neighbours:
+    def topology(self) -> GroupTopology:
         """The group's view of the topology. Only available after `with_topology`."""
-        assert self.neighbours is not None, "the requirements have no topology yet"
-        return self.neighbours
+        assert self.group_topology is not None, "the requirements have no topology yet"
+        return self.group_topology
 
-    def among(self, domains: Domains, suited: Iterable[NodeTally]) -> Need:
+    def with_topology(
+        self, domains: TopologyIndex, feasible: Iterable[NodeInfo]
+    ) -> TaskRequirements:
         """Return a copy that is bound to the cluster's topology.
 
         The nodes are those that pass the node filters.
         """
-        neighbours = Neighbours(self.service_id, self.terms, self.skews, suited, domains)
-        return replace(self, neighbours=neighbours)
+        topology = GroupTopology(self.service_id, self.terms, self.skews, feasible, domains)
+        return replace(self, group_topology=topology)
 
     @classmethod
-    def of(cls, task: Task) -> Need:
+    def of(cls, task: Task) -> TaskRequirements:
         placement = task.spec.placement
         reserved = reservations_of(task.spec)
         return cls(
@@ -78,8 +80,8 @@ class Need:
             frozenset(platform_key(p.os, p.architecture) for p in placement.platforms),
             placement.max_replicas_per_node,
             host_ports(task.ports),
-            tolerances(placement),
-            terms_of(placement),
+            toleration_rules(placement),
+            affinity_terms(placement),
             skew_rules(placement),
             plugins_of(task),
             task.spec.priority,
@@ -94,27 +96,27 @@ class Filter(ABC):
     name: ClassVar[str]
 
     @abstractmethod
-    def asked(self, need: Need) -> bool:
+    def applies(self, requirements: TaskRequirements) -> bool:
         """Return whether the filter applies to the task."""
 
     @abstractmethod
-    def passes(self, need: Need, on: NodeTally) -> bool:
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
         """Return whether the node meets the requirement."""
 
     @abstractmethod
-    def wish(self, need: Need) -> str:
+    def describe(self, requirements: TaskRequirements) -> str:
         """Describe the requirement, independent of any node: "2.0 cpus"."""
 
     @abstractmethod
-    def sentence(self, need: Need, on: NodeTally) -> str:
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         """Describe the requirement and what this node has, with numbers."""
 
     @abstractmethod
-    def help(self, need: Need, on: NodeTally) -> str:
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         """Suggest how to make a failing node pass."""
 
 
-def platform_key(system: str, machine: str) -> tuple[str, str]:
+def platform_key(system: str, architecture: str) -> tuple[str, str]:
     """Return a platform in canonical form, for comparison."""
-    machine = machine.casefold()
-    return system.casefold(), _SAME_ARCHITECTURE.get(machine, machine)
+    architecture = architecture.casefold()
+    return system.casefold(), _ARCHITECTURE_ALIASES.get(architecture, architecture)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable
 
-from swarmpy.core.model.node import is_drained, is_ready, takes_new_tasks
+from swarmpy.core.model.node import is_drained, is_ready, is_schedulable
 from swarmpy.core.scheduler.constraint import NODE_LABEL, Constraint, find_value, matches, parse
-from swarmpy.core.scheduler.filters.base import Filter, Need, platform_key
-from swarmpy.core.scheduler.node_info import NodeTally
-from swarmpy.core.scheduler.taint import refusing, shown
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements, platform_key
+from swarmpy.core.scheduler.node_info import NodeInfo
+from swarmpy.core.scheduler.taint import blocking_taints, format_taint
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import AVAILABILITY_PAUSE, NODE_STATE_DOWN
 
@@ -19,28 +19,28 @@ class Plugins(Filter):
 
     name = "plugins"
 
-    def asked(self, need: Need) -> bool:
-        return bool(need.plugins)
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return bool(requirements.plugins)
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return not _missing(need, on)
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return not _missing(requirements, info)
 
-    def wish(self, need: Need) -> str:
-        return _plugin_names(need.plugins)
+    def describe(self, requirements: TaskRequirements) -> str:
+        return _plugin_names(requirements.plugins)
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
-        missing = _missing(need, on)
-        return f"needs {self.wish(need)}; " + (
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        missing = _missing(requirements, info)
+        return f"needs {self.describe(requirements)}; " + (
             f"its engine has no {_plugin_names(missing)}" if missing else "its engine has it"
         )
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        return f"install {_plugin_names(_missing(need, on))} on {on.name}, or choose another driver"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        return f"install {_plugin_names(_missing(requirements, info))} on {info.name}, or choose another driver"
 
 
-def _missing(need: Need, on: NodeTally) -> frozenset[str]:
-    has = on.node.description.plugins
-    return need.plugins.difference(has) if has else frozenset()
+def _missing(requirements: TaskRequirements, info: NodeInfo) -> frozenset[str]:
+    actual = info.node.description.plugins
+    return requirements.plugins.difference(actual) if actual else frozenset()
 
 
 def _plugin_names(plugins: Iterable[str]) -> str:
@@ -53,17 +53,17 @@ class Ready(Filter):
 
     name = "ready"
 
-    def asked(self, need: Need) -> bool:
+    def applies(self, requirements: TaskRequirements) -> bool:
         return True
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return takes_new_tasks(on.node)
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return is_schedulable(info.node)
 
-    def wish(self, need: Need) -> str:
+    def describe(self, requirements: TaskRequirements) -> str:
         return "a node that is ready and active"
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
-        node = on.node
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        node = info.node
         if node.status.state == NODE_STATE_DOWN:
             return f"is down: {node.status.message or 'its heartbeats have stopped'}"
         if not is_ready(node):
@@ -72,38 +72,40 @@ class Ready(Filter):
             return f"is unavailable: {node.status.engine_silence}"
         return _availability(node)
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        if on.node.status.engine_silence:
-            return f"restart the engine on {on.name}"
-        if not is_ready(on.node):
-            return f"restart {on.name}"
-        if on.node.in_maintenance:
-            return f"swarmpy node maintenance --clear {on.name}"
-        return f"swarmpy node update --availability active {on.name}"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        if info.node.status.engine_silence:
+            return f"restart the engine on {info.name}"
+        if not is_ready(info.node):
+            return f"restart {info.name}"
+        if info.node.in_maintenance:
+            return f"swarmpy node maintenance --clear {info.name}"
+        return f"swarmpy node update --availability active {info.name}"
 
 
-class Kept(Filter):
+class Nominations(Filter):
     """No higher-priority task is nominated for the node."""
 
     name = "priority"
 
-    def asked(self, need: Need) -> bool:
+    def applies(self, requirements: TaskRequirements) -> bool:
         return True
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return not on.nominated or not _before(need, on)
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return not info.nominated or not _nominated_services(requirements, info)
 
-    def wish(self, need: Need) -> str:
+    def describe(self, requirements: TaskRequirements) -> str:
         return "a node that is not reserved for higher-priority tasks"
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
-        names = _before(need, on)
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        names = _nominated_services(requirements, info)
         if not names:
             return "is not reserved for a higher-priority task"
-        return f"is reserved for {' and '.join(names)}, with a priority above {need.priority}"
+        return (
+            f"is reserved for {' and '.join(names)}, with a priority above {requirements.priority}"
+        )
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        return f"wait until {' and '.join(_before(need, on))} is scheduled, or raise the priority"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        return f"wait until {' and '.join(_nominated_services(requirements, info))} is scheduled, or raise the priority"
 
 
 def _availability(node: Node) -> str:
@@ -116,9 +118,11 @@ def _availability(node: Node) -> str:
     return "is ready and active"
 
 
-def _before(need: Need, on: NodeTally) -> list[str]:
+def _nominated_services(requirements: TaskRequirements, info: NodeInfo) -> list[str]:
     """Return the services with a higher-priority task that is nominated for the node."""
-    return sorted({name for priority, name in on.nominated.values() if priority > need.priority})
+    return sorted(
+        {name for priority, name in info.nominated.values() if priority > requirements.priority}
+    )
 
 
 class Constraints(Filter):
@@ -126,31 +130,39 @@ class Constraints(Filter):
 
     name = "constraint"
 
-    def asked(self, need: Need) -> bool:
-        return bool(need.constraints)
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return bool(requirements.constraints)
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return matches(need.constraints, on.node)
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return matches(requirements.constraints, info.node)
 
-    def wish(self, need: Need) -> str:
-        return " and ".join(need.constraints)
+    def describe(self, requirements: TaskRequirements) -> str:
+        return " and ".join(requirements.constraints)
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         return "; ".join(
-            f"needs {one}; "
+            f"needs {constraint}; "
             + ", ".join(
-                f"{part.key} is {_shown(find_value(part.key, on.node))}"
-                for part in (one, *one.others)
+                f"{part.key} is {_format_value(find_value(part.key, info.node))}"
+                for part in (constraint, *constraint.alternatives)
             )
-            for one in map(parse, need.constraints)
+            for constraint in map(parse, requirements.constraints)
         )
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        unmet = [one for one in map(parse, need.constraints) if not one.holds(on.node)]
-        edits = [edit for one in unmet if (edit := _label_edit(one))]
-        steps = [f"drop the constraint {one}" for one in unmet if not _label_edit(one)]
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        unmet = [
+            constraint
+            for constraint in map(parse, requirements.constraints)
+            if not constraint.holds(info.node)
+        ]
+        edits = [edit for constraint in unmet if (edit := _label_edit(constraint))]
+        steps = [
+            f"drop the constraint {constraint}"
+            for constraint in unmet
+            if not _label_edit(constraint)
+        ]
         if edits:
-            steps.insert(0, f"swarmpy node update {' '.join(edits)} {on.name}")
+            steps.insert(0, f"swarmpy node update {' '.join(edits)} {info.name}")
         return " and ".join(steps)
 
 
@@ -159,26 +171,28 @@ class Taints(Filter):
 
     name = "taint"
 
-    def asked(self, need: Need) -> bool:
+    def applies(self, requirements: TaskRequirements) -> bool:
         return True
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return not refusing(need.tolerated, on.node)
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return not blocking_taints(requirements.tolerated, info.node)
 
-    def wish(self, need: Need) -> str:
+    def describe(self, requirements: TaskRequirements) -> str:
         return "a node without untolerated taints"
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
-        refuses = refusing(need.tolerated, on.node)
-        if refuses:
-            return f"does not tolerate {' and '.join(map(shown, refuses))}"
-        taints = on.node.spec.taints
-        return f"tolerates {' and '.join(map(shown, taints))}" if taints else "has no taints"
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        blocking = blocking_taints(requirements.tolerated, info.node)
+        if blocking:
+            return f"does not tolerate {' and '.join(map(format_taint, blocking))}"
+        taints = info.node.spec.taints
+        return f"tolerates {' and '.join(map(format_taint, taints))}" if taints else "has no taints"
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        taints = refusing(need.tolerated, on.node)
-        flags = " ".join(f"--taint-rm {key}" for key in dict.fromkeys(one.key for one in taints))
-        return f"swarmpy node update {flags} {on.name}, or add a toleration to the service"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        taints = blocking_taints(requirements.tolerated, info.node)
+        flags = " ".join(
+            f"--taint-rm {key}" for key in dict.fromkeys(taint.key for taint in taints)
+        )
+        return f"swarmpy node update {flags} {info.name}, or add a toleration to the service"
 
 
 class Platforms(Filter):
@@ -186,31 +200,36 @@ class Platforms(Filter):
 
     name = "platform"
 
-    def asked(self, need: Need) -> bool:
-        return bool(need.platforms)
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return bool(requirements.platforms)
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        has = on.node.description.platform
-        system, machine = platform_key(has.os, has.architecture)
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        actual = info.node.description.platform
+        system, architecture = platform_key(actual.os, actual.architecture)
         return any(
-            wanted_os in {"", system} and wanted_machine in {"", machine}
-            for wanted_os, wanted_machine in need.platforms
+            wanted_os in {"", system} and wanted_architecture in {"", architecture}
+            for wanted_os, wanted_architecture in requirements.platforms
         )
 
-    def wish(self, need: Need) -> str:
+    def describe(self, requirements: TaskRequirements) -> str:
         return "platform " + " or ".join(
-            sorted(f"{system or 'any'}/{machine or 'any'}" for system, machine in need.platforms)
+            sorted(
+                f"{system or 'any'}/{architecture or 'any'}"
+                for system, architecture in requirements.platforms
+            )
         )
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
-        has = on.node.description.platform
-        return f"needs {self.wish(need)}; it is {'/'.join(platform_key(has.os, has.architecture))}"
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        actual = info.node.description.platform
+        return f"needs {self.describe(requirements)}; it is {'/'.join(platform_key(actual.os, actual.architecture))}"
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        return f"add a node with {self.wish(need)}, or build the image for more platforms"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        return (
+            f"add a node with {self.describe(requirements)}, or build the image for more platforms"
+        )
 
 
-def _shown(value: str | None) -> str:
+def _format_value(value: str | None) -> str:
     return "not set" if value is None else value or "empty"
 
 

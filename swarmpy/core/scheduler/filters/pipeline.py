@@ -4,29 +4,36 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.scheduler.filters.base import Filter, Need
-from swarmpy.core.scheduler.filters.node import Constraints, Kept, Platforms, Plugins, Ready, Taints
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
+from swarmpy.core.scheduler.filters.node import (
+    Constraints,
+    Nominations,
+    Platforms,
+    Plugins,
+    Ready,
+    Taints,
+)
 from swarmpy.core.scheduler.filters.pod_security import PodSecurity
 from swarmpy.core.scheduler.filters.resources import (
+    DiskPressure,
     DiskReservations,
-    DiskRoom,
     GenericResources,
     HostPorts,
     MaxReplicas,
     Reservations,
 )
 from swarmpy.core.scheduler.filters.topology import Affinity, AntiAffinity, TopologySpread
-from swarmpy.core.scheduler.node_info import NodeTally
+from swarmpy.core.scheduler.node_info import NodeInfo
 
 NODE_FILTERS: tuple[Filter, ...] = (
     Ready(),
-    Kept(),
+    Nominations(),
     Constraints(),
     Taints(),
     Platforms(),
     Plugins(),
     PodSecurity(),
-    DiskRoom(),
+    DiskPressure(),
 )
 USAGE_FILTERS: tuple[Filter, ...] = (
     Reservations(),
@@ -42,14 +49,16 @@ BALANCE_FILTERS: tuple[Filter, ...] = (TopologySpread(),)
 FILTERS = NODE_FILTERS + USAGE_FILTERS + BALANCE_FILTERS
 
 
-def asked(filters: Iterable[Filter], need: Need) -> tuple[Filter, ...]:
+def applicable_filters(
+    filters: Iterable[Filter], requirements: TaskRequirements
+) -> tuple[Filter, ...]:
     """Return the filters that apply to a task."""
-    return tuple(one for one in filters if one.asked(need))
+    return tuple(check for check in filters if check.applies(requirements))
 
 
-def pass_all(filters: Iterable[Filter], need: Need, on: NodeTally) -> bool:
+def pass_all(filters: Iterable[Filter], requirements: TaskRequirements, info: NodeInfo) -> bool:
     """Return whether a node passes all these filters."""
-    for one in filters:  # noqa: SIM110  hot path; all() is half as fast
-        if not one.passes(need, on):
+    for check in filters:  # noqa: SIM110  hot path; all() is half as fast
+        if not check.passes(requirements, info):
             return False
     return True

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from swarmpy.core.auth.pod_security import enforces_pod_security, runs_host_processes
-from swarmpy.core.scheduler.filters.base import Filter, Need
-from swarmpy.core.scheduler.node_info import NodeTally
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
+from swarmpy.core.scheduler.node_info import NodeInfo
 
 
 class PodSecurity(Filter):
@@ -12,26 +12,26 @@ class PodSecurity(Filter):
 
     name = "pod security"
 
-    def asked(self, need: Need) -> bool:
-        return bool(need.pod_security)
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return bool(requirements.pod_security)
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        if runs_host_processes(on.node):
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        if runs_host_processes(info.node):
             return False
-        return not need.checks_image_user or enforces_pod_security(on.node)
+        return not requirements.checks_image_user or enforces_pod_security(info.node)
 
-    def wish(self, need: Need) -> str:
-        return f"a container engine for the {need.pod_security} Pod Security Standard"
+    def describe(self, requirements: TaskRequirements) -> str:
+        return f"a container engine for the {requirements.pod_security} Pod Security Standard"
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
-        if self.passes(need, on):
-            return f"needs {self.wish(need)}; it has one"
-        if runs_host_processes(on.node):
-            return f"needs {self.wish(need)}; it runs tasks as host processes"
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        if self.passes(requirements, info):
+            return f"needs {self.describe(requirements)}; it has one"
+        if runs_host_processes(info.node):
+            return f"needs {self.describe(requirements)}; it runs tasks as host processes"
         return "needs a check that the image's user is not root; its version has none"
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        del need
-        if runs_host_processes(on.node):
-            return f"run {on.name} with --runtime docker"
-        return f"upgrade {on.name}, or set a numeric user (runAsUser)"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        del requirements
+        if runs_host_processes(info.node):
+            return f"run {info.name} with --runtime docker"
+        return f"upgrade {info.name}, or set a numeric user (runAsUser)"

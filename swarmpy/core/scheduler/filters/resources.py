@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable
 
 from swarmpy.core.container.devices import ALL
 from swarmpy.core.model.events import port_name
-from swarmpy.core.scheduler.filters.base import Filter, Need
-from swarmpy.core.scheduler.node_info import NodeTally
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
+from swarmpy.core.scheduler.node_info import NodeInfo
 
 NANO = 1_000_000_000
 
@@ -20,39 +20,45 @@ class Reservations(Filter):
 
     name = "resources"
 
-    def asked(self, need: Need) -> bool:
-        return bool(need.nano_cpus or need.memory_bytes)
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return bool(requirements.nano_cpus or requirements.memory_bytes)
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return (on.nano_cpus + need.nano_cpus <= on.total_nano_cpus or not need.nano_cpus) and (
-            on.memory_bytes + need.memory_bytes <= on.total_memory_bytes or not need.memory_bytes
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return (
+            info.nano_cpus + requirements.nano_cpus <= info.total_nano_cpus
+            or not requirements.nano_cpus
+        ) and (
+            info.memory_bytes + requirements.memory_bytes <= info.total_memory_bytes
+            or not requirements.memory_bytes
         )
 
-    def wish(self, need: Need) -> str:
-        wishes = [cpus(need.nano_cpus)] if need.nano_cpus else []
-        if need.memory_bytes:
-            wishes.append(_of_memory(need.memory_bytes))
-        return " and ".join(wishes)
+    def describe(self, requirements: TaskRequirements) -> str:
+        parts = [format_cpu_amount(requirements.nano_cpus)] if requirements.nano_cpus else []
+        if requirements.memory_bytes:
+            parts.append(_format_memory(requirements.memory_bytes))
+        return " and ".join(parts)
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         parts = []
-        if need.nano_cpus:
-            in_all = on.total_nano_cpus / NANO
-            free = in_all - on.nano_cpus / NANO
-            parts.append(f"needs {cpus(need.nano_cpus)}; {free:.1f} of {in_all:.1f} are free")
-        if need.memory_bytes:
-            has_bytes = on.total_memory_bytes
+        if requirements.nano_cpus:
+            total = info.total_nano_cpus / NANO
+            free = total - info.nano_cpus / NANO
             parts.append(
-                f"needs {memory(need.memory_bytes)} of memory; "
-                f"{memory(has_bytes - on.memory_bytes)} of {memory(has_bytes)} are free"
+                f"needs {format_cpu_amount(requirements.nano_cpus)}; {free:.1f} of {total:.1f} are free"
+            )
+        if requirements.memory_bytes:
+            has_bytes = info.total_memory_bytes
+            parts.append(
+                f"needs {format_binary_size(requirements.memory_bytes)} of memory; "
+                f"{format_binary_size(has_bytes - info.memory_bytes)} of {format_binary_size(has_bytes)} are free"
             )
         return "; ".join(parts)
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        return make_room(
-            on,
-            (need.nano_cpus, on.nano_cpus, on.total_nano_cpus, cpus),
-            (need.memory_bytes, on.memory_bytes, on.total_memory_bytes, _of_memory),
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        return capacity_remedy(
+            info,
+            (requirements.nano_cpus, info.nano_cpus, info.total_nano_cpus, format_cpu_amount),
+            (requirements.memory_bytes, info.memory_bytes, info.total_memory_bytes, _format_memory),
         )
 
 
@@ -61,22 +67,22 @@ class MaxReplicas(Filter):
 
     name = "max-replicas"
 
-    def asked(self, need: Need) -> bool:
-        return need.max_replicas_per_node > 0
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return requirements.max_replicas_per_node > 0
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return on.by_service.get(need.service_id, 0) < need.max_replicas_per_node
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return info.by_service.get(requirements.service_id, 0) < requirements.max_replicas_per_node
 
-    def wish(self, need: Need) -> str:
-        return f"fewer than {need.max_replicas_per_node} tasks of its service on the node"
+    def describe(self, requirements: TaskRequirements) -> str:
+        return f"fewer than {requirements.max_replicas_per_node} tasks of its service on the node"
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         return (
-            f"allows {need.max_replicas_per_node} tasks of the service on one node; "
-            f"{on.by_service.get(need.service_id, 0)} are here"
+            f"allows {requirements.max_replicas_per_node} tasks of the service on one node; "
+            f"{info.by_service.get(requirements.service_id, 0)} are here"
         )
 
-    def help(self, need: Need, on: NodeTally) -> str:
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         return "add a node, or raise max_replicas_per_node"
 
 
@@ -85,54 +91,58 @@ class HostPorts(Filter):
 
     name = "host-ports"
 
-    def asked(self, need: Need) -> bool:
-        return bool(need.ports)
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return bool(requirements.ports)
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return not any(port in on.host_ports for port in need.ports)
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return not any(port in info.host_ports for port in requirements.ports)
 
-    def wish(self, need: Need) -> str:
-        return f"host port {', '.join(port_name(*port) for port in sorted(need.ports))} free"
+    def describe(self, requirements: TaskRequirements) -> str:
+        return (
+            f"host port {', '.join(port_name(*port) for port in sorted(requirements.ports))} free"
+        )
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         found = [
-            f"{port_name(*port)} is used by {on.host_ports[port] or 'another task'}"
-            for port in sorted(need.ports)
-            if port in on.host_ports
+            f"{port_name(*port)} is used by {info.host_ports[port] or 'another task'}"
+            for port in sorted(requirements.ports)
+            if port in info.host_ports
         ]
-        return f"needs {self.wish(need)}; {'; '.join(found) or 'it is free'}"
+        return f"needs {self.describe(requirements)}; {'; '.join(found) or 'it is free'}"
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        owners = {on.host_ports[port] for port in need.ports if port in on.host_ports}
-        return f"move {' and '.join(sorted(owners))} off {on.name}, or publish in mesh mode"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        owners = {info.host_ports[port] for port in requirements.ports if port in info.host_ports}
+        return f"move {' and '.join(sorted(owners))} off {info.name}, or publish in mesh mode"
 
 
-def make_room(on: NodeTally, *kinds: tuple[int, int, int, Callable[[int], str]]) -> str:
+def capacity_remedy(info: NodeInfo, *kinds: tuple[int, int, int, Callable[[int], str]]) -> str:
     """Return the remedy for a node that lacks capacity.
 
     Each entry is (amount needed, amount reserved, total capacity, formatter).
     """
     too_much, taken = [], []
-    for needed, used, in_all, write in kinds:
-        if needed > in_all:
-            too_much.append(write(in_all))
-        elif needed and needed > in_all - used:
-            taken.append(write(needed))
+    for needed, used, total, format_amount in kinds:
+        if needed > total:
+            too_much.append(format_amount(total))
+        elif needed and needed > total - used:
+            taken.append(format_amount(needed))
     steps = (
-        [f"reserve at most {' and '.join(too_much)}, the capacity of {on.name}"] if too_much else []
+        [f"reserve at most {' and '.join(too_much)}, the capacity of {info.name}"]
+        if too_much
+        else []
     )
     if taken:
-        steps.append(f"free up {' and '.join(taken)} on {on.name}, or reserve less")
+        steps.append(f"free up {' and '.join(taken)} on {info.name}, or reserve less")
     return "; ".join(steps)
 
 
-def cpus(nano_cpus: int) -> str:
+def format_cpu_amount(nano_cpus: int) -> str:
     """Format a CPU amount: "2.0 cpus". Use more digits if it is not a whole number of tenths."""
     count = nano_cpus / NANO
     return f"{count:.1f} cpus" if nano_cpus % (NANO // 10) == 0 else f"{count:.3g} cpus"
 
 
-def memory(size_bytes: int) -> str:
+def format_binary_size(size_bytes: int) -> str:
     """Format a size: "1.5 GiB"."""
     size = float(size_bytes)
     for unit in ("B", "KiB", "MiB"):
@@ -142,8 +152,8 @@ def memory(size_bytes: int) -> str:
     return f"{size:.4g} GiB"
 
 
-def _of_memory(size_bytes: int) -> str:
-    return f"{memory(size_bytes)} of memory"
+def _format_memory(size_bytes: int) -> str:
+    return f"{format_binary_size(size_bytes)} of memory"
 
 
 class GenericResources(Filter):
@@ -151,73 +161,76 @@ class GenericResources(Filter):
 
     name = "generic-resources"
 
-    def asked(self, need: Need) -> bool:
-        return bool(need.generic)
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return bool(requirements.generic)
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return all(_is_free(kind, count, on) for kind, count in need.generic)
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return all(_is_free(kind, count, info) for kind, count in requirements.generic)
 
-    def wish(self, need: Need) -> str:
-        return _counted(need.generic)
+    def describe(self, requirements: TaskRequirements) -> str:
+        return _format_generic(requirements.generic)
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         return "; ".join(
-            f"needs {_counted([(kind, count)])}; {_stock(kind, on)}" for kind, count in need.generic
+            f"needs {_format_generic([(kind, count)])}; {_availability(kind, info)}"
+            for kind, count in requirements.generic
         )
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        missing = [(kind, count) for kind, count in need.generic if not _is_free(kind, count, on)]
-        if all(_is_there(kind, count, on) for kind, count in missing):
-            return f"free up {_counted(missing)} on {on.name}, or reserve less"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        missing = [
+            (kind, count) for kind, count in requirements.generic if not _is_free(kind, count, info)
+        ]
+        if all(_has_capacity(kind, count, info) for kind, count in missing):
+            return f"free up {_format_generic(missing)} on {info.name}, or reserve less"
         wanted = " ".join(
             f"--generic-resource {kind}={1 if count >= ALL else count}"
-            for kind, count in need.generic
+            for kind, count in requirements.generic
         )
         return f"add a node with swarmpy join {wanted}, or reserve less"
 
 
-def _is_free(kind: str, count: int, on: NodeTally) -> bool:
+def _is_free(kind: str, count: int, info: NodeInfo) -> bool:
     if count >= ALL:
-        return kind in on.total_generic and kind not in on.generic
-    return on.generic.get(kind, 0) + count <= on.total_generic.get(kind, 0)
+        return kind in info.total_generic and kind not in info.generic
+    return info.generic.get(kind, 0) + count <= info.total_generic.get(kind, 0)
 
 
-def _is_there(kind: str, count: int, on: NodeTally) -> bool:
+def _has_capacity(kind: str, count: int, info: NodeInfo) -> bool:
     """Return whether the node would have enough if nothing were reserved."""
-    return kind in on.total_generic if count >= ALL else count <= on.total_generic.get(kind, 0)
+    return kind in info.total_generic if count >= ALL else count <= info.total_generic.get(kind, 0)
 
 
-def _stock(kind: str, on: NodeTally) -> str:
-    if kind not in on.total_generic:
+def _availability(kind: str, info: NodeInfo) -> str:
+    if kind not in info.total_generic:
         return "the node has none"
-    in_all = on.total_generic[kind]
-    return f"{max(0, in_all - on.generic.get(kind, 0))} of {in_all} are free"
+    total = info.total_generic[kind]
+    return f"{max(0, total - info.generic.get(kind, 0))} of {total} are free"
 
 
-def _counted(generic: Iterable[tuple[str, int]]) -> str:
+def _format_generic(generic: Iterable[tuple[str, int]]) -> str:
     return " and ".join(f"{'all' if count >= ALL else count} {kind}" for kind, count in generic)
 
 
-class DiskRoom(Filter):
+class DiskPressure(Filter):
     """The node is not under disk pressure."""
 
     name = "disk"
 
-    def asked(self, need: Need) -> bool:
+    def applies(self, requirements: TaskRequirements) -> bool:
         return True
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return not on.node.status.disk_pressure
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return not info.node.status.disk_pressure
 
-    def wish(self, need: Need) -> str:
+    def describe(self, requirements: TaskRequirements) -> str:
         return "a node with free disk space"
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
-        pressure = on.node.status.disk_pressure
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        pressure = info.node.status.disk_pressure
         return f"its disk is full: {pressure}" if pressure else "has free disk space"
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        return f"free up disk space on {on.name}: docker system prune"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        return f"free up disk space on {info.name}: docker system prune"
 
 
 class DiskReservations(Filter):
@@ -225,22 +238,24 @@ class DiskReservations(Filter):
 
     name = "disk-reservations"
 
-    def asked(self, need: Need) -> bool:
-        return bool(need.disk_bytes)
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return bool(requirements.disk_bytes)
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return on.disk_bytes + need.disk_bytes <= on.total_disk_bytes
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return info.disk_bytes + requirements.disk_bytes <= info.total_disk_bytes
 
-    def wish(self, need: Need) -> str:
-        return _of_disk(need.disk_bytes)
+    def describe(self, requirements: TaskRequirements) -> str:
+        return _format_disk(requirements.disk_bytes)
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
-        free = on.total_disk_bytes - on.disk_bytes
-        return f"needs {self.wish(need)}; {memory(free)} of {memory(on.total_disk_bytes)} are free"
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        free = info.total_disk_bytes - info.disk_bytes
+        return f"needs {self.describe(requirements)}; {format_binary_size(free)} of {format_binary_size(info.total_disk_bytes)} are free"
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        return make_room(on, (need.disk_bytes, on.disk_bytes, on.total_disk_bytes, _of_disk))
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        return capacity_remedy(
+            info, (requirements.disk_bytes, info.disk_bytes, info.total_disk_bytes, _format_disk)
+        )
 
 
-def _of_disk(size_bytes: int) -> str:
-    return f"{memory(size_bytes)} of disk"
+def _format_disk(size_bytes: int) -> str:
+    return f"{format_binary_size(size_bytes)} of disk"

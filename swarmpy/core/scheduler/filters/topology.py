@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.scheduler.affinity import Term
+from swarmpy.core.scheduler.affinity import AffinityTerm
 from swarmpy.core.scheduler.constraint import NODE_LABEL, find_value
-from swarmpy.core.scheduler.filters.base import Filter, Need
-from swarmpy.core.scheduler.node_info import NodeTally
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
+from swarmpy.core.scheduler.node_info import NodeInfo
 from swarmpy.core.scheduler.topology import Skew
 
 
@@ -16,30 +16,40 @@ class Affinity(Filter):
 
     name = "affinity"
 
-    def asked(self, need: Need) -> bool:
-        return any(_near(need))
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return any(_required_affinities(requirements))
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return all(need.around.may_run(term, on) for term in _near(need))
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return all(
+            requirements.topology.satisfies_affinity(term, info)
+            for term in _required_affinities(requirements)
+        )
 
-    def wish(self, need: Need) -> str:
-        return " and ".join(f"a task of {term.whom} on the same {term.key}" for term in _near(need))
+    def describe(self, requirements: TaskRequirements) -> str:
+        return " and ".join(
+            f"a task of {term.target} on the same {term.key}"
+            for term in _required_affinities(requirements)
+        )
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         parts = []
-        for term in _near(need):
-            if need.around.has(term, on):
-                there = "found one"
-            elif need.around.may_run(term, on):
-                there = "none exists yet, so the first may run here"
+        for term in _required_affinities(requirements):
+            if requirements.topology.has_match(term, info):
+                finding = "found one"
+            elif requirements.topology.satisfies_affinity(term, info):
+                finding = "none exists yet, so the first may run here"
             else:
-                there = f"none is on {_place(term.key, on)}"
-            parts.append(f"needs a task of {term.whom} on the same {term.key}; {there}")
+                finding = f"none is on {_describe_domain(term.key, info)}"
+            parts.append(f"needs a task of {term.target} on the same {term.key}; {finding}")
         return "; ".join(parts)
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        whom = [term.whom for term in _near(need) if not need.around.may_run(term, on)]
-        return f"run {' and '.join(whom)} there, or give the affinity a weight"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        targets = [
+            term.target
+            for term in _required_affinities(requirements)
+            if not requirements.topology.satisfies_affinity(term, info)
+        ]
+        return f"run {' and '.join(targets)} there, or give the affinity a weight"
 
 
 class AntiAffinity(Filter):
@@ -47,36 +57,49 @@ class AntiAffinity(Filter):
 
     name = "anti-affinity"
 
-    def asked(self, need: Need) -> bool:
-        return any(_away(need)) or bool(need.around.repellers)
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return any(_required_anti_affinities(requirements)) or bool(
+            requirements.topology.anti_affinities
+        )
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        around = need.around
-        return not any(around.has(term, on) for term in _away(need)) and not around.repels(on)
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        topology = requirements.topology
+        return not any(
+            topology.has_match(term, info) for term in _required_anti_affinities(requirements)
+        ) and not topology.is_excluded(info)
 
-    def wish(self, need: Need) -> str:
-        wishes = [f"no task of {term.whom} on the same {term.key}" for term in _away(need)]
-        if need.around.repellers:
-            wishes.append("no anti-affinity conflict with other services")
-        return " and ".join(wishes)
+    def describe(self, requirements: TaskRequirements) -> str:
+        parts = [
+            f"no task of {term.target} on the same {term.key}"
+            for term in _required_anti_affinities(requirements)
+        ]
+        if requirements.topology.anti_affinities:
+            parts.append("no anti-affinity conflict with other services")
+        return " and ".join(parts)
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         parts = []
-        for term in _away(need):
-            there = (
-                f"one is on {_place(term.key, on)}" if need.around.has(term, on) else "found none"
+        for term in _required_anti_affinities(requirements):
+            finding = (
+                f"one is on {_describe_domain(term.key, info)}"
+                if requirements.topology.has_match(term, info)
+                else "found none"
             )
-            parts.append(f"needs no task of {term.whom} on the same {term.key}; {there}")
-        for term, owners in need.around.repelling(on).items():
-            where = f"{' and '.join(sorted(owners))} on {_place(term.key, on)}"
-            parts.append(f"{where} has an anti-affinity to {term.whom}")
+            parts.append(f"needs no task of {term.target} on the same {term.key}; {finding}")
+        for term, owners in requirements.topology.excluding_terms(info).items():
+            where = f"{' and '.join(sorted(owners))} on {_describe_domain(term.key, info)}"
+            parts.append(f"{where} has an anti-affinity to {term.target}")
         return "; ".join(parts) or "no anti-affinity conflict"
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        whom = {term.whom for term in _away(need) if need.around.has(term, on)}
-        for owners in need.around.repelling(on).values():
-            whom |= owners
-        return f"move {' and '.join(sorted(whom))} elsewhere, or give the anti-affinity a weight"
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        targets = {
+            term.target
+            for term in _required_anti_affinities(requirements)
+            if requirements.topology.has_match(term, info)
+        }
+        for owners in requirements.topology.excluding_terms(info).values():
+            targets |= owners
+        return f"move {' and '.join(sorted(targets))} elsewhere, or give the anti-affinity a weight"
 
 
 class TopologySpread(Filter):
@@ -87,53 +110,54 @@ class TopologySpread(Filter):
 
     name = "topology-spread"
 
-    def asked(self, need: Need) -> bool:
-        return any(_required(need))
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return any(_required_skews(requirements))
 
-    def passes(self, need: Need, on: NodeTally) -> bool:
-        return all(skew.allows(on) for skew in _required(need))
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return all(skew.allows(info) for skew in _required_skews(requirements))
 
-    def wish(self, need: Need) -> str:
+    def describe(self, requirements: TaskRequirements) -> str:
         return " and ".join(
-            f"a skew of at most {skew.rule.most} over {skew.key}" for skew in _required(need)
+            f"a skew of at most {skew.rule.max_skew} over {skew.key}"
+            for skew in _required_skews(requirements)
         )
 
-    def sentence(self, need: Need, on: NodeTally) -> str:
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         return "; ".join(
-            f"allows a skew of {skew.rule.most} over {skew.key}; {_skewed(skew, on)}"
-            for skew in _required(need)
+            f"allows a skew of {skew.rule.max_skew} over {skew.key}; {_describe_skew(skew, info)}"
+            for skew in _required_skews(requirements)
         )
 
-    def help(self, need: Need, on: NodeTally) -> str:
-        for skew in _required(need):
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        for skew in _required_skews(requirements):
             label = skew.key.removeprefix(NODE_LABEL)
-            if find_value(skew.key, on.node) is None and label != skew.key:
-                return f"swarmpy node update --label {label}=VALUE {on.name}"
+            if find_value(skew.key, info.node) is None and label != skew.key:
+                return f"swarmpy node update --label {label}=VALUE {info.name}"
         return "add capacity where there are fewer tasks, raise max_skew, or set schedule_anyway"
 
 
-def _near(need: Need) -> Iterable[Term]:
-    return (term for term in need.terms if not term.weight and not term.is_anti)
+def _required_affinities(requirements: TaskRequirements) -> Iterable[AffinityTerm]:
+    return (term for term in requirements.terms if not term.weight and not term.is_anti)
 
 
-def _away(need: Need) -> Iterable[Term]:
-    return (term for term in need.terms if not term.weight and term.is_anti)
+def _required_anti_affinities(requirements: TaskRequirements) -> Iterable[AffinityTerm]:
+    return (term for term in requirements.terms if not term.weight and term.is_anti)
 
 
-def _required(need: Need) -> Iterable[Skew]:
-    return (skew for skew in need.around.skews if skew.rule.is_required)
+def _required_skews(requirements: TaskRequirements) -> Iterable[Skew]:
+    return (skew for skew in requirements.topology.skews if skew.rule.is_required)
 
 
-def _place(key: str, on: NodeTally) -> str:
+def _describe_domain(key: str, info: NodeInfo) -> str:
     """Describe a node's domain: "hostname host-1" or "zone north"."""
-    value = find_value(key, on.node)
+    value = find_value(key, info.node)
     if value is None:
-        return f"{on.name}, which has no {key}"
+        return f"{info.name}, which has no {key}"
     return f"{key.rpartition('.')[2]} {value}"
 
 
-def _skewed(skew: Skew, on: NodeTally) -> str:
-    value = find_value(skew.key, on.node)
+def _describe_skew(skew: Skew, info: NodeInfo) -> str:
+    value = find_value(skew.key, info.node)
     if value is None:
-        return f"{on.name} has none"
-    return f"{value} has {skew.counts[value]} tasks and the minimum is {skew.least}"
+        return f"{info.name} has none"
+    return f"{value} has {skew.counts[value]} tasks and the minimum is {skew.minimum}"

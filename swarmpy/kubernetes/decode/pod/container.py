@@ -6,13 +6,13 @@ import re
 from collections.abc import Mapping
 
 from swarmpy.core.model.protocol import PROTOCOLS as PROTOCOLS_BY_NAME
-from swarmpy.kubernetes.decode.pod.downward_api import literal, read_field
+from swarmpy.kubernetes.decode.pod.downward_api import escape_template, read_field
 from swarmpy.kubernetes.decode.pod.probes import read_hooks, read_probes
 from swarmpy.kubernetes.decode.pod.resources import read_amount, read_resources
 from swarmpy.kubernetes.decode.pod.scope import PodScope, read_reference
 from swarmpy.kubernetes.decode.pod.security import read_security
 from swarmpy.kubernetes.decode.pod.volume_mount import read_mounts
-from swarmpy.kubernetes.decode.pod.volumes import Show
+from swarmpy.kubernetes.decode.pod.volumes import Mounter
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec, EnvironmentSource
 from swarmpy.pb.types_pb2 import (
@@ -31,18 +31,18 @@ def read_environment(item: Reader, container: ContainerSpec, scope: PodScope) ->
     for variable in item.readers("env"):
         name = variable.text("name")
         if not name or "=" in name:
-            variable.fault("name", f"found {name!r}", "the variable's name, without '='")
+            variable.error("name", f"found {name!r}", "the variable's name, without '='")
         source = variable.section("valueFrom")
         if source is None:
-            container.environment[name] = literal(variable.text("value"))
+            container.environment[name] = escape_template(variable.text("value"))
         else:
             if variable.has("value"):
-                variable.fault("value", "is set together with valueFrom", "only one of them")
+                variable.error("value", "is set together with valueFrom", "only one of them")
             _read_source(name, source, container, scope)
     for section in item.readers("envFrom"):
-        found = EnvironmentSource(prefix=section.text("prefix"))
-        _refer(section, found, scope, "configMapRef", "secretRef")
-        container.environment_from.append(found)
+        env_source = EnvironmentSource(prefix=section.text("prefix"))
+        _read_source_reference(section, env_source, scope, "configMapRef", "secretRef")
+        container.environment_from.append(env_source)
 
 
 def _read_source(name: str, source: Reader, container: ContainerSpec, scope: PodScope) -> None:
@@ -52,37 +52,37 @@ def _read_source(name: str, source: Reader, container: ContainerSpec, scope: Pod
     elif source.has("resourceFieldRef"):
         amount = source.section("resourceFieldRef")
         if amount is not None:
-            tell = read_amount(amount, own=container.name)
+            resolve = read_amount(amount, default_container=container.name)
 
             def fill(containers: Mapping[str, ContainerSpec]) -> None:
-                containers[container.name].environment[name] = tell(containers)
+                containers[container.name].environment[name] = resolve(containers)
 
-            scope.later.append(fill)
+            scope.deferred.append(fill)
     else:
-        found = EnvironmentSource(variable=name)
-        _refer(source, found, scope, "configMapKeyRef", "secretKeyRef")
-        container.environment_from.append(found)
+        env_source = EnvironmentSource(variable=name)
+        _read_source_reference(source, env_source, scope, "configMapKeyRef", "secretKeyRef")
+        container.environment_from.append(env_source)
     source.done({"fileKeyRef": "name a ConfigMap or a Secret"})
 
 
-def _refer(
-    source: Reader, found: EnvironmentSource, scope: PodScope, config: str, secret: str
+def _read_source_reference(
+    source: Reader, env_source: EnvironmentSource, scope: PodScope, config: str, secret: str
 ) -> None:
     given = [key for key in (config, secret) if source.has(key)]
     if len(given) != 1:
-        what = "has two sources" if given else "has no source"
-        source.problems.add(source.place, source.path, what, f"one of {config} and {secret}")
+        message = "has two sources" if given else "has no source"
+        source.problems.add(source.place, source.path, message, f"one of {config} and {secret}")
         return
     section = source.section(given[0])
     assert section is not None, "checked above"
     reference = read_reference(section, scope.namespace)
-    if found.variable:
+    if env_source.variable:
         reference.key = section.text("key")
         if not reference.key:
-            section.fault("key", "is missing", "a key of the ConfigMap or Secret", "add it")
-    found.optional = section.boolean("optional")
+            section.error("key", "is missing", "a key of the ConfigMap or Secret", "add it")
+    env_source.optional = section.boolean("optional")
     section.done()
-    (found.config if given[0] == config else found.secret).CopyFrom(reference)
+    (env_source.config if given[0] == config else env_source.secret).CopyFrom(reference)
 
 
 PULL_POLICIES = {
@@ -90,19 +90,19 @@ PULL_POLICIES = {
     "IfNotPresent": PULL_POLICY_IF_NOT_PRESENT,
     "Never": PULL_POLICY_NEVER,
 }
-PROTOCOLS = {word.upper(): number for word, number in PROTOCOLS_BY_NAME.items()}
+PROTOCOLS = {name.upper(): number for name, number in PROTOCOLS_BY_NAME.items()}
 IGNORED = {
     "resizePolicy": "changing resources replaces the pod",
     "restartPolicyRules": "the pod's restartPolicy applies",
     "terminationMessagePath": "use the container's log instead",
     "terminationMessagePolicy": "use the container's log instead",
 }
-REFUSED = {"volumeDevices": "mount the volume as a directory under volumeMounts"}
+UNSUPPORTED = {"volumeDevices": "mount the volume as a directory under volumeMounts"}
 _PLACEHOLDER = re.compile(r"<[A-Za-z][\w -]*>")
 
 
 def read_container(
-    pod: Reader, item: Reader, volumes: Mapping[str, Show], scope: PodScope
+    pod: Reader, item: Reader, volumes: Mapping[str, Mounter], scope: PodScope
 ) -> tuple[ContainerSpec, list[PortConfig]]:
     """Return the container and its ports."""
     context = scope.context
@@ -119,32 +119,32 @@ def read_container(
         expands=True,
     )
     if not container.name:
-        item.fault("name", "is missing", "the container's name", "add it")
+        item.error("name", "is missing", "the container's name", "add it")
     ports = _read_ports(item)
-    named = {port.name: port.target for port in ports if port.name}
+    named_ports = {port.name: port.target for port in ports if port.name}
     read_resources(item, container, context)
     read_environment(item, container, scope)
     read_mounts(item, container, volumes, context)
-    read_probes(item, container, named)
-    read_hooks(item, container, named, context)
+    read_probes(item, container, named_ports)
+    read_hooks(item, container, named_ports, context)
     read_security(pod, item, container, context)
     context.ignore(item, IGNORED)
     item.text("restartPolicy")  # `read_pod` handles this for init containers
-    item.done(REFUSED)
+    item.done(UNSUPPORTED)
     return container, ports
 
 
 def _image(item: Reader) -> str:
     image = item.text("image")
     if not image:
-        item.fault("image", "is missing", "the name of an image", "add it")
+        item.error("image", "is missing", "the name of an image", "add it")
     elif placeholder := _PLACEHOLDER.search(image):
-        what = f"contains the placeholder {placeholder[0]}"
+        message = f"contains the placeholder {placeholder[0]}"
         name = placeholder[0].strip("<>")
         item.problems.warn(
-            item.place_of("image"),
+            item.position_of("image"),
             item.path_of("image"),
-            f"{what}; fill it in with --set {name}=VALUE",
+            f"{message}; fill it in with --set {name}=VALUE",
         )
     return image
 
@@ -162,7 +162,7 @@ def _read_ports(item: Reader) -> list[PortConfig]:
             mode=PUBLISH_MODE_ROUTED,
         )
         if not section.has("containerPort"):
-            section.fault("containerPort", "is missing", "a port number", "add it")
+            section.error("containerPort", "is missing", "a port number", "add it")
         if host_port := section.integer("hostPort"):
             port.mode, port.published = PUBLISH_MODE_HOST, host_port
         ports.append(port)

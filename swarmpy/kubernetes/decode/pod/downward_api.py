@@ -5,9 +5,9 @@ from __future__ import annotations
 from swarmpy.kubernetes.decode.pod.scope import PodScope
 from swarmpy.manifest.reader import Reader
 
-INDEX = "$(JOB_COMPLETION_INDEX)"
+COMPLETION_INDEX = "$(JOB_COMPLETION_INDEX)"
 """A job pod's completion index in a variable. Files use a template that reads the variable."""
-INDEX_IN_FILES = '{{env "JOB_COMPLETION_INDEX"}}'
+COMPLETION_INDEX_IN_FILES = '{{env "JOB_COMPLETION_INDEX"}}'
 ESCAPED_BRACES = '{{"{{"}}'
 FIELDS = {
     "metadata.name": "{{.Task.Hostname}}",
@@ -17,7 +17,7 @@ FIELDS = {
             "metadata.annotations['batch.kubernetes.io/job-completion-index']",
             "metadata.labels['batch.kubernetes.io/job-completion-index']",
         ),
-        INDEX,
+        COMPLETION_INDEX,
     ),
     "metadata.labels['statefulset.kubernetes.io/pod-name']": "{{.Task.Hostname}}",
     "spec.nodeName": "{{.Node.Hostname}}",
@@ -29,12 +29,12 @@ FIELDS = {
 """Field path -> the template that the pod's node expands."""
 
 
-def literal(text: str) -> str:
+def escape_template(text: str) -> str:
     """Escape text so that template expansion leaves it unchanged."""
     return text.replace("{{", ESCAPED_BRACES)
 
 
-def from_literal(text: str) -> str:
+def unescape_template(text: str) -> str:
     """Reverse `escape_template`."""
     return text.replace(ESCAPED_BRACES, "{{")
 
@@ -50,16 +50,18 @@ def read_field(section: Reader, scope: PodScope) -> str:
         return "default"
     if path == "metadata.labels['apps.kubernetes.io/pod-index']":
         remedy = "use the number at the end of metadata.name"
-        section.fault("fieldPath", "is not supported", remedy=remedy)
+        section.error("fieldPath", "is not supported", remedy=remedy)
     if path in FIELDS:
         return FIELDS[path]
     for prefix, texts in (("labels", scope.labels), ("annotations", scope.annotations)):
         if path == f"metadata.{prefix}":
-            return literal("\n".join(f'{key}="{text}"' for key, text in sorted(texts.items())))
+            return escape_template(
+                "\n".join(f'{key}="{text}"' for key, text in sorted(texts.items()))
+            )
         start = f"metadata.{prefix}['"
         if path.startswith(start) and path.endswith("']"):
-            return literal(texts.get(path.removeprefix(start).removesuffix("']"), ""))
-    plain = (one for one in FIELDS if "[" not in one)
+            return escape_template(texts.get(path.removeprefix(start).removesuffix("']"), ""))
+    plain = (field for field in FIELDS if "[" not in field)
     known = ", ".join([*plain, "metadata.namespace", "metadata.labels['NAME']"])
-    section.fault("fieldPath", f"found {path!r}", f"one of {known}")
+    section.error("fieldPath", f"found {path!r}", f"one of {known}")
     return ""

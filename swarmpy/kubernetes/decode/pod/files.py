@@ -9,8 +9,12 @@ from collections.abc import Callable, Mapping, MutableSequence, Sequence
 from functools import partial
 from typing import Literal, TypeAlias
 
-from swarmpy.kubernetes.decode.pod.downward_api import INDEX, INDEX_IN_FILES, read_field
-from swarmpy.kubernetes.decode.pod.resources import Tell, read_amount
+from swarmpy.kubernetes.decode.pod.downward_api import (
+    COMPLETION_INDEX,
+    COMPLETION_INDEX_IN_FILES,
+    read_field,
+)
+from swarmpy.kubernetes.decode.pod.resources import AmountResolver, read_amount
 from swarmpy.kubernetes.decode.pod.scope import PodScope, read_reference
 from swarmpy.kubernetes.decode.pod.volume_mount import VolumeMount
 from swarmpy.manifest.reader import Reader
@@ -18,37 +22,39 @@ from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
 
 Field: TypeAlias = Literal["configs", "secrets"]
-Show: TypeAlias = Callable[[ContainerSpec, VolumeMount], None]
+Mounter: TypeAlias = Callable[[ContainerSpec, VolumeMount], None]
 
-MODE = "permissions such as 0440, or 288"
+MODE_HINT = "permissions such as 0440, or 288"
 
 
-def file_volume(field: Field, key: str) -> Callable[[str, Reader, PodScope], Show]:
+def file_volume(field: Field, key: str) -> Callable[[str, Reader, PodScope], Mounter]:
     """Return the decoder for a configMap or secret volume, whose object is named under `key`."""
 
-    def read(_name: str, section: Reader, scope: PodScope) -> Show:
+    def read(_name: str, section: Reader, scope: PodScope) -> Mounter:
         files = _files(section, scope, key)
 
         def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
-            _show(getattr(container, field), files, mount)
+            _mount_files(getattr(container, field), files, mount)
 
         return add_mount
 
     return read
 
 
-def downward_volume(name: str, section: Reader, scope: PodScope) -> Show:
+def downward_volume(name: str, section: Reader, scope: PodScope) -> Mounter:
     """Read a downwardAPI volume. The pod's node expands the templates in its files."""
-    mode = section.scalar("defaultMode", MODE, permissions, 0)
-    files = _told(f"{scope.owner}-{name}", section, scope, mode)
+    mode = section.scalar("defaultMode", MODE_HINT, permissions, 0)
+    files = _downward_api_files(f"{scope.owner}-{name}", section, scope, mode)
 
     def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
-        _show(container.configs, files, mount)
+        _mount_files(container.configs, files, mount)
 
     return add_mount
 
 
-def _told(name: str, section: Reader, scope: PodScope, mode: int) -> list[FileReference]:
+def _downward_api_files(
+    name: str, section: Reader, scope: PodScope, mode: int
+) -> list[FileReference]:
     """Return the downward API files, and add the config called `name` that holds them."""
     spec = ConfigSpec(name=name, template=True)
     files = []
@@ -57,38 +63,40 @@ def _told(name: str, section: Reader, scope: PodScope, mode: int) -> list[FileRe
         key = path.replace("/", ".")
         field, amount = item.section("fieldRef"), item.section("resourceFieldRef")
         if field is not None:
-            text = read_field(field, scope).replace(INDEX, INDEX_IN_FILES)
+            text = read_field(field, scope).replace(COMPLETION_INDEX, COMPLETION_INDEX_IN_FILES)
             spec.entries[key] = text.encode()
         elif amount is not None:
-            scope.later.append(partial(_fill, spec, key, read_amount(amount)))
+            scope.deferred.append(partial(_fill, spec, key, read_amount(amount)))
         else:
-            item.fault("fieldRef", "is missing", "fieldRef or resourceFieldRef")
-        file_mode = item.scalar("mode", MODE, permissions, mode)
+            item.error("fieldRef", "is missing", "fieldRef or resourceFieldRef")
+        file_mode = item.scalar("mode", MODE_HINT, permissions, mode)
         files.append(FileReference(name=name, key=key, target=path, mode=file_mode))
     scope.configs.append(spec)
     return files
 
 
-def _fill(spec: ConfigSpec, key: str, tell: Tell, containers: Mapping[str, ContainerSpec]) -> None:
-    spec.entries[key] = tell(containers).encode()
+def _fill(
+    spec: ConfigSpec, key: str, resolve: AmountResolver, containers: Mapping[str, ContainerSpec]
+) -> None:
+    spec.entries[key] = resolve(containers).encode()
 
 
-def projected_volume(name: str, section: Reader, scope: PodScope) -> Show:
+def projected_volume(name: str, section: Reader, scope: PodScope) -> Mounter:
     """Read a volume that holds the files of several ConfigMaps and Secrets."""
-    mode = section.scalar("defaultMode", MODE, permissions, 0)
-    found: list[tuple[Field, list[FileReference]]] = []
+    mode = section.scalar("defaultMode", MODE_HINT, permissions, 0)
+    sources: list[tuple[Field, list[FileReference]]] = []
     for number, source in enumerate(section.readers("sources")):
         fields: tuple[tuple[Field, str], ...] = (("configs", "configMap"), ("secrets", "secret"))
         for field, key in fields:
             inner = source.section(key)
             if inner is not None:
-                found.append((field, _files(inner, scope, "name", mode)))
+                sources.append((field, _files(inner, scope, "name", mode)))
                 inner.done()
-        told = source.section("downwardAPI")
-        if told is not None:
-            own = f"{scope.owner}-{name}-{number}"
-            found.append(("configs", _told(own, told, scope, mode)))
-            told.done()
+        downward_api = source.section("downwardAPI")
+        if downward_api is not None:
+            config_name = f"{scope.owner}-{name}-{number}"
+            sources.append(("configs", _downward_api_files(config_name, downward_api, scope, mode)))
+            downward_api.done()
         scope.context.ignore(
             source,
             {
@@ -98,8 +106,8 @@ def projected_volume(name: str, section: Reader, scope: PodScope) -> Show:
         )
 
     def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
-        for field, files in found:
-            _show(getattr(container, field), files, mount)
+        for field, files in sources:
+            _mount_files(getattr(container, field), files, mount)
 
     return add_mount
 
@@ -109,43 +117,43 @@ def permissions(text: str) -> int | None:
     digits = text.removeprefix("0o")
     base = 8 if text.startswith("0") else 10
     try:
-        found = int(digits, base)
+        bits = int(digits, base)
     except ValueError:
         return None
-    return found if 0 <= found <= 0o777 else None
+    return bits if 0 <= bits <= 0o777 else None
 
 
 def _files(section: Reader, scope: PodScope, key: str, mode: int = 0) -> list[FileReference]:
     """Return the projected files. Their targets are relative to the mount path."""
-    whole = read_reference(section, scope.namespace, key)
-    whole.mode = section.scalar("defaultMode", MODE, permissions, mode)
-    whole.on_change = FILE_CHANGE_LIVE
-    whole.optional = section.boolean("optional")
+    base = read_reference(section, scope.namespace, key)
+    base.mode = section.scalar("defaultMode", MODE_HINT, permissions, mode)
+    base.on_change = FILE_CHANGE_LIVE
+    base.optional = section.boolean("optional")
     files = []
     for item in section.readers("items"):
-        one = FileReference()
-        one.CopyFrom(whole)
-        one.key, one.target = item.text("key"), item.text("path")
-        one.mode = item.scalar("mode", MODE, permissions, whole.mode)
-        files.append(one)
-    return files or [whole]
+        reference = FileReference()
+        reference.CopyFrom(base)
+        reference.key, reference.target = item.text("key"), item.text("path")
+        reference.mode = item.scalar("mode", MODE_HINT, permissions, base.mode)
+        files.append(reference)
+    return files or [base]
 
 
-def _show(
-    shown: MutableSequence[FileReference], files: Sequence[FileReference], mount: VolumeMount
+def _mount_files(
+    references: MutableSequence[FileReference], files: Sequence[FileReference], mount: VolumeMount
 ) -> None:
     """Add the files under the mount path. With a subPath, add only that file or directory."""
     for file in files:
-        one = FileReference()
-        one.CopyFrom(file)
+        reference = FileReference()
+        reference.CopyFrom(file)
         if not mount.sub_path:
-            one.target = f"{mount.path}/{file.target}" if file.target else mount.path
+            reference.target = f"{mount.path}/{file.target}" if file.target else mount.path
         elif file.target in {"", mount.sub_path}:
-            one.key = file.key or mount.sub_path
-            one.target = mount.path
-            one.ClearField("on_change")  # subPath mounts are not updated, as in Kubernetes
+            reference.key = file.key or mount.sub_path
+            reference.target = mount.path
+            reference.ClearField("on_change")  # subPath mounts are not updated, as in Kubernetes
         elif file.target.startswith(f"{mount.sub_path}/"):
-            one.target = mount.path + file.target.removeprefix(mount.sub_path)
+            reference.target = mount.path + file.target.removeprefix(mount.sub_path)
         else:
             continue
-        shown.append(one)
+        references.append(reference)

@@ -11,10 +11,10 @@ from math import prod
 
 from swarmpy.core.scheduler.constraint import HOSTNAME, NODE_LABEL, OR
 from swarmpy.core.validation.update import PRIORITY_MAX
-from swarmpy.kubernetes.decode.context import Context, PriorityClass
+from swarmpy.kubernetes.decode.context import DecodeContext, PriorityClass
 from swarmpy.kubernetes.decode.metadata import Metadata, read_selector
 from swarmpy.kubernetes.decode.pod.scope import PodScope
-from swarmpy.kubernetes.decode.request import Asked
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import LABEL_OPERATOR_IN, Placement, TaskSpec
@@ -29,43 +29,45 @@ from swarmpy.pb.types_pb2 import (
     Toleration,
 )
 
-POLICIES = {"PreemptLowerPriority": False, "Never": True}
-OF_ALL = ""
+PREEMPTION_POLICIES = {"PreemptLowerPriority": False, "Never": True}
+DEFAULT_CLASS = ""
 """The key of the class that applies to pods without a priorityClassName."""
-BUILT_IN = dict.fromkeys(
+BUILT_IN_CLASSES = dict.fromkeys(
     ("system-cluster-critical", "system-node-critical"), PriorityClass(PRIORITY_MAX)
 )
 
 
 def read_priority_class(
-    item: Reader, metadata: Metadata, context: Context, _asked: Asked
+    item: Reader, metadata: Metadata, context: DecodeContext, _builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     """Read a PriorityClass. It is not stored; it only sets the priority of pods that name it."""
     item.text("description")
-    found = PriorityClass(
+    priority_class = PriorityClass(
         item.integer("value", least=-PRIORITY_MAX),
-        item.choice("preemptionPolicy", POLICIES, default=False),
+        item.choice("preemptionPolicy", PREEMPTION_POLICIES, default=False),
     )
-    context.priorities[metadata.name] = found
+    context.priorities[metadata.name] = priority_class
     if item.boolean("globalDefault"):
-        context.priorities[OF_ALL] = found
+        context.priorities[DEFAULT_CLASS] = priority_class
     return []
 
 
-def read_priority(pod: Reader, task: TaskSpec, context: Context) -> None:
+def read_priority(pod: Reader, task: TaskSpec, context: DecodeContext) -> None:
     """Read the pod's priority and preemption policy."""
     name = pod.text("priorityClassName")
-    classes = {OF_ALL: PriorityClass(), **BUILT_IN, **context.priorities}
+    classes = {DEFAULT_CLASS: PriorityClass(), **BUILT_IN_CLASSES, **context.priorities}
     if name not in classes:
-        why = "these manifests define no such PriorityClass; set priority instead"
-        context.ignore(pod, {"priorityClassName": why})
-    found = classes.get(name, PriorityClass())
-    number = pod.integer("priority", found.value, least=-PRIORITY_MAX)
+        reason = "these manifests define no such PriorityClass; set priority instead"
+        context.ignore(pod, {"priorityClassName": reason})
+    priority_class = classes.get(name, PriorityClass())
+    number = pod.integer("priority", priority_class.value, least=-PRIORITY_MAX)
     task.priority = min(number, PRIORITY_MAX)  # Kubernetes' built-in classes exceed the maximum
-    task.never_preempts = pod.choice("preemptionPolicy", POLICIES, found.never_preempts)
+    task.never_preempts = pod.choice(
+        "preemptionPolicy", PREEMPTION_POLICIES, priority_class.never_preempts
+    )
 
 
-KEYS = {
+NODE_LABEL_KEYS = {
     "kubernetes.io/hostname": HOSTNAME,
     "kubernetes.io/os": "node.platform.os",
     "kubernetes.io/arch": "node.platform.arch",
@@ -75,7 +77,7 @@ KEYS = {
 }
 ALTERNATIVES_MAX = 64
 """The maximum number of constraints that one pod's node selector terms may expand to."""
-MANAGERS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
+CONTROL_PLANE_LABELS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
 OPERATORS = {
     "In": "in",
     "NotIn": "not in",
@@ -91,7 +93,7 @@ EFFECTS = {
     "NoExecute": TAINT_EFFECT_NO_EXECUTE,
 }
 TOLERATIONS = {"Equal": TOLERATION_OPERATOR_EQUAL, "Exists": TOLERATION_OPERATOR_EXISTS}
-OF_TERMS = ("namespaceSelector", "matchLabelKeys", "mismatchLabelKeys")
+IGNORED_TERM_FIELDS = ("namespaceSelector", "matchLabelKeys", "mismatchLabelKeys")
 SPREAD_ANYWAY = {"DoNotSchedule": False, "ScheduleAnyway": True}
 SPREAD_IGNORED = dict.fromkeys(
     ("matchLabelKeys", "minDomains", "nodeAffinityPolicy", "nodeTaintsPolicy"),
@@ -104,7 +106,9 @@ def read_placement(pod: Reader, placement: Placement, scope: PodScope) -> None:
     selector = pod.section("nodeSelector")
     if selector is not None:
         pairs = selector.texts_by_key()
-        placement.constraints.extend(_equal(key, value or "") for key, value in pairs.items())
+        placement.constraints.extend(
+            _equality_constraint(key, value or "") for key, value in pairs.items()
+        )
     if node := pod.text("nodeName"):
         placement.constraints.append(f"{HOSTNAME}=={node}")
     for item in pod.readers("tolerations"):
@@ -112,28 +116,28 @@ def read_placement(pod: Reader, placement: Placement, scope: PodScope) -> None:
     affinity = pod.section("affinity")
     if affinity is not None:
         _read_node_affinity(affinity, placement)
-        placement.affinity.extend(_neighbours(affinity, "podAffinity", scope))
-        placement.anti_affinity.extend(_neighbours(affinity, "podAntiAffinity", scope))
+        placement.affinity.extend(_pod_affinities(affinity, "podAffinity", scope))
+        placement.anti_affinity.extend(_pod_affinities(affinity, "podAntiAffinity", scope))
         affinity.done()
     for item in pod.readers("topologySpreadConstraints"):
         scope.context.ignore(item, SPREAD_IGNORED)
         item.value("labelSelector")  # ignored: only the workload's own pods are spread
         placement.topology_spread.add(
-            topology_key=key_of(item.text("topologyKey")),
+            topology_key=constraint_key(item.text("topologyKey")),
             max_skew=item.integer("maxSkew", 1, least=1),
             schedule_anyway=item.choice("whenUnsatisfiable", SPREAD_ANYWAY, default=False),
         )
 
 
-def key_of(label: str) -> str:
+def constraint_key(label: str) -> str:
     """Return the swarm's constraint key for a Kubernetes node label."""
-    return KEYS.get(label, NODE_LABEL + label)
+    return NODE_LABEL_KEYS.get(label, NODE_LABEL + label)
 
 
-def _equal(key: str, value: str) -> str:
-    if key in MANAGERS:
+def _equality_constraint(key: str, value: str) -> str:
+    if key in CONTROL_PLANE_LABELS:
         return "node.role==manager"
-    return f"{key_of(key)}=={value}" if value else f"{key_of(key)} exists"
+    return f"{constraint_key(key)}=={value}" if value else f"{constraint_key(key)} exists"
 
 
 def _read_node_affinity(affinity: Reader, placement: Placement) -> None:
@@ -144,8 +148,8 @@ def _read_node_affinity(affinity: Reader, placement: Placement) -> None:
     if required is not None:
         terms = [list(_constraints(term)) for term in required.readers("nodeSelectorTerms")]
         if prod(map(len, terms)) > ALTERNATIVES_MAX:
-            what = "has too many terms with several expressions"
-            required.fault("nodeSelectorTerms", what, remedy="give the nodes a common label")
+            message = "has too many terms with several expressions"
+            required.error("nodeSelectorTerms", message, remedy="give the nodes a common label")
         else:
             # (a and b) or c  =  (a or c) and (b or c)
             placement.constraints.extend(map(OR.join, product(*terms)))
@@ -163,57 +167,63 @@ def _constraints(term: Reader) -> Iterator[str]:
         for item in term.readers(key):
             label, values = item.text("key"), item.texts("values")
             operator = item.choice("operator", OPERATORS, "in")
-            if label in MANAGERS:
+            if label in CONTROL_PLANE_LABELS:
                 yield "node.role==manager" if operator in {"in", "exists"} else "node.role==worker"
             elif operator in {"in", "not in"}:
-                yield f"{key_of(label)} {operator} ({', '.join(values)})"
+                yield f"{constraint_key(label)} {operator} ({', '.join(values)})"
             else:
-                yield " ".join((key_of(label), operator, *values))
+                yield " ".join((constraint_key(label), operator, *values))
 
 
-def _neighbours(affinity: Reader, key: str, scope: PodScope) -> Iterator[TaskAffinity]:
+def _pod_affinities(affinity: Reader, key: str, scope: PodScope) -> Iterator[TaskAffinity]:
     section = affinity.section(key)
     if section is None:
         return
     for item in section.readers("requiredDuringSchedulingIgnoredDuringExecution"):
-        terms = list(_neighbour(item, scope))
+        terms = list(_pod_affinity_term(item, scope))
         if len(terms) > 1 and key == "podAffinity":
             expected = "labels with one value each"
-            item.fault("labelSelector", "matches several alternative sets of pods", expected)
+            item.error("labelSelector", "matches several alternative sets of pods", expected)
         yield from terms
     for item in section.readers("preferredDuringSchedulingIgnoredDuringExecution"):
         weight = item.integer("weight", 1, least=1)
         term = item.section("podAffinityTerm")
         if term is not None:
-            for found in _neighbour(term, scope, is_preferred=True):
-                found.weight = weight
-                yield found
+            for preferred in _pod_affinity_term(term, scope, is_preferred=True):
+                preferred.weight = weight
+                yield preferred
             term.done()
     section.done()
 
 
-def _neighbour(
+def _pod_affinity_term(
     term: Reader, scope: PodScope, *, is_preferred: bool = False
 ) -> Iterator[TaskAffinity]:
     """Yield the affinities of one term, one per combination of label values.
 
     A term that matches the workload's own pods refers to its service instead of to labels.
     """
-    scope.context.ignore(term, dict.fromkeys(OF_TERMS, "only labelSelector selects pods"))
+    scope.context.ignore(
+        term, dict.fromkeys(IGNORED_TERM_FIELDS, "only labelSelector selects pods")
+    )
     term.value("namespaces")
-    key = key_of(term.text("topologyKey"))
+    key = constraint_key(term.text("topologyKey"))
     selector = read_selector(term, "labelSelector")
-    unequal = [one for one in selector.requirements if one.operator != LABEL_OPERATOR_IN]
-    if unequal and is_preferred:
+    unsupported = [
+        requirement
+        for requirement in selector.requirements
+        if requirement.operator != LABEL_OPERATOR_IN
+    ]
+    if unsupported and is_preferred:
         scope.context.ignore(
             term, {"labelSelector": "only matchLabels and the In operator are supported"}
         )
         return
-    if unequal:
-        what = f"uses an unsupported operator for {unequal[0].key}"
-        term.fault("labelSelector", what, "matchLabels or the In operator")
-    names = [one.key for one in selector.requirements]
-    for values in product(*(one.values for one in selector.requirements)):
+    if unsupported:
+        message = f"uses an unsupported operator for {unsupported[0].key}"
+        term.error("labelSelector", message, "matchLabels or the In operator")
+    names = [requirement.key for requirement in selector.requirements]
+    for values in product(*(requirement.values for requirement in selector.requirements)):
         labels = {**selector.labels, **dict(zip(names, values, strict=True))}
         if labels.items() <= dict(scope.labels).items():
             yield TaskAffinity(topology_key=key, service=scope.owner)
@@ -222,12 +232,12 @@ def _neighbour(
 
 
 def _toleration(item: Reader) -> Toleration:
-    found = Toleration(
+    toleration = Toleration(
         key=item.text("key"),
         operator=item.choice("operator", TOLERATIONS, TOLERATION_OPERATOR_EQUAL),
         value=item.text("value"),
         effect=item.choice("effect", EFFECTS, TAINT_EFFECT_UNSPECIFIED),
     )
     if item.has("tolerationSeconds"):
-        found.stay_s = item.integer("tolerationSeconds")
-    return found
+        toleration.stay_s = item.integer("tolerationSeconds")
+    return toleration

@@ -7,7 +7,7 @@ from swarmpy.kubernetes.decode.pod.container import read_container
 from swarmpy.kubernetes.decode.pod.placement import read_placement, read_priority
 from swarmpy.kubernetes.decode.pod.scope import PodScope
 from swarmpy.kubernetes.decode.pod.volumes import read_volumes
-from swarmpy.kubernetes.decode.request import HOST, PODS
+from swarmpy.kubernetes.decode.request import HOST_NETWORK, POD_NETWORK
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
@@ -19,12 +19,12 @@ from swarmpy.pb.specs_pb2 import (
     TaskSpec,
 )
 
-RESTARTS = {
+RESTART_POLICIES = {
     "Always": CONTAINER_RESTART_ALWAYS,
     "OnFailure": CONTAINER_RESTART_ON_FAILURE,
     "Never": CONTAINER_RESTART_NEVER,
 }
-GRACE_S = 30
+DEFAULT_GRACE_S = 30
 NETWORKS_ANNOTATION = "swarmpy.io/networks"
 """A comma-separated list of additional networks for the pod."""
 IGNORED = {
@@ -50,7 +50,7 @@ IGNORED = {
     "setHostnameAsFQDN": "the hostname is always the short name",
     "subdomain": "a pod's DNS name is below its Service's name",
 }
-REFUSED = {"ephemeralContainers": "use swarmpy task exec instead"}
+UNSUPPORTED = {"ephemeralContainers": "use swarmpy task exec instead"}
 
 
 def read_pod(template: Reader, spec: ServiceSpec, scope: PodScope) -> None:
@@ -60,11 +60,11 @@ def read_pod(template: Reader, spec: ServiceSpec, scope: PodScope) -> None:
     """
     pod = template.section("spec")
     if pod is None:
-        template.fault("spec", "is missing", "the pod's containers")
+        template.error("spec", "is missing", "the pod's containers")
         return
     task = spec.task
     volumes = read_volumes(pod, scope)
-    beside: list[ContainerSpec] = []
+    sidecars: list[ContainerSpec] = []
     for key, containers in (
         ("initContainers", task.init_containers),
         ("containers", task.containers),
@@ -72,26 +72,26 @@ def read_pod(template: Reader, spec: ServiceSpec, scope: PodScope) -> None:
         for path, value in pod.items(key):
             item = Reader(value, path, pod.problems)
             container, ports = read_container(pod, item, volumes, scope)
-            container.stop_grace_s = pod.integer("terminationGracePeriodSeconds", GRACE_S)
-            is_beside = key == "initContainers" and item.text("restartPolicy") == "Always"
-            (beside if is_beside else containers).append(container)
+            container.stop_grace_s = pod.integer("terminationGracePeriodSeconds", DEFAULT_GRACE_S)
+            is_sidecar = key == "initContainers" and item.text("restartPolicy") == "Always"
+            (sidecars if is_sidecar else containers).append(container)
             spec.endpoint.ports.extend(ports)
-    task.containers.extend(beside)
-    by_name = {one.name: one for one in all_containers(task)}
-    for fill in scope.later:
+    task.containers.extend(sidecars)
+    by_name = {entry.name: entry for entry in all_containers(task)}
+    for fill in scope.deferred:
         fill(by_name)
     if not task.containers:
-        pod.fault("containers", "is empty", "at least one container")
+        pod.error("containers", "is empty", "at least one container")
         return
     task.labels.update(scope.labels)
     task.containers[0].labels.update(scope.annotations)
-    task.container_restart = pod.choice("restartPolicy", RESTARTS, CONTAINER_RESTART_ALWAYS)
+    task.container_restart = pod.choice("restartPolicy", RESTART_POLICIES, CONTAINER_RESTART_ALWAYS)
     read_priority(pod, task, scope.context)
     _read_host(pod, task)
     _read_networks(pod, task, scope)
     read_placement(pod, task.placement, scope)
     scope.context.ignore(pod, IGNORED)
-    pod.done(REFUSED)
+    pod.done(UNSUPPORTED)
 
 
 def _read_host(pod: Reader, task: TaskSpec) -> None:
@@ -116,8 +116,8 @@ def _read_dns(section: Reader, dns: DnsOptions) -> None:
 
 def _read_networks(pod: Reader, task: TaskSpec, scope: PodScope) -> None:
     if pod.boolean("hostNetwork"):
-        task.networks.add(network=HOST)
+        task.networks.add(network=HOST_NETWORK)
         return
-    more = scope.annotations.get(NETWORKS_ANNOTATION, "")
-    for name in (PODS, *(name.strip() for name in more.split(",") if name.strip())):
+    extra = scope.annotations.get(NETWORKS_ANNOTATION, "")
+    for name in (POD_NETWORK, *(name.strip() for name in extra.split(",") if name.strip())):
         task.networks.add(network=name)

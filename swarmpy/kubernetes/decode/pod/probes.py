@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TypeAlias
 
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.pod.scope import read_port
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec
@@ -16,7 +16,7 @@ Ports: TypeAlias = Mapping[str, int]
 SCHEMES = {"HTTP": False, "HTTPS": True}
 
 
-def read_probes(item: Reader, container: ContainerSpec, named: Ports) -> None:
+def read_probes(item: Reader, container: ContainerSpec, named_ports: Ports) -> None:
     """Read the startup, readiness and liveness probes."""
     for key, target in (
         ("startupProbe", container.startup_probe),
@@ -25,10 +25,12 @@ def read_probes(item: Reader, container: ContainerSpec, named: Ports) -> None:
     ):
         section = item.section(key)
         if section is not None:
-            target.CopyFrom(_probe(section, named))
+            target.CopyFrom(_probe(section, named_ports))
 
 
-def read_hooks(item: Reader, container: ContainerSpec, named: Ports, context: Context) -> None:
+def read_hooks(
+    item: Reader, container: ContainerSpec, named_ports: Ports, context: DecodeContext
+) -> None:
     """Read the `lifecycle` hooks."""
     lifecycle = item.section("lifecycle")
     if lifecycle is None:
@@ -36,22 +38,22 @@ def read_hooks(item: Reader, container: ContainerSpec, named: Ports, context: Co
     for key, target in (("postStart", container.post_start), ("preStop", container.pre_stop)):
         section = lifecycle.section(key)
         if section is not None:
-            target.CopyFrom(_hook(section, named))
+            target.CopyFrom(_hook(section, named_ports))
     context.ignore(lifecycle, {"stopSignal": "the image's stop signal is used"})
     lifecycle.done()
 
 
-def port_of(item: Reader, key: str, named: Ports) -> int:
+def resolve_port(item: Reader, key: str, named_ports: Ports) -> int:
     """Return a port given as a number or as the name of one of the container's ports."""
     number, name = read_port(item, key)
-    if number or name in named:
-        return number or named[name]
-    expected = "a port number" + (f", or one of {', '.join(named)}" if named else "")
-    item.fault(key, f"found {name!r}" if name else "is missing", expected)
+    if number or name in named_ports:
+        return number or named_ports[name]
+    expected = "a port number" + (f", or one of {', '.join(named_ports)}" if named_ports else "")
+    item.error(key, f"found {name!r}" if name else "is missing", expected)
     return 1
 
 
-def _probe(section: Reader, named: Ports) -> Probe:
+def _probe(section: Reader, named_ports: Ports) -> Probe:
     probe = Probe(
         initial_delay_s=section.integer("initialDelaySeconds"),
         period_s=section.integer("periodSeconds"),
@@ -64,9 +66,9 @@ def _probe(section: Reader, named: Ports) -> Probe:
         case "exec":
             probe.exec.CopyFrom(_exec(section))
         case "httpGet":
-            probe.http_get.CopyFrom(_http(section, named))
+            probe.http_get.CopyFrom(_http(section, named_ports))
         case "tcpSocket":
-            probe.tcp_socket.CopyFrom(_tcp(section, named))
+            probe.tcp_socket.CopyFrom(_tcp(section, named_ports))
         case "grpc":
             probe.grpc.CopyFrom(_grpc(section))
         case _:
@@ -75,13 +77,13 @@ def _probe(section: Reader, named: Ports) -> Probe:
     return probe
 
 
-def _hook(section: Reader, named: Ports) -> Hook:
+def _hook(section: Reader, named_ports: Ports) -> Hook:
     hook = Hook()
     match _one_of(section, "exec", "httpGet", "sleep"):
         case "exec":
             hook.exec.CopyFrom(_exec(section))
         case "httpGet":
-            hook.http_get.CopyFrom(_http(section, named))
+            hook.http_get.CopyFrom(_http(section, named_ports))
         case "sleep":
             sleep = section.section("sleep")
             seconds = sleep.integer("seconds") if sleep else 0
@@ -95,8 +97,8 @@ def _hook(section: Reader, named: Ports) -> Hook:
 def _one_of(section: Reader, *actions: str) -> str:
     given = [key for key in actions if section.has(key)]
     if len(given) != 1:
-        what = f"has {' and '.join(given)}" if given else "has no action"
-        section.problems.add(section.place, section.path, what, f"one of {', '.join(actions)}")
+        message = f"has {' and '.join(given)}" if given else "has no action"
+        section.problems.add(section.place, section.path, message, f"one of {', '.join(actions)}")
     return given[0] if given else ""
 
 
@@ -109,12 +111,12 @@ def _exec(section: Reader) -> ExecAction:
     return action
 
 
-def _http(section: Reader, named: Ports) -> HttpAction:
+def _http(section: Reader, named_ports: Ports) -> HttpAction:
     inner = section.section("httpGet")
     if inner is None:
         return HttpAction()
     action = HttpAction(
-        port=port_of(inner, "port", named),
+        port=resolve_port(inner, "port", named_ports),
         path=inner.text("path"),
         tls=inner.choice("scheme", SCHEMES, default=False),
         host=inner.text("host"),
@@ -125,11 +127,11 @@ def _http(section: Reader, named: Ports) -> HttpAction:
     return action
 
 
-def _tcp(section: Reader, named: Ports) -> TcpAction:
+def _tcp(section: Reader, named_ports: Ports) -> TcpAction:
     inner = section.section("tcpSocket")
     if inner is None:
         return TcpAction()
-    action = TcpAction(port=port_of(inner, "port", named))
+    action = TcpAction(port=resolve_port(inner, "port", named_ports))
     inner.done({"host": "remove it; the probe connects to the pod"})
     return action
 

@@ -7,25 +7,25 @@ from decimal import Decimal
 from math import ceil
 from typing import TypeAlias
 
-from swarmpy.kubernetes.decode.context import Context
-from swarmpy.kubernetes.decode.quantity import nano_cpus, quantity, whole
+from swarmpy.kubernetes.decode.context import DecodeContext
+from swarmpy.kubernetes.decode.quantity import integer_quantity, nano_cpus, quantity
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import Resources
 
-AMOUNT = "a quantity such as 500m, 0.5 or 128Mi"
+QUANTITY_HINT = "a quantity such as 500m, 0.5 or 128Mi"
 IGNORED = {"claims": "resource claims are not supported"}
 
 
-def read_resources(item: Reader, container: ContainerSpec, context: Context) -> None:
+def read_resources(item: Reader, container: ContainerSpec, context: DecodeContext) -> None:
     """Read reservations and limits. A request defaults to the limit."""
     section = item.section("resources")
     if section is None:
         return
     context.ignore(section, IGNORED)
     limits, requests = section.section("limits"), section.section("requests")
-    limited = _read(limits, container, context) if limits else Resources()
-    reserved = _read(requests, container, context) if requests else Resources()
+    limited = _read_amounts(limits, container, context) if limits else Resources()
+    reserved = _read_amounts(requests, container, context) if requests else Resources()
     for field in ("nano_cpus", "memory_bytes"):
         if not getattr(reserved, field):
             setattr(reserved, field, getattr(limited, field))
@@ -37,32 +37,32 @@ def read_resources(item: Reader, container: ContainerSpec, context: Context) -> 
     section.done()
 
 
-def _read(amounts: Reader, container: ContainerSpec, context: Context) -> Resources:
-    found = Resources(
-        nano_cpus=amounts.scalar("cpu", AMOUNT, nano_cpus, 0),
-        memory_bytes=amounts.scalar("memory", AMOUNT, whole, 0),
-        disk_bytes=amounts.scalar("ephemeral-storage", AMOUNT, whole, 0),
+def _read_amounts(amounts: Reader, container: ContainerSpec, context: DecodeContext) -> Resources:
+    resources = Resources(
+        nano_cpus=amounts.scalar("cpu", QUANTITY_HINT, nano_cpus, 0),
+        memory_bytes=amounts.scalar("memory", QUANTITY_HINT, integer_quantity, 0),
+        disk_bytes=amounts.scalar("ephemeral-storage", QUANTITY_HINT, integer_quantity, 0),
     )
     for name in amounts.names():
         domain, _, kind = name.partition("/")
         if name.startswith("hugepages-"):
             context.ignore(amounts, {name: "nodes do not track huge pages"})
         elif kind == "gpu":
-            _ask_for_gpus(amounts, name, domain.partition(".")[0], container)
+            _request_gpus(amounts, name, domain.partition(".")[0], container)
         elif kind:
             context.ignore(amounts, {name: "nodes do not track this resource"})
     amounts.done()
-    return found
+    return resources
 
 
-def _ask_for_gpus(amounts: Reader, name: str, driver: str, container: ContainerSpec) -> None:
+def _request_gpus(amounts: Reader, name: str, driver: str, container: ContainerSpec) -> None:
     """Add the GPU request once, even if it appears under both limits and requests."""
     count = amounts.integer(name)
     if count and not container.device_requests:
         container.device_requests.add(driver=driver, count=count, capabilities=["gpu"])
 
 
-Tell: TypeAlias = Callable[[Mapping[str, ContainerSpec]], str]
+AmountResolver: TypeAlias = Callable[[Mapping[str, ContainerSpec]], str]
 """Computes an amount from the pod's containers, which are keyed by name."""
 AMOUNTS: dict[str, Callable[[Resources], Decimal]] = {
     "cpu": lambda resources: Decimal(resources.nano_cpus) / 10**9,
@@ -75,30 +75,32 @@ GROUPS: dict[str, Callable[[ContainerSpec], Resources]] = {
 }
 
 
-def read_amount(section: Reader, own: str = "") -> Tell:
+def read_amount(section: Reader, default_container: str = "") -> AmountResolver:
     """Read a resourceFieldRef and return a function to call once all containers are decoded.
 
     The function returns the amount in units of `divisor`. `default_container` applies if the
     reference names no container.
     """
     group, _, name = section.text("resource").partition(".")
-    divisor = section.scalar("divisor", AMOUNT, quantity, Decimal(1)) or Decimal(1)
-    whose = section.text("containerName", own)
+    divisor = section.scalar("divisor", QUANTITY_HINT, quantity, Decimal(1)) or Decimal(1)
+    container_name = section.text("containerName", default_container)
     section.done()
     if group not in GROUPS or name not in AMOUNTS:
         expected = "limits.cpu, limits.memory, requests.cpu or requests.memory"
-        section.fault("resource", f"found {section.text('resource')!r}", expected)
+        section.error("resource", f"found {section.text('resource')!r}", expected)
         return lambda _: ""
 
     def resolve(containers: Mapping[str, ContainerSpec]) -> str:
-        if whose not in containers:
-            section.fault("containerName", f"found {whose!r}", f"one of {', '.join(containers)}")
+        if container_name not in containers:
+            section.error(
+                "containerName", f"found {container_name!r}", f"one of {', '.join(containers)}"
+            )
             return ""
-        amount = AMOUNTS[name](GROUPS[group](containers[whose]))
+        amount = AMOUNTS[name](GROUPS[group](containers[container_name]))
         if not amount and group == "limits" and name != "ephemeral-storage":
             # Kubernetes falls back to the node's capacity, which is unknown here.
-            what = f"container {whose!r} has no such limit"
-            section.fault("resource", what, remedy=f"set its resources.limits.{name}")
+            message = f"container {container_name!r} has no such limit"
+            section.error("resource", message, remedy=f"set its resources.limits.{name}")
         return str(ceil(amount / divisor))
 
     return resolve

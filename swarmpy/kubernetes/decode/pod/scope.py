@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.scalars import as_integer
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, VolumeSpec
@@ -19,12 +19,12 @@ def read_port(item: Reader, key: str) -> tuple[int, str]:
     if number is None:
         return 0, text
     if not 1 <= number <= 65535:
-        item.fault(key, f"found {text}", "a port from 1 to 65535, or a port name")
+        item.error(key, f"found {text}", "a port from 1 to 65535, or a port name")
         return 1, ""
     return number, ""
 
 
-def stored(namespace: str, name: str) -> str:
+def to_stored_name(namespace: str, name: str) -> str:
     """Return the swarm name of a namespaced object."""
     return f"{namespace}_{name}"
 
@@ -33,13 +33,13 @@ def read_reference(item: Reader, namespace: str, key: str = "name") -> FileRefer
     """Return the config or secret that `item` names under `key`."""
     name = item.text(key)
     if not name:
-        item.fault(key, "is missing", "the name of a ConfigMap or Secret", "add it")
-    return FileReference(name=stored(namespace, name))
+        item.error(key, "is missing", "the name of a ConfigMap or Secret", "add it")
+    return FileReference(name=to_stored_name(namespace, name))
 
 
 @dataclass(frozen=True, slots=True)
 class PodScope:
-    context: Context
+    context: DecodeContext
     owner: str
     """The swarm name of the object that the pod belongs to."""
     namespace: str
@@ -51,5 +51,5 @@ class PodScope:
     """Volumes that the pod itself declares."""
     configs: list[ConfigSpec] = field(default_factory=list)
     """Configs that hold the pod's downward API files."""
-    later: list[Callable[[Mapping[str, ContainerSpec]], None]] = field(default_factory=list)
+    deferred: list[Callable[[Mapping[str, ContainerSpec]], None]] = field(default_factory=list)
     """Callbacks that resolve references to containers after all of them are decoded."""

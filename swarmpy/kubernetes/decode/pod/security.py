@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec, HostOptions
 
@@ -16,7 +16,9 @@ IGNORED = {
 PROFILES = {name: name for name in ("RuntimeDefault", "Unconfined", "Localhost")}
 
 
-def read_security(pod: Reader, item: Reader, container: ContainerSpec, context: Context) -> None:
+def read_security(
+    pod: Reader, item: Reader, container: ContainerSpec, context: DecodeContext
+) -> None:
     """Read the user and privileges. Container settings override pod settings."""
     host = HostOptions(
         pid="host" if pod.boolean("hostPID") else "",
@@ -33,14 +35,14 @@ def read_security(pod: Reader, item: Reader, container: ContainerSpec, context: 
         group = section.text("runAsGroup", group)
         non_root = section.boolean("runAsNonRoot", default=non_root)
         if section.boolean("runAsNonRoot") and user == "0":
-            section.fault(
+            section.error(
                 "runAsNonRoot", "conflicts with runAsUser: 0", remedy="remove one of them"
             )
-        options |= _options(section, context)
+        options |= _security_options(section, context)
         if holder is pod:
             _read_groups(section, host)
         else:
-            _read_rights(section, container, host)
+            _read_privileges(section, container, host)
         context.ignore(section, IGNORED)
         section.done()
     container.run_as_non_root = non_root and not user
@@ -62,11 +64,11 @@ def _read_groups(section: Reader, host: HostOptions) -> None:
         host.sysctls[sysctl.text("name")] = sysctl.text("value")
 
 
-def _read_rights(section: Reader, container: ContainerSpec, host: HostOptions) -> None:
+def _read_privileges(section: Reader, container: ContainerSpec, host: HostOptions) -> None:
     container.read_only = section.boolean("readOnlyRootFilesystem")
     host.privileged = section.boolean("privileged")
     if host.privileged:
-        place, path = section.place_of("privileged"), section.path_of("privileged")
+        place, path = section.position_of("privileged"), section.path_of("privileged")
         section.problems.warn(place, path, "the container has full root access to its node")
     capabilities = section.section("capabilities")
     if capabilities is not None:
@@ -75,20 +77,20 @@ def _read_rights(section: Reader, container: ContainerSpec, host: HostOptions) -
         capabilities.done()
 
 
-def _options(section: Reader, context: Context) -> dict[str, str]:
+def _security_options(section: Reader, context: DecodeContext) -> dict[str, str]:
     """Return the container engine's security options: option -> value."""
-    found = {}
+    options = {}
     if not section.boolean("allowPrivilegeEscalation", default=True):
-        found["no-new-privileges"] = ""
+        options["no-new-privileges"] = ""
     for key, option in (("seccompProfile", "seccomp"), ("appArmorProfile", "apparmor")):
         profile = section.section(key)
         if profile is None:
             continue
         kind = profile.choice("type", PROFILES, "RuntimeDefault")
         if kind == "Unconfined":
-            found[option] = "unconfined"
+            options[option] = "unconfined"
         elif kind == "Localhost" and option == "apparmor":
-            found[option] = profile.text("localhostProfile")
+            options[option] = profile.text("localhostProfile")
         else:
             context.ignore(
                 profile, {"localhostProfile": "the container engine's default profile applies"}
@@ -96,5 +98,5 @@ def _options(section: Reader, context: Context) -> dict[str, str]:
         profile.done()
     labels = section.section("seLinuxOptions")
     if labels is not None:
-        found |= {f"label={key}:{text}": "" for key, text in labels.texts_by_key().items()}
-    return found
+        options |= {f"label={key}:{text}": "" for key, text in labels.texts_by_key().items()}
+    return options

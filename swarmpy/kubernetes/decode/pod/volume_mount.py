@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from swarmpy.core.container.template import expand
-from swarmpy.kubernetes.decode.context import Context
+from swarmpy.core.container.template import expand_variables
+from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec
 
@@ -27,27 +27,27 @@ class VolumeMount:
         """The field that sets the sub-path."""
         return "subPathExpr" if self.item.has("subPathExpr") else "subPath"
 
-    def fault(self, what: str, remedy: str) -> None:
+    def add_error(self, message: str, remedy: str) -> None:
         """Record an error about the sub-path."""
-        self.item.fault(self.key, what, remedy=remedy)
+        self.item.error(self.key, message, remedy=remedy)
 
     def warn(self, message: str) -> None:
-        where = self.item
-        where.problems.warn(where.place_of(self.key), where.path_of(self.key), message)
+        reader = self.item
+        reader.problems.warn(reader.position_of(self.key), reader.path_of(self.key), message)
 
 
 def read_mounts(
     item: Reader,
     container: ContainerSpec,
     volumes: Mapping[str, Callable[[ContainerSpec, VolumeMount], None]],
-    context: Context,
+    context: DecodeContext,
 ) -> None:
     """Add each of the container's volume mounts to its spec."""
     for path, value in item.items("volumeMounts"):
         mount = Reader(value, path, item.problems)
         name, target = mount.text("name"), mount.text("mountPath")
         context.ignore(mount, IGNORED)
-        found = VolumeMount(
+        volume_mount = VolumeMount(
             path=target.rstrip("/") or target,
             sub_path=_sub_path(mount, container).strip("/"),
             read_only=mount.boolean("readOnly"),
@@ -56,21 +56,21 @@ def read_mounts(
         )
         mount.done()
         if not target.startswith("/"):
-            mount.fault("mountPath", f"found {target!r}", "an absolute path in the container")
+            mount.error("mountPath", f"found {target!r}", "an absolute path in the container")
         elif name in volumes:
-            volumes[name](container, found)
+            volumes[name](container, volume_mount)
         else:
             remedy = f"add it under the pod's volumes: - name: {name or 'NAME'}"
-            mount.fault("name", f"volume {name!r} is not declared", remedy=remedy)
+            mount.error("name", f"volume {name!r} is not declared", remedy=remedy)
 
 
 def _sub_path(mount: Reader, container: ContainerSpec) -> str:
     """Return the sub-path. References to pod fields remain templates for the node to expand."""
-    found = expand(mount.text("subPathExpr"), container.environment)
-    if "$(" in found:
-        mount.fault(
+    expanded = expand_variables(mount.text("subPathExpr"), container.environment)
+    if "$(" in expanded:
+        mount.error(
             "subPathExpr",
-            f"found {found!r}",
+            f"found {expanded!r}",
             "only variables that env sets to a value or a fieldRef",
         )
-    return mount.text("subPath") or found
+    return mount.text("subPath") or expanded

@@ -8,76 +8,76 @@ from typing import TypeAlias
 
 from swarmpy.core.container.template import is_template
 from swarmpy.kubernetes.decode.pod.files import downward_volume, file_volume, projected_volume
-from swarmpy.kubernetes.decode.pod.resources import AMOUNT
-from swarmpy.kubernetes.decode.pod.scope import PodScope, stored
+from swarmpy.kubernetes.decode.pod.resources import QUANTITY_HINT
+from swarmpy.kubernetes.decode.pod.scope import PodScope, to_stored_name
 from swarmpy.kubernetes.decode.pod.volume_mount import VolumeMount
-from swarmpy.kubernetes.decode.quantity import whole
+from swarmpy.kubernetes.decode.quantity import integer_quantity
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, ContainerSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Mount
 
-Show: TypeAlias = Callable[[ContainerSpec, VolumeMount], None]
+Mounter: TypeAlias = Callable[[ContainerSpec, VolumeMount], None]
 """Adds a volume mount to a container's spec."""
-OF_OTHERS = (
+EXTERNAL_DISK_TYPES = (
     *("awsElasticBlockStore", "azureDisk", "azureFile", "cephfs", "cinder", "fc", "flocker"),
     *("gcePersistentDisk", "glusterfs", "iscsi", "photonPersistentDisk", "portworxVolume"),
     *("quobyte", "rbd", "scaleIO", "storageos", "vsphereVolume"),
 )
 """Disk types that nodes cannot attach. A swarm volume is used instead."""
-REFUSED = {
+UNSUPPORTED_SOURCES = {
     "csi": "use a persistentVolumeClaim, nfs or hostPath",
     "flexVolume": "use a persistentVolumeClaim, nfs or hostPath",
     "gitRepo": "clone it into an emptyDir with an init container",
     "image": "copy it into an emptyDir with an init container",
 }
-_NO_NAME = re.compile(r"[^A-Za-z0-9_.-]+")
+_INVALID_NAME_CHARACTERS = re.compile(r"[^A-Za-z0-9_.-]+")
 
 
-def read_volumes(pod: Reader, scope: PodScope) -> Mapping[str, Show]:
+def read_volumes(pod: Reader, scope: PodScope) -> Mapping[str, Mounter]:
     """Return the pod's volumes by name."""
-    found = {name: _claimed(claim, scope) for name, claim in scope.claims.items()}
-    for volume in pod.readers("volumes", REFUSED):
+    mounters = {name: _volume_mounter(claim, scope) for name, claim in scope.claims.items()}
+    for volume in pod.readers("volumes", UNSUPPORTED_SOURCES):
         name = volume.text("name")
         if not name:
-            volume.fault("name", "is missing", "a name for volumeMounts", "add it")
-        found[name] = _read(name, volume, scope)
-    return found
+            volume.error("name", "is missing", "a name for volumeMounts", "add it")
+        mounters[name] = _read_volume(name, volume, scope)
+    return mounters
 
 
-def _read(name: str, volume: Reader, scope: PodScope) -> Show:
+def _read_volume(name: str, volume: Reader, scope: PodScope) -> Mounter:
     for key, read in SOURCES.items():
         section = volume.section(key)
         if section is not None:
-            show = read(name, section, scope)
+            mounter = read(name, section, scope)
             section.done()
-            return show
-    for key in OF_OTHERS:
+            return mounter
+    for key in EXTERNAL_DISK_TYPES:
         if volume.has(key):
-            place, path = volume.place_of(key), volume.path_of(key)
-            what = "cannot be attached; a new volume on the first pod's node is used instead"
-            volume.problems.warn(place, path, what)
+            place, path = volume.position_of(key), volume.path_of(key)
+            message = "cannot be attached; a new volume on the first pod's node is used instead"
+            volume.problems.warn(place, path, message)
             spec = VolumeSpec(name=f"{scope.owner}-{name}", scope=VOLUME_SCOPE_PINNED)
             scope.volumes.append(spec)
-            return _claimed(spec.name, scope)
-    return _empty(name, in_memory=False, size_bytes=0)
+            return _volume_mounter(spec.name, scope)
+    return _empty_dir_mounter(name, in_memory=False, size_bytes=0)
 
 
-def _read_empty(name: str, section: Reader, _scope: PodScope) -> Show:
+def _read_empty_dir(name: str, section: Reader, _scope: PodScope) -> Mounter:
     in_memory = section.choice("medium", {"": False, "Memory": True}, default=False)
-    size_bytes = section.scalar("sizeLimit", AMOUNT, whole, 0)
-    return _empty(name, in_memory=in_memory, size_bytes=size_bytes if in_memory else 0)
+    size_bytes = section.scalar("sizeLimit", QUANTITY_HINT, integer_quantity, 0)
+    return _empty_dir_mounter(name, in_memory=in_memory, size_bytes=size_bytes if in_memory else 0)
 
 
-def _empty(name: str, *, in_memory: bool, size_bytes: int) -> Show:
+def _empty_dir_mounter(name: str, *, in_memory: bool, size_bytes: int) -> Mounter:
     """Return the mounter for an emptyDir. Each subPath becomes a separate volume."""
-    parts: set[str] = set()
+    sub_paths: set[str] = set()
 
     def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
-        parts.add(mount.sub_path)
-        if mount.sub_path and "" in parts:
-            what = "this subPath does not share files with mounts of the whole volume"
-            mount.warn(f"{what}; mount the whole volume in every container")
-        source = _NO_NAME.sub("-", f"{name}-{mount.sub_path}").strip("-")
+        sub_paths.add(mount.sub_path)
+        if mount.sub_path and "" in sub_paths:
+            message = "this subPath does not share files with mounts of the whole volume"
+            mount.warn(f"{message}; mount the whole volume in every container")
+        source = _INVALID_NAME_CHARACTERS.sub("-", f"{name}-{mount.sub_path}").strip("-")
         container.mounts.append(
             Mount(
                 type=MOUNT_TYPE_EPHEMERAL,
@@ -92,9 +92,9 @@ def _empty(name: str, *, in_memory: bool, size_bytes: int) -> Show:
     return add_mount
 
 
-def _read_host_path(_name: str, section: Reader, _scope: PodScope) -> Show:
+def _read_host_path(_name: str, section: Reader, _scope: PodScope) -> Mounter:
     path = section.text("path")
-    is_made = section.text("type") in {"", "DirectoryOrCreate"}
+    create = section.text("type") in {"", "DirectoryOrCreate"}
 
     def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
         source = f"{path.rstrip('/')}/{mount.sub_path}" if mount.sub_path else path
@@ -105,26 +105,28 @@ def _read_host_path(_name: str, section: Reader, _scope: PodScope) -> Show:
                 target=mount.path,
                 read_only=mount.read_only,
                 propagation=mount.propagation,
-                create=is_made,
+                create=create,
             )
         )
 
     return add_mount
 
 
-def _read_claim(_name: str, section: Reader, scope: PodScope) -> Show:
+def _read_claim(_name: str, section: Reader, scope: PodScope) -> Mounter:
     claim = section.text("claimName")
     if not claim:
-        section.fault("claimName", "is missing", "a PersistentVolumeClaim's name", "add it")
-    return _claimed(stored(scope.namespace, claim), scope, read_only=section.boolean("readOnly"))
+        section.error("claimName", "is missing", "a PersistentVolumeClaim's name", "add it")
+    return _volume_mounter(
+        to_stored_name(scope.namespace, claim), scope, read_only=section.boolean("readOnly")
+    )
 
 
-def _read_nfs(name: str, section: Reader, scope: PodScope) -> Show:
+def _read_nfs(name: str, section: Reader, scope: PodScope) -> Mounter:
     """Read an NFS volume, which each node mounts separately."""
     server, path = section.text("server"), section.text("path")
     spec = VolumeSpec(name=f"{scope.owner}-{name}", options=nfs_options(server, path))
     scope.volumes.append(spec)
-    return _claimed(spec.name, scope, read_only=section.boolean("readOnly"))
+    return _volume_mounter(spec.name, scope, read_only=section.boolean("readOnly"))
 
 
 def nfs_options(server: str, path: str) -> dict[str, str]:
@@ -132,23 +134,23 @@ def nfs_options(server: str, path: str) -> dict[str, str]:
     return {"type": "nfs", "o": f"addr={server}", "device": f":{path}"}
 
 
-def _claimed(volume: str, scope: PodScope, *, read_only: bool = False) -> Show:
+def _volume_mounter(volume: str, scope: PodScope, *, read_only: bool = False) -> Mounter:
     """Return the mounter for a persistent volume.
 
     The whole volume is mounted even if a subPath is set. This is equivalent as long as all pods use
     the same subPath.
     """
-    is_of_one_pod = volume in scope.claims.values()
+    is_per_pod = volume in scope.claims.values()
 
     def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
         if mount.sub_path:
-            only = scope.context.parts.setdefault(volume, mount.sub_path)
-            if only != mount.sub_path:
-                what = f"conflicts with subPath {only!r}, because the whole volume is mounted"
-                mount.fault(what, "use one PersistentVolumeClaim per subPath")
-            elif is_template(mount.sub_path) and not is_of_one_pod:
-                what = "the whole volume is mounted, so pods would overwrite each other's files"
-                mount.fault(what, "use a StatefulSet with volumeClaimTemplates")
+            first_sub_path = scope.context.sub_paths.setdefault(volume, mount.sub_path)
+            if first_sub_path != mount.sub_path:
+                message = f"conflicts with subPath {first_sub_path!r}, because the whole volume is mounted"
+                mount.add_error(message, "use one PersistentVolumeClaim per subPath")
+            elif is_template(mount.sub_path) and not is_per_pod:
+                message = "the whole volume is mounted, so pods would overwrite each other's files"
+                mount.add_error(message, "use a StatefulSet with volumeClaimTemplates")
             scope.context.ignore(mount.item, {mount.key: "the whole volume is mounted"})
         container.mounts.append(
             Mount(
@@ -162,13 +164,13 @@ def _claimed(volume: str, scope: PodScope, *, read_only: bool = False) -> Show:
     return add_mount
 
 
-def _read_ephemeral(name: str, section: Reader, scope: PodScope) -> Show:
+def _read_ephemeral(name: str, section: Reader, scope: PodScope) -> Mounter:
     scope.context.ignore(section, {"volumeClaimTemplate": "the volume is local to the pod's node"})
-    return _empty(name, in_memory=False, size_bytes=0)
+    return _empty_dir_mounter(name, in_memory=False, size_bytes=0)
 
 
-SOURCES: Mapping[str, Callable[[str, Reader, PodScope], Show]] = {
-    "emptyDir": _read_empty,
+SOURCES: Mapping[str, Callable[[str, Reader, PodScope], Mounter]] = {
+    "emptyDir": _read_empty_dir,
     "hostPath": _read_host_path,
     "persistentVolumeClaim": _read_claim,
     "nfs": _read_nfs,

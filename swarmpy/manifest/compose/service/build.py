@@ -9,10 +9,10 @@ from collections.abc import Mapping
 
 from swarmpy.core.container.images import ImageBuild
 from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.compose.files import Declared
+from swarmpy.manifest.compose.files import DeclaredFile
 from swarmpy.manifest.compose.service.host import read_extra_hosts
 from swarmpy.manifest.reader import Reader, as_text
-from swarmpy.manifest.tree import Fields
+from swarmpy.manifest.tree import MappingNode
 
 STRING_OPTIONS = {
     "target": "target",
@@ -36,7 +36,7 @@ REFUSED = {
 
 
 def read_build(
-    name: str, service: Reader, declared: Mapping[str, Declared], context: Context
+    name: str, service: Reader, declared: Mapping[str, DeclaredFile], context: Context
 ) -> str:
     """Add the service's build to the context, and return the name of the image.
 
@@ -46,15 +46,15 @@ def read_build(
     image = explicit_image or f"{context.stack}-{name}".lower()
     options: dict[str, tuple[str, ...]] = {}
     secrets: dict[str, bytes] = {}
-    dockerfile, place = "", service.place_of("build")
-    if not isinstance(service.value("build"), Fields):
+    dockerfile, place = "", service.position_of("build")
+    if not isinstance(service.value("build"), MappingNode):
         build_context = service.text("build")
     else:
         build = service.section("build")
         assert build is not None, "it is a mapping"
         options, secrets = _options(build, context), _secrets(build, declared)
         dockerfile = build.text("dockerfile_inline")
-        build_context, place = build.text("context", "."), build.place_of("context")
+        build_context, place = build.text("context", "."), build.position_of("context")
         place = place if build.has("context") else service.place
         build.done(REFUSED)
     if "://" not in build_context and not build_context.startswith("git@"):
@@ -73,11 +73,11 @@ def _options(build: Reader, context: Context) -> dict[str, tuple[str, ...]]:
     for key, option in STRING_OPTIONS.items():
         options[option] = [build.text(key)] if build.has(key) else []
     for key, option in LIST_OPTIONS.items():
-        options[option] = build.one_or_more(key)
+        options[option] = build.string_or_list(key)
     for key, option in MAPPING_OPTIONS.items():
         pairs = build.pairs(key)
         if key == "args":  # one without a value is inherited, or left to the Dockerfile's default
-            variables = context.variables(build.place_of(key))
+            variables = context.variables(build.position_of(key))
             pairs = {
                 name: variables[name] if value is None else value
                 for name, value in pairs.items()
@@ -96,14 +96,14 @@ def _options(build: Reader, context: Context) -> dict[str, tuple[str, ...]]:
     return found | {option: () for key, option in BOOLEAN_OPTIONS.items() if build.boolean(key)}
 
 
-def _secrets(build: Reader, declared: Mapping[str, Declared]) -> dict[str, bytes]:
+def _secrets(build: Reader, declared: Mapping[str, DeclaredFile]) -> dict[str, bytes]:
     """Return the build's secrets as id -> content."""
     found = {}
     for path, item in build.items("secrets"):
-        if isinstance(item, Fields):
+        if isinstance(item, MappingNode):
             section = Reader(item, path, build.problems)
             source, name = section.text("source"), section.text("target")
-            section.pass_over(
+            section.warn_ignored(
                 dict.fromkeys(("uid", "gid", "mode"), "set it in the Dockerfile's RUN --mount")
             )
             section.done()

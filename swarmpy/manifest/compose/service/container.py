@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.compose.files import Declared, read_references, read_sources
+from swarmpy.manifest.compose.files import DeclaredFile, read_references, read_sources
 from swarmpy.manifest.compose.service.build import read_build
 from swarmpy.manifest.compose.service.environment import read_environment, read_labels
 from swarmpy.manifest.compose.service.host import (
@@ -22,7 +22,7 @@ from swarmpy.manifest.compose.service.host import (
 from swarmpy.manifest.compose.service.mounts import read_mounts
 from swarmpy.manifest.compose.shell_words import split_words
 from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.tree import Items
+from swarmpy.manifest.tree import SequenceNode
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import (
     PULL_POLICY_ALWAYS,
@@ -35,17 +35,17 @@ from swarmpy.pb.types_pb2 import (
 
 def read_argv(section: Reader, key: str) -> list[str]:
     """Return the arguments under `key`: a list, or a string that is split into words."""
-    if isinstance(section.value(key), Items):
+    if isinstance(section.value(key), SequenceNode):
         return section.texts(key)
     text = section.text(key)
     try:
         words, ignored = split_words(text)
     except ValueError as error:
-        section.fault(key, f"{error} in {text!r}", remedy="fix the quoting or use a list")
+        section.error(key, f"{error} in {text!r}", remedy="fix the quoting or use a list")
         return []
     if ignored:
         what = f"no shell runs this command, so {ignored!r} is ignored; use sh -c '...' or quote it"
-        section.problems.warn(section.place_of(key), section.path_of(key), what)
+        section.problems.warn(section.position_of(key), section.path_of(key), what)
     return words
 
 
@@ -61,7 +61,7 @@ PERIODIC_PULL_POLICIES = ("refresh", "daily", "weekly", "every_")
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class Declarations:
     """The objects that the file declares, by their names in the file."""
 
     services: Mapping[str, str]
@@ -69,12 +69,12 @@ class Surroundings:
     """The services that have no profile or an active one."""
     networks: Mapping[str, str]
     volumes: Mapping[str, str]
-    configs: Mapping[str, Declared]
-    secrets: Mapping[str, Declared]
+    configs: Mapping[str, DeclaredFile]
+    secrets: Mapping[str, DeclaredFile]
 
 
 def read_container(
-    name: str, service: Reader, declarations: Surroundings, context: Context
+    name: str, service: Reader, declarations: Declarations, context: Context
 ) -> ContainerSpec:
     """Return the spec of a service's main container, or of another container of its pod."""
     container = ContainerSpec(
@@ -119,7 +119,7 @@ def read_container(
     if health is not None and (check := _health_check(health)).ListFields():
         container.health_check.CopyFrom(check)
     if not service.has("image") and not service.has("build"):
-        service.fault("image", "is missing", "the name of an image", "add image: NAME:TAG")
+        service.error("image", "is missing", "the name of an image", "add image: NAME:TAG")
     return container
 
 
@@ -141,15 +141,15 @@ def _stop_signal(service: Reader) -> str:
 
 def _health_check(health: Reader) -> HealthCheck:
     value = health.value("test")
-    test = health.texts("test") if isinstance(value, Items) else []
-    if value is not None and not isinstance(value, Items):
+    test = health.texts("test") if isinstance(value, SequenceNode) else []
+    if value is not None and not isinstance(value, SequenceNode):
         test = ["CMD-SHELL", health.text("test")]
     if test == ["CMD-SHELL", ""]:
         test = ["CMD-SHELL", ":"]  # an empty script succeeds, but specs cannot hold one
     if health.boolean("disable") or test[:1] == ["NONE"]:
         test = ["NONE"]
     elif test and test[0] not in {"CMD", "CMD-SHELL", "NONE"}:
-        health.fault("test", "does not start with CMD or CMD-SHELL", "[CMD, ARG, ...] or a string")
+        health.error("test", "does not start with CMD or CMD-SHELL", "[CMD, ARG, ...] or a string")
     check = HealthCheck(
         test=test,
         interval_s=health.duration_s("interval"),

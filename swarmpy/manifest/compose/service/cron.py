@@ -17,7 +17,7 @@ from collections.abc import Mapping
 
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.schedule import check_schedule
-from swarmpy.manifest.tree import Entry, Fields, Scalar
+from swarmpy.manifest.tree import Entry, MappingNode, Scalar
 from swarmpy.pb.specs_pb2 import (
     CONCURRENCY_POLICY_ALLOW,
     CONCURRENCY_POLICY_FORBID,
@@ -39,11 +39,11 @@ def _cron_from_labels(service: Reader) -> Reader | None:
         schedule = schedule.removeprefix("0 ")  # seconds
     is_skipped = labels.get(f"{PREFIX}skip-running") == "true"
     settings = {"schedule": schedule, "concurrency": "forbid" if is_skipped else "allow"}
-    place = holder.place_of("labels")
+    place = holder.position_of("labels")
     entries = {
         key: Entry(place, Scalar(place, text, plain=False)) for key, text in settings.items()
     }
-    return Reader(Fields(place, entries), holder.path_of("labels"), holder.problems)
+    return Reader(MappingNode(place, entries), holder.path_of("labels"), holder.problems)
 
 
 def _replicas_from_labels(service: Reader) -> int:
@@ -55,7 +55,7 @@ def _replicas_from_labels(service: Reader) -> int:
 def _labels(service: Reader) -> tuple[Reader, Mapping[str, str]]:
     deploy = service.section("deploy")
     holder = deploy if deploy is not None and deploy.has("labels") else service
-    return holder, holder.filled("labels")
+    return holder, holder.string_map("labels")
 
 
 POLICIES = {
@@ -74,7 +74,7 @@ def cron_section(service: Reader) -> Reader | None:
     )
     found = [(outer, key) for outer, key in candidates if outer is not None and outer.has(key)]
     for outer, key in found[1:]:
-        outer.fault(key, f"conflicts with {found[0][0].path_of(found[0][1])}", remedy="keep one")
+        outer.error(key, f"conflicts with {found[0][0].path_of(found[0][1])}", remedy="keep one")
     return _section(*found[0]) if found else _cron_from_labels(service)
 
 
@@ -83,7 +83,7 @@ def _section(outer: Reader, key: str) -> Reader | None:
     value = outer.value(key)
     if not isinstance(value, Scalar):
         return outer.section(key)
-    mapping = Fields(value.place, {"schedule": Entry(value.place, value)})
+    mapping = MappingNode(value.place, {"schedule": Entry(value.place, value)})
     return Reader(mapping, outer.path_of(key), outer.problems)
 
 
@@ -100,7 +100,7 @@ def make_job(service: Reader, spec: ServiceSpec) -> None:
 def read_cron_job(service: Reader, cron: Reader, spec: ServiceSpec) -> CronJobSpec:
     """Return the cron job that has `spec`, without its name, as its job template."""
     if service.has("ports"):
-        service.fault("ports", "cannot be set on a cron job", remedy="remove it")
+        service.error("ports", "cannot be set on a cron job", remedy="remove it")
     cron_job = CronJobSpec(
         name=spec.name,
         labels=spec.labels,

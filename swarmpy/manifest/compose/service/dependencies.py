@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterable, Mapping
 from graphlib import CycleError, TopologicalSorter
 
 from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.problems import nearest
+from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader
-from swarmpy.manifest.tree import Items
+from swarmpy.manifest.tree import SequenceNode
 from swarmpy.pb.specs_pb2 import (
     DEPENDENCY_CONDITION_COMPLETED,
     DEPENDENCY_CONDITION_HEALTHY,
@@ -35,13 +35,13 @@ def read_dependencies(
     An optional dependency is kept only if it is in `services`, the ones that will be deployed.
     """
     found: dict[str, Dependency] = {}
-    if isinstance(service.value("depends_on"), Items):
+    if isinstance(service.value("depends_on"), SequenceNode):
         found = {name: Dependency() for name in service.texts("depends_on")}
     else:
         for name, section in service.sections("depends_on"):
             condition = section.choice("condition", CONDITIONS, DEPENDENCY_CONDITION_STARTED)
             is_required = section.boolean("required", default=True)
-            section.pass_over({"restart": "dependencies apply only to the first start"})
+            section.warn_ignored({"restart": "dependencies apply only to the first start"})
             section.done()
             if is_required or name in services:
                 found[name] = Dependency(condition=condition)
@@ -72,7 +72,9 @@ def read_links(service: Reader) -> dict[str, str]:
     return {name: alias or name for name, _, alias in pairs}
 
 
-def let_end(specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]) -> None:
+def default_awaited_restart_policy(
+    specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]
+) -> None:
     """Default to restarting on failure for services whose completion others wait for.
 
     Both mappings are keyed by the names in the file.
@@ -90,7 +92,7 @@ def let_end(specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]) ->
             spec.task.restart.condition = RESTART_CONDITION_ON_FAILURE
 
 
-def link(specs: Mapping[str, ServiceSpec], links: Mapping[str, Mapping[str, str]]) -> None:
+def apply_links(specs: Mapping[str, ServiceSpec], links: Mapping[str, Mapping[str, str]]) -> None:
     """Add each link's alias to the linked service, on the networks that both share.
 
     Both mappings are keyed by the names in the file.
@@ -124,21 +126,21 @@ def check_dependencies(
             short_name = other.removeprefix(f"{context.stack}_")
             if other in cron_names:
                 what = f"{short_name!r} is a cron job and cannot be a dependency"
-                section.fault("depends_on", what)
+                section.error("depends_on", what)
             elif short_name in inactive:
                 what = (
                     f"service {short_name!r} requires profile {' or '.join(inactive[short_name])}"
                 )
                 remedy = f"add --profile {inactive[short_name][0]}"
-                section.fault("depends_on", what, remedy=remedy)
+                section.error("depends_on", what, remedy=remedy)
             elif other not in graph:
                 what = f"service {short_name!r} is not in this file"
-                section.fault(
-                    "depends_on", what, remedy=nearest(short_name, sections) or EXTERNAL_HINT
+                section.error(
+                    "depends_on", what, remedy=suggest_name(short_name, sections) or EXTERNAL_HINT
                 )
     try:
         TopologicalSorter({name: sorted(others) for name, others in graph.items()}).prepare()
     except CycleError as error:
         cycle = [name.removeprefix(f"{context.stack}_") for name in reversed(error.args[1])]
         what = f"circular dependency: {' -> '.join(cycle)}"
-        sections[cycle[0]].fault("depends_on", what, remedy="remove one of them")
+        sections[cycle[0]].error("depends_on", what, remedy="remove one of them")

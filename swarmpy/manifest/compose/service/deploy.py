@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from swarmpy.core.update.strategies import move_all_at_once
+from swarmpy.core.update.strategies import set_update_all_at_once
 from swarmpy.manifest.compose.service.host import read_limit_bytes
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
@@ -47,7 +47,7 @@ def read_platform(service: Reader, placement: Placement) -> None:
     architecture = rest.partition("/")[0]
     if text and system not in SYSTEMS:
         if architecture:
-            service.pass_over(
+            service.warn_ignored(
                 {"platform": "no node has this platform, so it is left to the engine's runtime"}
             )
             return
@@ -82,7 +82,7 @@ def _set_resource(service: Reader, key: str, target: Resources, field: str, valu
     if not value:
         return
     if getattr(target, field) not in {0, value}:
-        service.fault(key, "differs from deploy.resources", remedy="keep one")
+        service.error(key, "differs from deploy.resources", remedy="keep one")
     setattr(target, field, value)
 
 
@@ -121,8 +121,8 @@ def read_deploy(service: Reader, spec: ServiceSpec) -> None:
     if service.has("scale") and service.integer("scale") != deploy.integer(
         "replicas", service.integer("scale")
     ):
-        service.fault("scale", "differs from deploy.replicas", remedy="keep one of them")
-    spec.labels.update(deploy.filled("labels"))
+        service.error("scale", "differs from deploy.replicas", remedy="keep one of them")
+    spec.labels.update(deploy.string_map("labels"))
     policy = deploy.section("restart_policy")
     spec.task.restart.CopyFrom(_restart_policy(policy) if policy else restart)
     _read_resources(deploy, spec)
@@ -143,7 +143,7 @@ def _read_mode(deploy: Reader, spec: ServiceSpec, scale: int) -> None:
     replicas = deploy.integer("replicas", scale)
     mode = deploy.choice("mode", MODES, "replicated")
     if deploy.has("replicas") and mode.startswith("global"):
-        deploy.fault("replicas", f"cannot be set in mode {mode}", remedy="remove one of them")
+        deploy.error("replicas", f"cannot be set in mode {mode}", remedy="remove one of them")
     match mode:
         case "replicated":
             spec.replicated.CopyFrom(ReplicatedMode(replicas=replicas))
@@ -161,7 +161,7 @@ def read_restart(service: Reader) -> RestartPolicy:
     name, colon, attempts = text.partition(":")
     conditions = CONDITIONS | RESTARTS
     if name not in conditions or (colon and not re.fullmatch("on-failure:[0-9]{1,9}", text)):
-        service.fault("restart", f"found {text!r}", "no, always, unless-stopped or on-failure[:N]")
+        service.error("restart", f"found {text!r}", "no, always, unless-stopped or on-failure[:N]")
         return RestartPolicy()
     return RestartPolicy(condition=conditions[name], max_attempts=int(attempts or 0))
 
@@ -208,11 +208,11 @@ def _read_generic(reservations: Reader, target: Resources) -> None:
     ):
         spec = entry.section("discrete_resource_spec")
         if spec is None:
-            entry.fault("discrete_resource_spec", "is missing", "a kind and a value")
+            entry.error("discrete_resource_spec", "is missing", "a kind and a value")
             continue
         kind = spec.text("kind")
         if kind in target.generic:
-            spec.fault("kind", f"{kind!r} is listed twice", "each kind once")
+            spec.error("kind", f"{kind!r} is listed twice", "each kind once")
         target.generic[kind] = spec.integer("value", 1, least=1)
         spec.done()
 
@@ -231,7 +231,7 @@ def _read_placement(deploy: Reader, placement: Placement) -> None:
 def _update_config(section: Reader) -> UpdateConfig:
     ratio = section.number("max_failure_ratio")
     if ratio > 1:
-        section.fault("max_failure_ratio", f"found {ratio:g}", "a number from 0 to 1")
+        section.error("max_failure_ratio", f"found {ratio:g}", "a number from 0 to 1")
     found = UpdateConfig(
         parallelism=section.integer("parallelism", 1),
         delay_s=section.duration_s("delay"),
@@ -241,6 +241,6 @@ def _update_config(section: Reader) -> UpdateConfig:
         order=section.choice("order", ORDERS, UPDATE_ORDER_STOP_FIRST),
     )
     if not found.parallelism:
-        move_all_at_once(found)
+        set_update_all_at_once(found)
     section.done()
     return found

@@ -10,7 +10,7 @@ from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.dotenv import layered, load_dotenv, read_raw
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.text_file import is_unicode, read_text
-from swarmpy.manifest.tree import Fields, Items, Scalar, Value, child_text
+from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, Value, child_text
 
 
 def read_environment(service: Reader, context: Context) -> dict[str, str]:
@@ -18,13 +18,13 @@ def read_environment(service: Reader, context: Context) -> dict[str, str]:
 
     A name without a value is inherited from the project's variables, or left unset.
     """
-    variables = context.variables(service.place_of("environment"))
+    variables = context.variables(service.position_of("environment"))
     declared = {
         name: variables.get(name) if value is None else value
         for name, value in service.pairs("environment").items()
     }
     defined = {name: value for name, value in declared.items() if value is not None}
-    outer = layered(context.variables(service.place_of("env_file")), defined)
+    outer = layered(context.variables(service.position_of("env_file")), defined)
     from_files = _read_files(service, "env_file", outer, context)
     inherited = {name: value for name, value in from_files.items() if name not in declared}
     return _only_unicode(inherited | defined, service, "environment")
@@ -33,12 +33,12 @@ def read_environment(service: Reader, context: Context) -> dict[str, str]:
 def read_labels(service: Reader, context: Context) -> dict[str, str]:
     """Return the labels of `label_file`, overridden by those of `labels`."""
     from_files = _read_files(service, "label_file", None, context)
-    return _only_unicode(from_files, service, "label_file") | service.filled("labels")
+    return _only_unicode(from_files, service, "label_file") | service.string_map("labels")
 
 
 def _only_unicode(values: dict[str, str], service: Reader, key: str) -> dict[str, str]:
     for name in [name for name, value in values.items() if not is_unicode(name + value)]:
-        service.fault(key, f"{name!r} is not UTF-8 text", remedy="save its file as UTF-8")
+        service.error(key, f"{name!r} is not UTF-8 text", remedy="save its file as UTF-8")
         del values[name]
     return values
 
@@ -52,7 +52,9 @@ def _read_files(
     value = service.value(key)
     if value is None:
         return {}
-    items = service.items(key) if isinstance(value, Items) else [(service.path_of(key), value)]
+    items = (
+        service.items(key) if isinstance(value, SequenceNode) else [(service.path_of(key), value)]
+    )
     values: dict[str, str] = {}
     by_file = {context.path(_file_name(item), item.place): (path, item) for path, item in items}
     for path, item in by_file.values():
@@ -73,7 +75,7 @@ def _read_file(
 ) -> None:
     """Add the variables of one file to `values`. Raises InvalidManifest."""
     is_required, is_raw = True, False
-    if isinstance(item, Fields):
+    if isinstance(item, MappingNode):
         section = Reader(item, path, context.problems)
         name, is_required = section.text("path"), section.boolean("required", default=True)
         is_raw = section.choice("format", {"raw": True, "": False}, default=False)

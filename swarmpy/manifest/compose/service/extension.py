@@ -30,11 +30,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarmpy.core.model.service import AUTOSCALED, resize
+from swarmpy.core.model.service import AUTOSCALABLE_MODES, resize
 from swarmpy.core.scheduler.constraint import HOSTNAME
 from swarmpy.core.scheduler.score import STRATEGIES
 from swarmpy.core.scheduler.taint import EFFECTS
-from swarmpy.core.update.strategies import forget_batches
+from swarmpy.core.update.strategies import clear_batch_settings
 from swarmpy.core.validation.update import PRIORITY_MAX
 from swarmpy.manifest.compose.service.deploy import JOB_MODES
 from swarmpy.manifest.compose.service.pods import ReadContainer, read_pod
@@ -63,7 +63,7 @@ def _read_priority_and_disruption(extension: Reader, spec: ServiceSpec) -> None:
     if disruption is None:
         return
     if disruption.has("max_unavailable") == disruption.has("min_available"):
-        disruption.fault(
+        disruption.error(
             "max_unavailable", "invalid budget", "exactly one of max_unavailable and min_available"
         )
     for field in ("max_unavailable", "min_available"):
@@ -77,13 +77,13 @@ def read_stateful(service: Reader, extension: Reader, spec: ServiceSpec) -> None
     value = extension.value("stateful")
     if isinstance(value, Scalar):
         if as_boolean(value.text) is None:
-            extension.fault("stateful", f"found {value.text!r}", "true, false or a mapping")
+            extension.error("stateful", f"found {value.text!r}", "true, false or a mapping")
         if not as_boolean(value.text):
             return
     if not spec.HasField("replicated"):
         other = (spec.WhichOneof("mode") or "").replace("_", "-")
         remedy = "remove deploy.mode, or x-swarmpy.stateful"
-        extension.fault("stateful", f"conflicts with deploy.mode {other}", remedy=remedy)
+        extension.error("stateful", f"conflicts with deploy.mode {other}", remedy=remedy)
         return
     mode = StatefulMode(replicas=spec.replicated.replicas, hostname=service.path.rpartition(".")[2])
     section = None if isinstance(value, Scalar) else extension.section("stateful")
@@ -125,10 +125,10 @@ def _affinity(item: Reader, services: Mapping[str, str]) -> TaskAffinity:
     name, is_external = item.text("service"), item.boolean("external")
     if name and not is_external and name not in services:
         remedy = "for a service of another stack, use its full name and external: true"
-        item.fault("service", f"{name!r} is not in this file", remedy=remedy)
+        item.error("service", f"{name!r} is not in this file", remedy=remedy)
     return TaskAffinity(
         service=name if is_external else services.get(name, ""),
-        labels=item.filled("labels"),
+        labels=item.string_map("labels"),
         topology_key=item.text("key", HOSTNAME),
         weight=item.integer("weight"),
     )
@@ -193,7 +193,7 @@ def read_extension(
 
 def _read_update(update: Reader, config: UpdateConfig) -> None:
     if update.has("max_surge") or update.has("max_unavailable"):
-        forget_batches(config)  # batch settings are for Docker Swarm, which has no budgets
+        clear_batch_settings(config)  # batch settings are for Docker Swarm, which has no budgets
         config.ClearField("max_surge")
         config.ClearField("max_unavailable")
     if update.has("max_surge"):
@@ -219,14 +219,14 @@ def _read_autoscale(autoscale: Reader, spec: ServiceSpec) -> None:
     autoscale.done()
     spec.autoscale.CopyFrom(config)
     mode = spec.WhichOneof("mode")
-    if mode in AUTOSCALED:
+    if mode in AUTOSCALABLE_MODES:
         resize(spec, max(config.min_replicas, getattr(spec, mode).replicas))
 
 
 def _make_bare(section: Reader, spec: ServiceSpec) -> None:
     if spec.WhichOneof("mode") != "replicated" or spec.replicated.replicas != 1:
         remedy = "remove deploy.mode and deploy.replicas, or x-swarmpy.bare"
-        section.fault("bare", "requires a replicated service with one replica", remedy=remedy)
+        section.error("bare", "requires a replicated service with one replica", remedy=remedy)
         return
     spec.bare.SetInParent()
 
@@ -237,7 +237,7 @@ def _read_job(job: Reader, spec: ServiceSpec) -> None:
         job.problems.add(job.place, job.path, "applies only to jobs", remedy=remedy)
     if job.has("parallelism"):
         if spec.WhichOneof("mode") == "global_job":
-            job.fault("parallelism", "cannot be set in mode global-job", remedy="remove it")
+            job.error("parallelism", "cannot be set in mode global-job", remedy="remove it")
         else:
             spec.replicated_job.parallelism = job.integer("parallelism")
     if job.has("backoff_limit"):

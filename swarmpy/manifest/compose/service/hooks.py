@@ -11,7 +11,7 @@ from swarmpy.manifest.compose.merge import merge, remove_merge_tags
 from swarmpy.manifest.compose.service.container import read_argv
 from swarmpy.manifest.compose.service.pods import ReadContainer
 from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.tree import Entry, Fields, Scalar
+from swarmpy.manifest.tree import Entry, MappingNode, Scalar
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import ExecAction, Hook
 
@@ -54,17 +54,17 @@ def _command(hook: Reader) -> tuple[list[str], str | None]:
     directory = hook.text("working_dir")
     hook.done(REFUSED)
     if not argv:
-        hook.fault("command", "is missing", "a program and its arguments")
+        hook.error("command", "is missing", "a program and its arguments")
     if not variables and not directory:
         return argv, None
     line = shlex.join(["env", *variables, *argv])
     return argv, f"(cd {shlex.quote(directory)} && {line})" if directory else line
 
 
-def read_before(service: Reader, task: TaskSpec, read_container: ReadContainer) -> None:
+def read_pre_start(service: Reader, task: TaskSpec, read_container: ReadContainer) -> None:
     """Add `pre_start` as init containers. They inherit unset keys from the service."""
     for number, (path, item) in enumerate(service.items("pre_start"), 1):
-        if not isinstance(item, Fields):
+        if not isinstance(item, MappingNode):
             Reader(item, path, service.problems)  # records the error
             continue
         inherited = _inherited(service, task.containers[0].image)
@@ -76,7 +76,7 @@ def read_before(service: Reader, task: TaskSpec, read_container: ReadContainer) 
         reader.done()
 
 
-def _inherited(service: Reader, image: str) -> Fields:
+def _inherited(service: Reader, image: str) -> MappingNode:
     entries = {key: entry for key, entry in service.entries().items() if key not in NOT_INHERITED}
     entries["image"] = Entry(service.place, Scalar(service.place, image, plain=False))
-    return Fields(service.place, entries)
+    return MappingNode(service.place, entries)

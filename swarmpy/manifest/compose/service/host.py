@@ -9,7 +9,7 @@ from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.reader import Reader, as_text, converted_text
 from swarmpy.manifest.scalars import as_integer
 from swarmpy.manifest.text_file import read_text
-from swarmpy.manifest.tree import Fields, Items, Scalar, TypedScalar, Value
+from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, TypedScalar, Value
 from swarmpy.manifest.units import duration_s
 from swarmpy.pb.specs_pb2 import (
     BlockIo,
@@ -34,7 +34,7 @@ def read_devices(service: Reader) -> list[str]:
     """Return `devices` as "SOURCE[:TARGET[:rwm]]", keeping the last one for each target."""
     by_target = {}
     for path, item in service.items("devices"):
-        if isinstance(item, Fields):
+        if isinstance(item, MappingNode):
             section = Reader(item, path, service.problems)
             parts = [section.text(key) for key in ("source", "target", "permissions")]
             section.done()
@@ -49,11 +49,11 @@ def read_devices(service: Reader) -> list[str]:
 
 def read_extra_hosts(section: Reader) -> list[str]:
     """Return `extra_hosts` as NAME:ADDRESS strings. A name can have several addresses."""
-    if isinstance(section.value("extra_hosts"), Items):
+    if isinstance(section.value("extra_hosts"), SequenceNode):
         texts = section.texts("extra_hosts")
         pairs = [text.partition("=" if "=" in text else ":")[::2] for text in texts]
     elif hosts := section.section("extra_hosts"):
-        pairs = [(name, text) for name in hosts.names() for text in hosts.one_or_more(name)]
+        pairs = [(name, text) for name in hosts.names() for text in hosts.string_or_list(name)]
     else:
         return []
     return unique(
@@ -73,7 +73,7 @@ def read_device_requests(service: Reader) -> list[DeviceRequest]:
     requests = [_request(section, ["gpu"]) for section in _gpus(service)]
     if isinstance(service.value("gpus"), Scalar):
         if service.text("gpus") != "all":
-            service.fault("gpus", f"found {service.text('gpus')!r}", "all, or a list")
+            service.error("gpus", f"found {service.text('gpus')!r}", "all, or a list")
         requests.append(DeviceRequest(count=ALL, capabilities=["gpu"]))
     deploy = service.section("deploy")
     resources = deploy.section("resources") if deploy else None
@@ -107,14 +107,14 @@ def _request(section: Reader, capabilities: list[str]) -> DeviceRequest:
         driver=section.text("driver"),
         device_ids=section.texts("device_ids"),
         capabilities=section.texts("capabilities") or capabilities,
-        options=section.filled("options"),
+        options=section.string_map("options"),
     )
     if section.has("count") and section.text("count") != "all":
         request.count = section.integer("count", 1, least=1)
     elif not request.device_ids:
         request.count = ALL
     if not request.capabilities:
-        section.fault("capabilities", "is missing", "a list such as [gpu]")
+        section.error("capabilities", "is missing", "a list such as [gpu]")
     section.done()
     return request
 
@@ -134,7 +134,7 @@ def read_host(service: Reader, context: Context) -> HostOptions:
     host = HostOptions(
         privileged=service.boolean("privileged"),
         security_options=_security(service, context),
-        sysctls=service.filled("sysctls"),
+        sysctls=service.string_map("sysctls"),
         ulimits=_ulimits(service),
         groups=_groups(service),
         ipc=_namespace(service, "ipc"),
@@ -150,9 +150,9 @@ def read_host(service: Reader, context: Context) -> HostOptions:
         cpus=service.text("cpuset"),
         realtime_us=_microseconds(service, "cpu_rt_runtime"),
         realtime_period_us=_microseconds(service, "cpu_rt_period"),
-        storage_options=service.filled("storage_opt"),
+        storage_options=service.string_map("storage_opt"),
         device_rules=service.texts("device_cgroup_rules"),
-        annotations=service.filled("annotations"),
+        annotations=service.string_map("annotations"),
         domain=service.text("domainname"),
     )
     if service.has("oom_score_adj"):
@@ -165,7 +165,7 @@ def read_host(service: Reader, context: Context) -> HostOptions:
     if block_io is not None:
         host.block_io.CopyFrom(_block_io(block_io))
     if host.privileged:
-        place, path = service.place_of("privileged"), service.path_of("privileged")
+        place, path = service.position_of("privileged"), service.path_of("privileged")
         service.problems.warn(place, path, "the container has root access to its node")
     return host
 
@@ -173,8 +173,8 @@ def read_host(service: Reader, context: Context) -> HostOptions:
 def read_dns(service: Reader) -> DnsOptions:
     """Return the DNS settings for names outside the swarm."""
     return DnsOptions(
-        servers=unique(service.one_or_more("dns")),
-        search=unique(service.one_or_more("dns_search")),
+        servers=unique(service.string_or_list("dns")),
+        search=unique(service.string_or_list("dns_search")),
         options=unique(service.texts("dns_opt")),
     )
 
@@ -192,10 +192,10 @@ def _namespace(service: Reader, key: str) -> str:
     text = service.text(key)
     kind = text.partition(":")[0]
     if kind in {"service", "container"}:
-        service.fault(key, f"{text!r} refers to another container", remedy=USE_A_POD)
+        service.error(key, f"{text!r} refers to another container", remedy=USE_A_POD)
         return ""
     if text and text not in NAMESPACES[key]:
-        service.fault(key, f"found {text!r}", " or ".join(NAMESPACES[key]))
+        service.error(key, f"found {text!r}", " or ".join(NAMESPACES[key]))
         return ""
     return text
 
@@ -222,7 +222,7 @@ def _ulimits(service: Reader) -> list[Ulimit]:
     section = service.section("ulimits")
     found = []
     for name in section.names() if section else ():
-        if section and isinstance(section.value(name), Fields):
+        if section and isinstance(section.value(name), MappingNode):
             bounds = section.section(name)
             assert bounds is not None, "it is a mapping"
             soft, hard = (bounds.integer(key, least=-1, most=INT64_MAX) for key in ("soft", "hard"))

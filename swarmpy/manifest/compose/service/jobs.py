@@ -12,11 +12,11 @@ Each becomes a cron job. One without a schedule is suspended; `swarmpy cronjob r
 from __future__ import annotations
 
 from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.compose.service.container import Surroundings
+from swarmpy.manifest.compose.service.container import Declarations
 from swarmpy.manifest.compose.service.service import read_service
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.schedule import check_schedule
-from swarmpy.manifest.tree import Fields, Value
+from swarmpy.manifest.tree import MappingNode, Value
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CronJobSpec
 
 CONCURRENCY = dict.fromkeys(("forbid", "queue"), CONCURRENCY_POLICY_FORBID)
@@ -26,17 +26,17 @@ PLACEHOLDER_SCHEDULE = "@yearly"
 
 
 def read_job(
-    name: str, job: Reader, declarations: Surroundings, context: Context
+    name: str, job: Reader, declarations: Declarations, context: Context
 ) -> list[CronJobSpec]:
     """Return a cron job for each schedule of the job."""
     triggers = job.section("triggers")
     spec, _ = read_service(name, job, declarations, context)
     spec.replicated_job.completions = 1
     if triggers is None:
-        job.fault("triggers", "is missing", "a schedule or manual: true")
+        job.error("triggers", "is missing", "a schedule or manual: true")
         return []
     if not triggers.boolean("manual", default=True):
-        triggers.pass_over({"manual": "anyone who can deploy can run a job"})
+        triggers.warn_ignored({"manual": "anyone who can deploy can run a job"})
     found = [_scheduled(item, path, triggers) for path, item in triggers.items("schedule")]
     found = found or [CronJobSpec(schedule=PLACEHOLDER_SCHEDULE, suspend=True)]
     for number, cron_job in enumerate(found, 1):
@@ -50,7 +50,7 @@ def read_job(
 
 def _scheduled(item: Value, path: str, triggers: Reader) -> CronJobSpec:
     """Parse one schedule: a cron expression such as "0 3 * * *", or a mapping."""
-    if not isinstance(item, Fields):
+    if not isinstance(item, MappingNode):
         text = as_text(item, path, triggers.problems) or ""
         check_schedule(triggers, "schedule", text, "")
         return CronJobSpec(schedule=text)

@@ -10,10 +10,10 @@ from graphlib import CycleError, TopologicalSorter
 from swarmpy.core.validation.container import PROPAGATIONS
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import read_mode
-from swarmpy.manifest.problems import nearest
+from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.text_file import from_system
-from swarmpy.manifest.tree import Fields, Place, Value
+from swarmpy.manifest.tree import MappingNode, SourcePosition, Value
 from swarmpy.manifest.units import size_bytes
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import (
@@ -49,9 +49,9 @@ def read_mounts(service: Reader, volumes: Mapping[str, str], context: Context) -
 
     `volumes` maps the volume names of the file to their swarm-wide names.
     """
-    by_target: dict[str, tuple[Mount, Place, str]] = {}
+    by_target: dict[str, tuple[Mount, SourcePosition, str]] = {}
     for path, item in service.items("volumes"):
-        if isinstance(item, Fields):
+        if isinstance(item, MappingNode):
             mount: Mount | None = _long(Reader(item, path, service.problems))
         else:
             mount = _short(item, path, service)
@@ -65,7 +65,7 @@ def read_mounts(service: Reader, volumes: Mapping[str, str], context: Context) -
         by_target[target] = mount, item.place, path
     for mount, place, path in by_target.values():
         _resolve(mount, place, path, volumes, context)
-    tmpfs = {_normalized(text.partition(":")[0]): text for text in service.one_or_more("tmpfs")}
+    tmpfs = {_normalized(text.partition(":")[0]): text for text in service.string_or_list("tmpfs")}
     mounts = [mount for mount, _, _ in by_target.values()]
     return mounts + [_tmpfs(text, service) for text in tmpfs.values()]
 
@@ -80,9 +80,9 @@ def _read_volumes_from(service: Reader, services: Mapping[str, ContainerSpec]) -
     for text in service.texts("volumes_from"):
         name, _, access = text.partition(":")
         if name == "container" or access not in {"", "ro", "rw"}:
-            service.fault("volumes_from", f"found {text!r}", "SERVICE[:ro|rw]")
+            service.error("volumes_from", f"found {text!r}", "SERVICE[:ro|rw]")
         elif name not in services:
-            service.fault("volumes_from", f"service {name!r} is not in this file")
+            service.error("volumes_from", f"service {name!r} is not in this file")
         else:
             sources[name] = access == "ro"
     return sources
@@ -98,7 +98,7 @@ def apply_volumes_from(
     except CycleError as error:
         cycle = error.args[1][::-1]
         what = f"circular reference: {' -> '.join(cycle)}"
-        sections[cycle[0]].fault("volumes_from", what, remedy="remove one of them")
+        sections[cycle[0]].error("volumes_from", what, remedy="remove one of them")
         return
     for name in filter(sources.get, order):
         mounts = containers[name].mounts
@@ -124,11 +124,11 @@ def _tmpfs(text: str, service: Reader) -> Mount:
         elif key == "mode" and re.fullmatch("0*[0-7]{1,4}", value):
             mount.tmpfs_mode = int(value, 8)
         elif key in {"size", "mode"}:
-            service.fault("tmpfs", f"found {option!r}", "size=64m or mode=1777")
+            service.error("tmpfs", f"found {option!r}", "size=64m or mode=1777")
         elif option in {"ro", "rw"}:
             mount.read_only = option == "ro"
         elif option not in TMPFS_DEFAULTS:
-            place, path = service.place_of("tmpfs"), service.path_of("tmpfs")
+            place, path = service.position_of("tmpfs"), service.path_of("tmpfs")
             service.problems.warn(
                 place, path, f"{option!r} has no effect: only size, mode and ro are supported"
             )
@@ -180,19 +180,19 @@ def _long(volume: Reader) -> Mount:
     if bind is not None:
         mount.propagation = bind.text("propagation")
         mount.create = bind.boolean("create_host_path")
-        bind.pass_over(IGNORED_BIND_KEYS)
+        bind.warn_ignored(IGNORED_BIND_KEYS)
         bind.done()
     if named is not None:
         mount.no_copy = named.boolean("nocopy")
-        named.pass_over({"labels": "set them on the top-level volume"})
+        named.warn_ignored({"labels": "set them on the top-level volume"})
         named.done({"subpath": "mount the whole volume"})
-    volume.pass_over({"consistency": IGNORED_OPTIONS["consistent"]})
+    volume.warn_ignored({"consistency": IGNORED_OPTIONS["consistent"]})
     volume.done({"image": "copy its files into the service's own image"})
     return mount
 
 
 def _resolve(
-    mount: Mount, place: Place, path: str, volumes: Mapping[str, str], context: Context
+    mount: Mount, place: SourcePosition, path: str, volumes: Mapping[str, str], context: Context
 ) -> None:
     """Validate a mount, and resolve its source to a swarm-wide volume name or an absolute path."""
     add = context.problems.add
@@ -207,5 +207,5 @@ def _resolve(
             mount.source = volumes[mount.source]
         else:
             missing = f"add it to the top-level volumes: {mount.source}: {{}}"
-            remedy = nearest(mount.source, volumes) or missing
+            remedy = suggest_name(mount.source, volumes) or missing
             add(place, path, f"volume {mount.source!r} is not declared", remedy=remedy)

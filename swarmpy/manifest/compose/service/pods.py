@@ -25,7 +25,7 @@ from typing import TypeAlias
 
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.tree import Fields
+from swarmpy.manifest.tree import MappingNode
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,
@@ -49,7 +49,7 @@ from swarmpy.pb.types_pb2 import (
 PREFIX = "service:"
 
 
-def join(
+def merge_shared_network_services(
     specs: dict[str, ServiceSpec], sections: Mapping[str, Reader], context: Context
 ) -> dict[str, ServiceSpec]:
     """Move each service with `network_mode: service:HOST` into the pod of HOST.
@@ -65,12 +65,12 @@ def join(
         host = specs.get(mode.removeprefix(PREFIX))
         if host is None or sections[mode.removeprefix(PREFIX)].text("network_mode"):
             what = f"{mode!r} must name a service in this file that has no network_mode"
-            section.fault("network_mode", what)
+            section.error("network_mode", what)
             continue
         _move(name, specs.pop(name), host)
         joined[name] = host
         host_name = mode.removeprefix(PREFIX)
-        place, path = section.place_of("network_mode"), section.path_of("network_mode")
+        place, path = section.position_of("network_mode"), section.path_of("network_mode")
         section.problems.warn(place, path, f"{name} runs inside the tasks of {host_name}")
     hosts = {context.stored_name(name): host.name for name, host in joined.items()}
     for spec in specs.values():
@@ -201,11 +201,11 @@ def _has_one(reader: Reader, actions: tuple[str, ...]) -> bool:
 
 def _http(reader: Reader) -> HttpAction:
     """Read ":8080/healthz", "https://:8443/", or a mapping."""
-    if not isinstance(reader.value("http"), Fields):
+    if not isinstance(reader.value("http"), MappingNode):
         text = reader.text("http")
         match = _HTTP.fullmatch(text)
         if match is None:
-            reader.fault("http", f"found {text!r}", ":PORT/PATH, or a mapping with port and path")
+            reader.error("http", f"found {text!r}", ":PORT/PATH, or a mapping with port and path")
             return HttpAction()
         scheme, port, path = match.groups()
         return HttpAction(port=int(port), path=path or "", tls=scheme == "https")
@@ -215,7 +215,7 @@ def _http(reader: Reader) -> HttpAction:
         port=section.integer("port", least=1),
         path=section.text("path"),
         tls=section.choice("scheme", SCHEMES, default=False),
-        headers=section.filled("headers"),
+        headers=section.string_map("headers"),
         host=section.text("host"),
     )
     section.done()
@@ -223,7 +223,7 @@ def _http(reader: Reader) -> HttpAction:
 
 
 def _grpc(reader: Reader) -> GrpcAction:
-    if not isinstance(reader.value("grpc"), Fields):
+    if not isinstance(reader.value("grpc"), MappingNode):
         return GrpcAction(port=reader.integer("grpc", least=1))
     section = reader.section("grpc")
     assert section is not None, "it is a mapping"

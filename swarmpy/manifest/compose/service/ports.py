@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import TypeVar
 
-from swarmpy.core.model.protocol import KNOWN, PROTOCOLS, TCP
+from swarmpy.core.model.protocol import PROTOCOLS, SUPPORTED_PROTOCOLS_TEXT, TCP
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
-from swarmpy.manifest.tree import Fields, Place, Scalar, Value, canonical_text
+from swarmpy.manifest.tree import MappingNode, Scalar, SourcePosition, Value, canonical_text
 from swarmpy.manifest.units import port_range
 from swarmpy.pb.types_pb2 import (
     PROTOCOL_TCP,
@@ -41,14 +41,14 @@ class _PortRange:
     pairs: list[tuple[int, int]]
     """(published, target) for each port; a published port of 0 is assigned by the swarm."""
     host: str
-    host_place: Place
+    host_place: SourcePosition
 
 
 def read_ports(service: Reader, context: Context) -> list[PortConfig]:
     """Return one config per port. Of equal address, ports and protocol, the last one is kept."""
     ports: dict[tuple[str, int, int, int], PortConfig] = {}
     for path, item in service.items("ports"):
-        if isinstance(item, Fields):
+        if isinstance(item, MappingNode):
             entry = _long(Reader(item, path, service.problems))
         else:
             entry = _short(item, path, service)
@@ -74,7 +74,11 @@ def _short(item: Value, path: str, service: Reader) -> _PortRange | None:
     host, _, published = address.rpartition(":")
     pairs = _pairs(published, target)
     if protocol not in PROTOCOLS or pairs is None:
-        detail = "" if protocol in PROTOCOLS else f"protocol {protocol!r} is not {KNOWN}"
+        detail = (
+            ""
+            if protocol in PROTOCOLS
+            else f"protocol {protocol!r} is not {SUPPORTED_PROTOCOLS_TEXT}"
+        )
         service.problems.add(item.place, path, f"found {item.text!r}", SHORT_SYNTAX, detail)
         return None
     return _PortRange(PortConfig(protocol=PROTOCOLS[protocol]), pairs, host, item.place)
@@ -118,16 +122,16 @@ def _long(port: Reader) -> _PortRange | None:
     published = port.scalar("published", "a port", str, "")
     pairs = _pairs(published, str(target))
     if pairs is None and target:
-        port.fault("published", f"found {published!r}", "a port from 1 to 65535")
+        port.error("published", f"found {published!r}", "a port from 1 to 65535")
     if not port.has("target"):
-        port.fault("target", "is missing", "the port inside the container")
+        port.error("target", "is missing", "the port inside the container")
     settings = PortConfig(
         name=port.text("name"),
         protocol=_keyword(port, "protocol", PROTOCOLS, PROTOCOL_TCP),
         mode=_keyword(port, "mode", MODES, PUBLISH_MODE_MESH),
     )
-    port.pass_over({"app_protocol": "ports forward any application protocol"})
-    host, place = port.text("host_ip"), port.place_of("host_ip")
+    port.warn_ignored({"app_protocol": "ports forward any application protocol"})
+    host, place = port.text("host_ip"), port.position_of("host_ip")
     extension = port.section(EXTENSION)
     if extension is not None:
         settings.proxy_protocol = extension.boolean("proxy_protocol")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.networks import read_attachments
-from swarmpy.manifest.compose.service.container import Surroundings, read_container
+from swarmpy.manifest.compose.service.container import Declarations, read_container
 from swarmpy.manifest.compose.service.cron import cron_section, make_job, read_cron_job
 from swarmpy.manifest.compose.service.dependencies import read_dependencies
 from swarmpy.manifest.compose.service.deploy import read_deploy, read_limits, read_platform
 from swarmpy.manifest.compose.service.extension import read_extension
-from swarmpy.manifest.compose.service.hooks import read_before, read_hooks
+from swarmpy.manifest.compose.service.hooks import read_hooks, read_pre_start
 from swarmpy.manifest.compose.service.ports import read_ports
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
@@ -41,7 +41,7 @@ IGNORED = {
 
 
 def read_service(
-    name: str, service: Reader, declarations: Surroundings, context: Context
+    name: str, service: Reader, declarations: Declarations, context: Context
 ) -> tuple[ServiceSpec, CronJobSpec | None]:
     """Return the service, and its cron job if it has a schedule."""
 
@@ -60,7 +60,7 @@ def read_service(
     if service.text("network_mode") == "none":
         spec.task.containers[0].host.no_network = True
     read_hooks(service, spec.task.containers[0])
-    read_before(service, spec.task, container)
+    read_pre_start(service, spec.task, container)
     read_deploy(service, spec)
     read_limits(service, spec.task)
     read_platform(service, spec.task.placement)
@@ -70,6 +70,6 @@ def read_service(
     read_extension(service, spec, declarations.services, container)
     for key in ("profiles", "volumes_from"):
         service.value(key)  # read by file.py
-    service.pass_over(IGNORED)
+    service.warn_ignored(IGNORED)
     service.done(REFUSED)
     return spec, read_cron_job(service, cron, spec) if cron else None
