@@ -22,7 +22,7 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.ids import IdSource
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.raft.storage.sealing import Encryption
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.security.data_keys import DataKeys

@@ -26,7 +26,7 @@ from collections.abc import Sequence
 from bench.gossip.agents import RING, Cluster, OurAgent, SerfAgent
 from bench.gossip.report import MISSED, row, title
 from swarmpy.core.cluster.gossip_profile import DEFAULT
-from swarmpy.gossip.member import GossipNode
+from swarmpy.gossip.node import GossipNode
 from swarmpy.gossip.swim.events import EndpointChanged, Event, MemberDead, MemberSuspected
 from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.gossip.wire import PacketCodec

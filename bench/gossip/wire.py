@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import time
 
-from swarmpy.gossip.rate import Rate
+from swarmpy.gossip.rate_limit import Rate
 from swarmpy.gossip.wire import PacketCodec
 from swarmpy.pb.types_pb2 import GossipKey, GossipKeyRing
 

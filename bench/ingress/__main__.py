@@ -14,8 +14,8 @@ from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 
-from bench.ingress.disturbed import SLOW, broken_by, slowed_by
 from bench.ingress.envoy import PROGRAM, envoy
+from bench.ingress.interference import SLOW, broken_by, slowed_by
 from bench.ingress.load import CASES, Case, Measurement, measure
 from bench.ingress.ours import running
 from bench.ingress.peers import CORE, TASKS, Peer, haproxy, nginx, tasks
@@ -31,7 +31,7 @@ from swarmpy.pb.http_pb2 import (
     Upstream,
     UpstreamPool,
 )
-from tests.ingress.papers import certificate
+from tests.ingress.support.certificates import certificate
 
 
 def table(server_cert: ServerCertificate, version: int = 1) -> IngressTable:

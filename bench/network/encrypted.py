@@ -8,7 +8,7 @@ from bench.network.path import Figure, bulk_gb_s, compare, round_trip_us, servin
 from swarmpy.dataplane.overlay.wireguard import WIREGUARD_BACKENDS
 from swarmpy.interfaces import Bridge
 from tests.dataplane.namespaces import NetnsHost
-from tests.dataplane.wireguard.machines import OverlayHost, two_hosts
+from tests.dataplane.wireguard.hosts import OverlayHost, two_hosts
 
 BULK_BYTES = 32 << 20
 

@@ -24,7 +24,7 @@ from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.dataplane.overlay.tunnel import Tunnel
 from swarmpy.dataplane.overlay.vxlan import VxlanOverlay
-from swarmpy.gossip.seen import MembershipCache
+from swarmpy.gossip.cache import MembershipCache
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.gossip_local_pb2 import GossipReport
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from itertools import cycle
 
 from swarmpy.core.network.routing import Listener, Vip
+from swarmpy.dataplane.nftables.desired import Hop, Rules
 from swarmpy.dataplane.nftables.kernel import NftablesKernel
-from swarmpy.dataplane.nftables.wanted import Hop, Rules
 from tests.dataplane.namespaces import NetnsHost
 
 SUBNET = "10.64.0.0/10"

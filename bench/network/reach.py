@@ -19,7 +19,7 @@ from datetime import datetime
 from pathlib import Path
 
 from bench.gossip.report import MISSED, row, title
-from bench.network.asker import first_page, last_lost, now_s, until_refused
+from bench.network.prober import first_page, last_lost, now_s, until_refused
 from bench.network.three_hosts import OFF, ON, probe_targets, restart_host, three_hosts
 from swarmpy.client.sync import SyncClient
 from tests.e2e.cluster import Cluster, until

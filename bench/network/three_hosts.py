@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from bench.network.asker import ProbeTarget
+from bench.network.prober import ProbeTarget
 from bench.replicas import bench_engine
 from tests.e2e import hosts
 from tests.e2e.cluster import Cluster, until

@@ -22,7 +22,7 @@ from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine, LogOptions, LogRequest
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:

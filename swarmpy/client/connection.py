@@ -31,7 +31,7 @@ from swarmpy.errors import (
 from swarmpy.pb.control_pb2 import ListNodesRequest
 from swarmpy.pb.control_pb2_grpc import ControlStub
 from swarmpy.rpc import call_metadata, call_warnings
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors, is_outcome_unknown
+from swarmpy.rpc.grpc_errors import convert_grpc_errors, is_outcome_unknown
 
 if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub

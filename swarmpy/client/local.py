@@ -18,7 +18,7 @@ from swarmpy.pb.local_pb2 import (
     UnlockRequest,
 )
 from swarmpy.pb.local_pb2_grpc import LocalStub
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 
 if TYPE_CHECKING:
     from swarmpy.pb.local_pb2_grpc import LocalAsyncStub

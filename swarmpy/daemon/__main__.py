@@ -9,10 +9,10 @@ import signal
 import sys
 from pathlib import Path
 
-from swarmpy.daemon.claim import lock_state_dir
 from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.daemon.node import Node
 from swarmpy.daemon.settings import load
+from swarmpy.daemon.state_lock import lock_state_dir
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.observe.logging import configure
 from swarmpy.raft.storage.disk import LocalDisk

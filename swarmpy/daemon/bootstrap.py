@@ -19,8 +19,8 @@ from pathlib import Path
 from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.daemon import systemd
 from swarmpy.daemon.addresses import with_local_addresses
+from swarmpy.daemon.bootstrap_state import BootstrapState
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.first import BootstrapState
 from swarmpy.daemon.keys.data_key_file import KeyFiles
 from swarmpy.daemon.keys.key_choice import DEFAULT_KEY_OPTIONS, KeyOptions, select_key_source
 from swarmpy.daemon.keys.key_source import AnySource

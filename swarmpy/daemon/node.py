@@ -14,19 +14,19 @@ from swarmpy.agent.agent import Agent
 from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.diagnostics.status import NodeStatus
-from swarmpy.daemon.engine import create_runtime
 from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, unlocker
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.roles.backends import create_ingress, create_overlay
 from swarmpy.daemon.roles.data_plane import open_data_plane
+from swarmpy.daemon.roles.engine import create_runtime
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
 from swarmpy.daemon.roles.metrics_port import serve_metrics
 from swarmpy.daemon.roles.threads import DnsThread
 from swarmpy.daemon.roles.worker import WorkerRole
 from swarmpy.daemon.settings import Settings
-from swarmpy.dataplane.asking import ContainerProber
+from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.errors import PermissionDenied, StorageCorrupt, WrongState
 from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY

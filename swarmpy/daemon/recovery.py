@@ -13,10 +13,10 @@ import time
 from collections.abc import Iterator, Sequence
 
 from swarmpy.daemon import bootstrap, systemd
-from swarmpy.daemon.claim import lock_state_dir
 from swarmpy.daemon.keys.data_key_file import KeyFiles, KeyPrompt
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, save
+from swarmpy.daemon.state_lock import lock_state_dir
 from swarmpy.errors import InvalidInput, StorageFull, WrongState
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc import join_client

@@ -15,8 +15,8 @@ from typing import Final, assert_never
 from swarmpy.core.cluster.gossip_profile import PROFILES
 from swarmpy.errors import SwarmPyError
 from swarmpy.gossip import pipe
-from swarmpy.gossip.member import GossipNode
-from swarmpy.gossip.report import Reporter
+from swarmpy.gossip.node import GossipNode
+from swarmpy.gossip.reporter import Reporter
 from swarmpy.gossip.swim.events import Event
 from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.gossip.wire import PacketCodec

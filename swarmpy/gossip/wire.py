@@ -29,7 +29,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from swarmpy.core.cluster.protocol_versions import GOSSIP, SUPPORTED
 from swarmpy.core.network.replay import ReplayWindow
 from swarmpy.errors import InvalidInput
-from swarmpy.gossip.rate import PEER_RATE, UNAUTHENTICATED_RATE, Rate, TokenBucket
+from swarmpy.gossip.rate_limit import PEER_RATE, UNAUTHENTICATED_RATE, Rate, TokenBucket
 from swarmpy.pb.types_pb2 import GossipKeyRing
 
 K = TypeVar("K")

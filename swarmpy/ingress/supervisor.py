@@ -13,9 +13,9 @@ import structlog
 from swarmpy.core.routes.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.errors import InvalidInput
-from swarmpy.ingress.child import WorkerProcess, spawn_worker
 from swarmpy.ingress.ports import Port
 from swarmpy.ingress.table_diff import diff_tables
+from swarmpy.ingress.worker_process import WorkerProcess, spawn_worker
 from swarmpy.interfaces import Clock
 from swarmpy.pb.http_pb2 import IngressReport
 from swarmpy.pb.ingress_local_pb2 import (

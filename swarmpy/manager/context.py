@@ -21,7 +21,7 @@ from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.security.certificates import Authority
-from swarmpy.store.places import WriteSet
+from swarmpy.store.read_write_sets import WriteSet
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import TrackedView, View

@@ -45,7 +45,7 @@ from swarmpy.manager.server import (
 from swarmpy.manager.version_gate import require_upgraded
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, impersonation_in
-from swarmpy.rpc.errors_on_the_wire import error_of, is_outcome_unknown
+from swarmpy.rpc.grpc_errors import error_of, is_outcome_unknown
 from swarmpy.rpc.peer import Peer
 
 FORWARDED = "swarmpy-forwarded-by"

@@ -19,7 +19,7 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver, Transport
 from swarmpy.manager.api.audit import LocalAudit
-from swarmpy.manager.api.nouns import control_handlers
+from swarmpy.manager.api.handlers import control_handlers
 from swarmpy.manager.auth.audit import audited, denials_recorded
 from swarmpy.manager.auth.join import JoinServer, StoreLoopRunner, run_inline
 from swarmpy.manager.auth.permission import require_manager

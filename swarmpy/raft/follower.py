@@ -16,9 +16,9 @@ from swarmpy.pb.raft_pb2 import (
 from swarmpy.raft.append import Append, next_index_hint, without_truncation
 from swarmpy.raft.pysyncobj_adapter import Core
 from swarmpy.raft.replication import Send
+from swarmpy.raft.snapshot_transfer import IncomingSnapshot
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.snapshot_file import Snapshot
-from swarmpy.raft.transfer import IncomingSnapshot
 
 log = structlog.get_logger()
 

@@ -17,8 +17,8 @@ import structlog
 from swarmpy.errors import NotLeader, Unavailable
 from swarmpy.interfaces import Clock
 from swarmpy.raft.commit import quorum_size
-from swarmpy.raft.member import Replica
 from swarmpy.raft.pysyncobj_adapter import Role
+from swarmpy.raft.replica import Replica
 from swarmpy.raft.settings import RaftSettings
 
 log = structlog.get_logger()

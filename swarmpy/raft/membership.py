@@ -16,8 +16,8 @@ from collections.abc import Awaitable, Callable
 
 from swarmpy.errors import NotLeader, StorageFull, TimedOut, Unavailable, WrongState
 from swarmpy.interfaces import Clock
-from swarmpy.raft.member import Replica
 from swarmpy.raft.pysyncobj_adapter import Role
+from swarmpy.raft.replica import Replica
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.commands import Members, Voter, membership
 

@@ -20,17 +20,17 @@ from swarmpy.errors import InvalidInput, NotLeader, StorageCorrupt, SwarmPyError
 from swarmpy.interfaces import Clock, Disk, Leadership, PeerNetwork, StateMachine
 from swarmpy.raft.failures import Failures
 from swarmpy.raft.leadership_transfer import LeadershipTransfer
-from swarmpy.raft.member import Replica
 from swarmpy.raft.membership import Membership
 from swarmpy.raft.pysyncobj_adapter import Role
+from swarmpy.raft.replica import Replica
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.commands import addresses_of, transaction
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.full_disk import FullDisk
 from swarmpy.raft.storage.group_commit import GroupCommit
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.recovery import bootstrap as begin_log
 from swarmpy.raft.storage.recovery import recover
-from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshot_writer import SnapshotWriter

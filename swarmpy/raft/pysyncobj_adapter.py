@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable, Mapping
 from enum import IntEnum
 from typing import Any, NoReturn, Protocol
 
-from swarmpy.raft.audited import private_copy
+from swarmpy.raft.pysyncobj_loader import private_copy
+from swarmpy.raft.pysyncobj_shims import CallbackTransport, Journal, PeerNode
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.stand_ins import CallbackTransport, Journal, PeerNode
 from swarmpy.raft.storage.commands import Entry
 from swarmpy.raft.storage.log import RaftLog
 

@@ -13,9 +13,9 @@ from swarmpy.pb.raft_pb2 import RaftAppendReply, RaftFrame, RaftSnapshotReply, R
 from swarmpy.raft.append import Append
 from swarmpy.raft.commit import quorum_size
 from swarmpy.raft.settings import RaftSettings
+from swarmpy.raft.snapshot_transfer import OutgoingSnapshot
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.snapshots import SnapshotStore
-from swarmpy.raft.transfer import OutgoingSnapshot
 from swarmpy.raft.transport.frames import encode_append
 
 

@@ -19,7 +19,7 @@ from google.protobuf.any_pb2 import Any as AnyMessage
 from swarmpy.errors import SwarmPyError
 from swarmpy.observe.metrics import RPCS_SERVED
 from swarmpy.pb.errors_pb2 import ErrorDetail, Status
-from swarmpy.rpc.errors_on_the_wire import DETAILS_KEY
+from swarmpy.rpc.grpc_errors import DETAILS_KEY
 
 log = structlog.get_logger()
 

@@ -12,7 +12,7 @@ from swarmpy.errors import NotFound
 from swarmpy.pb import objects_pb2 as pb
 from swarmpy.pb.transaction_pb2 import RowVersion
 from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
-from swarmpy.store.places import WriteSet
+from swarmpy.store.read_write_sets import WriteSet
 from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_NAME, Row
 from swarmpy.store.view import View

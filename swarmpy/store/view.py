@@ -29,7 +29,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
-from swarmpy.store.places import TrackedTable, WriteSet
+from swarmpy.store.read_write_sets import TrackedTable, WriteSet
 from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_NAME
 

@@ -16,7 +16,7 @@ from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.store.store import Store
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.builders import seal

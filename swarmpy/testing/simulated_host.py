@@ -10,7 +10,7 @@ import asyncio
 
 from swarmpy.pb.objects_pb2 import ManagerStatus, Task
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
-from swarmpy.raft.storage.sealing import Encryption
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.rpc.peer import Peer
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.testing.clock import VirtualClock

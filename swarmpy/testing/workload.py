@@ -27,7 +27,7 @@ from swarmpy.pb.control_pb2 import (
     UpdateServiceRequest,
 )
 from swarmpy.pb.objects_pb2 import Service
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.workload_specs import BARE, JOBS, SERVICES, STATEFUL, UNSIZED, spec_of
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from swarmpy.agent.disk_pressure import GIB, disk_pressure
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from tests.core.scheduler.placement_rows import node, task
+from tests.core.scheduler.placement_builders import node, task
 from tests.core.scheduler.test_filters import run_filter
 
 

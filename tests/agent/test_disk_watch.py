@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.agent.disk_pressure import GIB
 from swarmpy.interfaces import DiskSpace
-from tests.agent.bed import AgentHarness, agent_test
+from tests.agent.harness import AgentHarness, agent_test
 
 
 @agent_test

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.agent.bed import AgentHarness, agent_test
+from tests.agent.harness import AgentHarness, agent_test
 
 
 @agent_test

@@ -21,8 +21,8 @@ from swarmpy.testing.fake_data_plane import FakeDataPlane
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
 from swarmpy.testing.fake_overlay import FakeOverlay
 from swarmpy.testing.fake_runtime import FakeRuntime
-from tests.agent.bed import task
 from tests.agent.fake_manager import FakeManager
+from tests.agent.harness import task
 
 
 class PlainTransport:

@@ -19,8 +19,8 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     PortConfig,
 )
-from tests.agent.bed import AgentHarness, agent_test, task
 from tests.agent.fake_manager import FakeManager
+from tests.agent.harness import AgentHarness, agent_test, task
 
 BALANCER = ServiceEndpoints(
     id="s1",

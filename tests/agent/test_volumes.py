@@ -9,7 +9,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
-from tests.agent.bed import AgentHarness, agent_test, task
+from tests.agent.harness import AgentHarness, agent_test, task
 
 
 def data(*, removing: bool = False) -> Volume:

@@ -11,7 +11,7 @@ import pytest
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.runtime.docker.runtime import DockerRuntime
-from tests.machine import host_namespace
+from tests.netns_host import host_namespace
 
 MakeRuntime = Callable[[str], DockerRuntime]
 IMAGE = "swarmpy/hello:1"

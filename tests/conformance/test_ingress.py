@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.testing.conformance.ingress import PROMISES, Promise
-from tests.ingress.stages import fake_environment, real_environment
+from tests.ingress.support.environments import fake_environment, real_environment
 
 promises = pytest.mark.parametrize("promise", PROMISES, ids=lambda one: one.__name__)
 

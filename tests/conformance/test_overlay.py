@@ -9,7 +9,7 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.testing.conformance.overlay import PROMISES, Promise
 from swarmpy.testing.fake_overlay import FakeOverlay
 from swarmpy.testing.virtual_loop import run
-from tests.machine import vxlan_overlay
+from tests.netns_host import vxlan_overlay
 
 BY_NAME = pytest.mark.parametrize(
     "promise", PROMISES, ids=lambda promise: getattr(promise, "__name__", "")

@@ -9,9 +9,9 @@ import pytest
 
 from swarmpy.daemon import recovery
 from swarmpy.daemon.addresses import AddressChange, missing_addresses, with_local_addresses
-from swarmpy.daemon.claim import lock_state_dir
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, load, save
+from swarmpy.daemon.state_lock import lock_state_dir
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.join_pb2 import JoinResponse
 from swarmpy.raft.storage.disk import LocalDisk

@@ -12,7 +12,7 @@ from swarmpy.dataplane.mesh import MeshRouter
 from tests.dataplane.backends import HOST, free_port
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import KernelStage, kernel_stage
-from tests.machine import host_namespace
+from tests.netns_host import host_namespace
 
 
 @pytest.fixture

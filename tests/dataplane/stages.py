@@ -17,7 +17,7 @@ from swarmpy.core.network.session_affinity import rendezvous_pick
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.mesh.ports import SOCKETS
-from swarmpy.dataplane.mesh.virtual import VipMeshRouter
+from swarmpy.dataplane.mesh.vip_router import VipMeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.interfaces import Clock, DataPlane
 from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, Held

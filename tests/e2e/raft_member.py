@@ -14,7 +14,7 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.raft.storage.sealing import Encryption
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.cluster_port import ClusterPort
 from swarmpy.security.certificates import Authority, new_key_and_csr

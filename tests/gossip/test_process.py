@@ -20,7 +20,7 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import InvalidInput, Unavailable
 from swarmpy.gossip.child import spawn_gossip_process
 from swarmpy.gossip.epoch import EpochFile
-from swarmpy.gossip.neighbours import GossipConfig, GossipSupervisor
+from swarmpy.gossip.supervisor import GossipConfig, GossipSupervisor
 from swarmpy.interfaces import GossipSnapshot
 from swarmpy.pb.gossip_local_pb2 import GossipOrder, GossipStart
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GossipMember

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from swarmpy.core.network.replay import WIDTH, ReplayWindow
 from swarmpy.errors import InvalidInput
-from swarmpy.gossip.rate import Rate
+from swarmpy.gossip.rate_limit import Rate
 from swarmpy.gossip.wire import (
     COUNTER_LIMIT,
     DATAGRAM_MAX_BYTES,

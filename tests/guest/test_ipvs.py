@@ -15,9 +15,9 @@ from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs
 from swarmpy.testing.conformance import data_plane
 from swarmpy.testing.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Stage, published
 from tests.dataplane import stages
+from tests.dataplane.nftables.test_firewall import check_user_rules
+from tests.dataplane.overlay.test_task_ports import check_published_port, two_nodes
 from tests.dataplane.stages import NODE, OTHER
-from tests.dataplane.test_firewall import check_user_rules
-from tests.dataplane.test_task_ports import check_published_port, two_nodes
 from tests.guest import SCTP_CHECKS
 
 

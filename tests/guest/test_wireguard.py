@@ -10,7 +10,7 @@ from swarmpy.dataplane.overlay.wireguard import (
     UserspaceWireGuard,
 )
 from swarmpy.interfaces import Bridge
-from tests.dataplane.wireguard.machines import two_hosts
+from tests.dataplane.wireguard.hosts import two_hosts
 
 CANARY = b"secret canary payload."
 

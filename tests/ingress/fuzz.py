@@ -15,7 +15,7 @@ from pathlib import Path
 import atheris
 
 with atheris.instrument_imports(include=["swarmpy.core.routes", "swarmpy.ingress.http1"]):
-    from tests.ingress.meaning import check
+    from tests.ingress.support.parser_invariants import check
 
 from tests.ingress.test_framing import ACCEPTED, NEXT, REFUSED
 

@@ -19,7 +19,7 @@ from h2.exceptions import H2Error
 
 from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.pb.http_pb2 import HTTP_VERSION_1, HTTP_VERSION_2, BackendPolicy
-from tests.ingress.rig import CLOSED_PORT, LAST, Harness, table
+from tests.ingress.support.harness import CLOSED_PORT, LAST, Harness, table
 
 SEEDS = int(os.environ.get("SWARMPY_CHAOS_SEEDS", "40"))
 STEPS = 1500

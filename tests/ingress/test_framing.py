@@ -11,9 +11,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.ingress.backend import Backend, backend
-from tests.ingress.proxies import PROXIES, is_installed, proxy
-from tests.ingress.rig import Harness, run_worker, table
+from tests.ingress.support.backend import Backend, backend
+from tests.ingress.support.harness import Harness, run_worker, table
+from tests.ingress.support.proxies import PROXIES, is_installed, proxy
 
 NEXT = b"GET /next HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 

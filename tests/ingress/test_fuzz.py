@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from swarmpy.core.routes.errors import MalformedMessage
 from swarmpy.ingress.http1.response import parse_response_head
-from tests.ingress.backend import Backend, backend
-from tests.ingress.meaning import check
-from tests.ingress.rig import Harness, run_worker, table
+from tests.ingress.support.backend import Backend, backend
+from tests.ingress.support.harness import Harness, run_worker, table
+from tests.ingress.support.parser_invariants import check
 
 PIECES = st.sampled_from(
     [

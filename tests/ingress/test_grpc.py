@@ -11,7 +11,7 @@ import grpc
 import pytest
 
 from swarmpy.pb.http_pb2 import HTTP_VERSION_2, BackendPolicy
-from tests.ingress.rig import run_worker, table
+from tests.ingress.support.harness import run_worker, table
 
 BIG = os.urandom(2_000_000)
 

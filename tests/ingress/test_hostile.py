@@ -22,10 +22,10 @@ from swarmpy.pb.http_pb2 import (
     Redirect,
 )
 from tests.core.validation.test_validate_route import HTPASSWD
-from tests.ingress.backend import RESPONSE, ReceivedRequest, backend, echo, sends
-from tests.ingress.http2 import Http2
-from tests.ingress.papers import certificate, insecure_context
-from tests.ingress.rig import LAST, Harness, read_all, run_worker, table
+from tests.ingress.support.backend import RESPONSE, ReceivedRequest, backend, echo, sends
+from tests.ingress.support.certificates import certificate, insecure_context
+from tests.ingress.support.harness import LAST, Harness, read_all, run_worker, table
+from tests.ingress.support.http2 import Http2
 
 INVALID_RECORD = b"\x17\x03\x03\x00\x20" + bytes(32)
 """Looks like a TLS record but cannot be decrypted."""

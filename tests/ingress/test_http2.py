@@ -11,10 +11,10 @@ import pytest
 from h2.errors import ErrorCodes
 
 from swarmpy.pb.http_pb2 import HttpMatch
-from tests.ingress.backend import Backend, backend, sends
-from tests.ingress.http2 import Http2
-from tests.ingress.papers import certificate
-from tests.ingress.rig import Harness, run_worker, table
+from tests.ingress.support.backend import Backend, backend, sends
+from tests.ingress.support.certificates import certificate
+from tests.ingress.support.harness import Harness, run_worker, table
+from tests.ingress.support.http2 import Http2
 from tests.ingress.test_tls import connect
 
 OK = b"HTTP/1.1 200 OK\r\n"

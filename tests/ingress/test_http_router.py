@@ -13,10 +13,10 @@ from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
 from swarmpy.pb.http_pb2 import Upstream
 from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
-from tests.ingress import rig
-from tests.ingress.backend import backend
-from tests.ingress.stages import RealEnvironment, real_environment, workers
-from tests.ingress.tasks import free_port
+from tests.ingress.support import harness
+from tests.ingress.support.backend import backend
+from tests.ingress.support.environments import RealEnvironment, real_environment, workers
+from tests.ingress.support.tasks import free_port
 
 
 async def serving(stage: RealEnvironment) -> None:
@@ -59,11 +59,11 @@ async def test_wildcard_address_serves_ipv4_and_ipv6() -> None:
     router = HttpRouter([Port(port)], SystemClock())
     await router.start()
     with backend() as task:
-        await router.install(rig.table(task.port))
+        await router.install(harness.table(task.port))
         for host in ("127.0.0.1", "::1"):
-            with socket.create_connection((host, port), rig.TIMEOUT_S) as sock:
-                sock.sendall(rig.LAST)
-                rig.read_all(sock)
+            with socket.create_connection((host, port), harness.TIMEOUT_S) as sock:
+                sock.sendall(harness.LAST)
+                harness.read_all(sock)
     await router.close()
     named = [one.header("forwarded")[0].partition(";")[0] for one in task.requests]
     assert named == ["for=127.0.0.1", 'for="[::1]"']

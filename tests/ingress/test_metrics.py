@@ -9,8 +9,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from swarmpy.daemon.roles.metrics_port import serve_metrics
 from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
-from tests.ingress.stages import real_environment
-from tests.ingress.tasks import free_port
+from tests.ingress.support.environments import real_environment
+from tests.ingress.support.tasks import free_port
 
 
 def scrape(port: int) -> dict[tuple[str, ...], float]:

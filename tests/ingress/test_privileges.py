@@ -11,11 +11,11 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
 from swarmpy.pb.http_pb2 import BasicAuth, HttpFilter
-from tests.ingress import rig
-from tests.ingress.backend import backend
-from tests.ingress.papers import certificate, insecure_context
-from tests.ingress.stages import workers
-from tests.ingress.tasks import free_port
+from tests.ingress.support import harness
+from tests.ingress.support.backend import backend
+from tests.ingress.support.certificates import certificate, insecure_context
+from tests.ingress.support.environments import workers
+from tests.ingress.support.tasks import free_port
 from tests.privileges import assert_unprivileged, forbid_late_imports
 
 SCHEMES = {
@@ -46,7 +46,9 @@ async def test_a_worker_needs_no_privileges_and_no_files(monkeypatch, tmp_path, 
     await router.start()
     try:
         with backend() as task:
-            table = rig.table(task.port, filters=[HttpFilter(basic_auth=BasicAuth(users=users))])
+            table = harness.table(
+                task.port, filters=[HttpFilter(basic_auth=BasicAuth(users=users))]
+            )
             await router.install(replace(table, certificates=[certificate("shop.example")]))
             for name in SCHEMES:
                 assert await status(port, f"{name}:secret") == 200

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 import pytest
 
 from swarmpy.pb.http_pb2 import HttpMatch, ServerCertificate
-from tests.ingress.backend import Backend, backend
-from tests.ingress.papers import certificate, insecure_context
-from tests.ingress.rig import TIMEOUT_S, Harness, read_all, run_worker, table
+from tests.ingress.support.backend import Backend, backend
+from tests.ingress.support.certificates import certificate, insecure_context
+from tests.ingress.support.harness import TIMEOUT_S, Harness, read_all, run_worker, table
 
 SHOP, ANY, CHALLENGE = (
     certificate("shop.example"),

@@ -11,8 +11,8 @@ from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 from websockets.sync.server import ServerConnection, serve
 
-from tests.ingress.papers import certificate
-from tests.ingress.rig import Harness, run_worker, table
+from tests.ingress.support.certificates import certificate
+from tests.ingress.support.harness import Harness, run_worker, table
 
 
 def echo(connection: ServerConnection) -> None:

@@ -13,7 +13,7 @@ import pytest
 from swarmpy.core.model.actions import Decision
 from swarmpy.errors import NotLeader
 from swarmpy.ids import IdSource
-from swarmpy.manager.api.nouns import control_handlers
+from swarmpy.manager.api.handlers import control_handlers
 from swarmpy.manager.auth.join import EXPIRED_TOKEN_RETENTION_MS, TokenExpiryController
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import Controller

@@ -17,7 +17,7 @@ from swarmpy.manifest.load import load_stack
 from swarmpy.pb.objects_pb2 import NodeDescription, Service, Stack
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
-from tests.manager.hand_clock import ManualClock
+from tests.manager.manual_clock import ManualClock
 
 COMPOSE = """
 services:

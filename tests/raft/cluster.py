@@ -13,7 +13,7 @@ from typing import Any
 from swarmpy.errors import SwarmPyError
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.storage.sealing import Encryption
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk

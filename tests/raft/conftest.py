@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NoReturn
 
-import swarmpy.raft.stand_ins  # noqa: F401  first: it undoes what pysyncobj does to `socket`
+import swarmpy.raft.pysyncobj_shims  # noqa: F401  first: it undoes what pysyncobj does to `socket`
 
 # isort: split
 import pysyncobj.pickle

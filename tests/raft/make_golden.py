@@ -19,8 +19,8 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.pb.raft_pb2 import RaftBallot, RaftEntry, RaftRecord, RaftSnapshotHeader
 from swarmpy.raft.storage.commands import Voter, encode_members, membership
 from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.log import RaftLog
-from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore

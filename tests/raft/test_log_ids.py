@@ -11,7 +11,7 @@ from swarmpy.pb.raft_pb2 import RaftFrame, RaftPing
 from swarmpy.raft.log_ids import LogIds
 from swarmpy.testing.faulty_disk import FaultyDisk
 from tests.raft.cluster import Cluster, Manager, simulate
-from tests.raft.test_log import make_disk, opened
+from tests.raft.storage.test_log import make_disk, opened
 
 
 async def start_three(cluster: Cluster) -> Manager:

@@ -13,7 +13,7 @@ from swarmpy.raft.append import Append
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.transport.frames import encode_append
 from tests.raft.cluster import DIRECTORY, Cluster, Manager, simulate
-from tests.raft.lone import ScriptedMember, alone
+from tests.raft.scripted_member import ScriptedMember, alone
 
 LINGERING = RaftSettings(linger_s=0.03)
 

@@ -1,6 +1,6 @@
 """The release's SDK, CLI and protobuf definitions are a subset of today's.
 
-REST routes and metrics need running daemons: see tests/e2e/test_upgrade.py.
+REST routes and metrics need running daemons: see tests/e2e/upgrade/test_upgrade.py.
 """
 
 import json

@@ -18,8 +18,8 @@ from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from swarmpy.errors import InvalidInput, Unavailable, WrongState
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
 from swarmpy.rpc.address import split_address
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.rpc.grpc_channel import REQUEST_MAX_BYTES
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.peer import LOCAL, Peer, peer_of
 from swarmpy.security.node_identity import NodeIdentity

@@ -14,7 +14,7 @@ from swarmpy.pb.objects_pb2 import Config, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, TaskSpec
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
-from tests.runtime.test_docker_devices import NOTHING, lines, run_to_exit
+from tests.runtime.docker.test_devices import NOTHING, lines, run_to_exit
 
 pytestmark = pytest.mark.engine
 

@@ -14,7 +14,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
 )
 from swarmpy.pb.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TaskState
-from tests.core.toy_world import ToyCluster
+from tests.core.toy_cluster import ToyCluster
 
 STACK = "s"
 """The stack name. It prefixes service names and is omitted from the record."""

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE, TaskState
+from tests.scenarios.runner import ScenarioRunner
 from tests.scenarios.script import parse_script, render_script
-from tests.scenarios.stage import ScenarioRunner
 
 FILES = sorted(Path(__file__).parent.glob("*.txt"))
 UNSEEN_BY_MANAGERS = {"accepted", "preparing", "starting"}

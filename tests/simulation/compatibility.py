@@ -23,7 +23,7 @@ from swarmpy.kubernetes.decode.load import MANIFEST_EXTENSIONS, load_objects
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.specs_pb2 import NetworkSpec
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.simulation import Swarm
 from tests.simulation.test_manifests import adapt_request, adapt_stack
 from tests.simulation.test_scenarios import run_scenario

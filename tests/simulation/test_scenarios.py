@@ -11,7 +11,7 @@ from swarmpy.pb.control_pb2 import (
     RemoveServiceRequest,
     ScaleServiceRequest,
 )
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.conformance.transport import raised_by
 from swarmpy.testing.settled import unsettled
 from swarmpy.testing.simulation import Swarm

@@ -9,7 +9,7 @@ import pytest
 from swarmpy.errors import InUse
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VOLUME_SCOPE_SLOT, VolumeSpec
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.builders import service_spec, stateful_spec
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run

@@ -12,7 +12,7 @@ from ipaddress import IPv4Network
 
 import structlog
 
-from swarmpy.agent.network.locations import PeerTable, address_announcements, existing_peers
+from swarmpy.agent.network.peer_table import PeerTable, address_announcements, existing_peers
 from swarmpy.core.model.diff import DerivedMapping
 from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY
 from swarmpy.core.network.overlay import (

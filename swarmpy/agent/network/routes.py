@@ -9,8 +9,8 @@ from dataclasses import replace
 
 import structlog
 
-from swarmpy.agent.network.corrections import EndpointMerger
 from swarmpy.agent.network.dns import DnsSync
+from swarmpy.agent.network.endpoint_merger import EndpointMerger
 from swarmpy.agent.network.http_routes import HttpRoutes
 from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.core.container.step import DRAIN_MAX_S

@@ -14,7 +14,7 @@ from swarmpy.cli.diagnose.network_doctor import doctor
 from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
 from swarmpy.cli.flags.parse import pairs
 from swarmpy.cli.lazy import group_app
-from swarmpy.cli.local.socket import local_node_id
+from swarmpy.cli.local.locate import local_node_id
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns

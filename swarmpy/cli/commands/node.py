@@ -21,7 +21,7 @@ from swarmpy.cli.flags.base import (
 )
 from swarmpy.cli.flags.parse import duration_s, pairs, taint
 from swarmpy.cli.lazy import group_app
-from swarmpy.cli.local.socket import local_node_id
+from swarmpy.cli.local.locate import local_node_id
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.prompts import confirm_drain
 from swarmpy.cli.output.serialize import enum_value_name, plain

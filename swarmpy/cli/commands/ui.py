@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.lazy import command_app
-from swarmpy.cli.local.api_here import serve_local_api
+from swarmpy.cli.local.api_proxy import serve_local_api
 from swarmpy.cli.output.table import write_lines
 
 app = command_app()

@@ -8,7 +8,7 @@ from itertools import chain
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.diagnose.faults import (
+from swarmpy.cli.diagnose.problems import (
     NetworkProblem,
     closed_port_problems,
     group_by_remedy,

@@ -8,8 +8,8 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.kubectl.flags import NamespaceOption
 from swarmpy.cli.kubectl.output import print_objects
-from swarmpy.cli.kubectl.scope import NamespaceOption
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import write_lines
 from swarmpy.kubernetes.decode.load import apply_outcomes, load_objects

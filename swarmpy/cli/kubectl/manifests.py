@@ -10,7 +10,7 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import DEFAULT_TIMEOUT, WaitFlags
 from swarmpy.cli.flags.parse import duration_s, pairs
-from swarmpy.cli.kubectl.scope import NAMESPACE_VARIABLE
+from swarmpy.cli.kubectl.flags import NAMESPACE_VARIABLE
 from swarmpy.cli.output import render
 from swarmpy.cli.output.progress import wait
 from swarmpy.errors import InvalidInput, NotFound

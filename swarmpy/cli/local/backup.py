@@ -12,7 +12,7 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.node import StateDirOption
 from swarmpy.cli.lazy import command_app
-from swarmpy.cli.local.socket import local_state_dir
+from swarmpy.cli.local.locate import local_state_dir
 from swarmpy.cli.local.unlock import prompt_for_key
 from swarmpy.cli.output import render
 from swarmpy.cli.output.prompts import prompt_new_passphrase
@@ -97,7 +97,7 @@ def _content(state_dir: Path | None) -> tuple[BackupContent, bool]:
 
 
 def _from_files(directory: Path) -> BackupContent:
-    from swarmpy.daemon.keys.at_rest import open_manager  # noqa: PLC0415  # keeps --help fast
+    from swarmpy.daemon.keys.offline import open_manager  # noqa: PLC0415  # keeps --help fast
 
     return open_manager(load(directory, LocalDisk()), prompt_for_key).backup()
 

@@ -32,10 +32,10 @@ def force_new_cluster(settings: Settings, advertise_address: str, *, foreground:
         WrongState: the daemon is running and unlocked, or the node is not a manager.
         PermissionDenied, InvalidInput: the key is wrong.
     """
-    from swarmpy.daemon import bootstrap, recovery, rescue  # noqa: PLC0415  keeps --help fast
+    from swarmpy.daemon import bootstrap, disaster_recovery, recovery  # noqa: PLC0415  keeps --help fast
     from swarmpy.daemon.addresses import AddressChange  # noqa: PLC0415
-    from swarmpy.daemon.claim import lock_state_dir  # noqa: PLC0415
-    from swarmpy.daemon.keys import at_rest  # noqa: PLC0415
+    from swarmpy.daemon.keys import offline  # noqa: PLC0415
+    from swarmpy.daemon.state_lock import lock_state_dir  # noqa: PLC0415
 
     settings = bootstrap.stored_settings(settings)
     changed = AddressChange(advertise_address).applied_to(settings)
@@ -43,11 +43,11 @@ def force_new_cluster(settings: Settings, advertise_address: str, *, foreground:
     if not is_locked:
         with lock_state_dir(settings.state_dir):
             pass  # raises if the daemon is running, before any prompt
-    manager = at_rest.open_manager(settings, prompt_for_key)
+    manager = offline.open_manager(settings, prompt_for_key)
     manager.read()  # fail before the daemon is stopped, not after
     if is_locked:
         bootstrap.stop(settings)
-    lost = rescue.force_new_cluster(manager)
+    lost = disaster_recovery.force_new_cluster(manager)
     render.echo(
         f"✔ this node is now the only manager; removed managers: {', '.join(lost) or 'none'}"
     )

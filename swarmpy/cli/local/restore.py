@@ -34,7 +34,7 @@ def restore(
     hosts that hold them have joined.
     """
     from swarmpy.cli.local.start import run_in_foreground, start_node  # noqa: PLC0415  keeps --help fast
-    from swarmpy.daemon.rescue import prepare_restored  # noqa: PLC0415
+    from swarmpy.daemon.disaster_recovery import prepare_restored  # noqa: PLC0415
 
     settings = flags.settings()
     backup = EncryptedBackup(str(file), _read(file))

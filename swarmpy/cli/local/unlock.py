@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.cli.flags.node import StateDirOption
 from swarmpy.cli.lazy import command_app
-from swarmpy.cli.local.socket import local_socket_path
+from swarmpy.cli.local.locate import local_socket_path
 from swarmpy.cli.output import render
 from swarmpy.cli.output.prompts import prompt_secret
 from swarmpy.client.local import LocalClient

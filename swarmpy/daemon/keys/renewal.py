@@ -27,8 +27,8 @@ from swarmpy.interfaces import Clock, Disk
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, RenewCertificateRequest, ReportCaRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.local_pb2 import NodeCondition
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.rpc.grpc_channel import channel_to
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.rpc.join_client import rejoin
 from swarmpy.security.certificates import new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity

@@ -6,7 +6,7 @@ import structlog
 
 from swarmpy.daemon.keys.data_key_file import RaftKeys
 from swarmpy.interfaces import Clock
-from swarmpy.raft.storage.sealing import Encryption
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 

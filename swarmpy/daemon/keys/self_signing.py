@@ -7,7 +7,7 @@ That gains it nothing, because the other managers check membership, not only the
 
 from __future__ import annotations
 
-from swarmpy.daemon.keys.at_rest import new_store
+from swarmpy.daemon.keys.offline import new_store
 from swarmpy.errors import StorageCorrupt, WrongState
 from swarmpy.manager.auth.join import CERTIFICATE_TTL_S
 from swarmpy.manager.auth.permission import require_member

@@ -21,7 +21,7 @@ from swarmpy.dataplane.ipvs import IpvsRouter
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.mesh.vip_namespace import can_create_vip_namespace
-from swarmpy.dataplane.mesh.virtual import VipMeshRouter
+from swarmpy.dataplane.mesh.vip_router import VipMeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.dataplane.nftables.kernel import NftablesKernel, check_nftables
 from swarmpy.dataplane.nftables.router import KernelBackend

@@ -19,7 +19,7 @@ from swarmpy.daemon.leave_marker import LeaveMarker
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, StorageCorrupt
 from swarmpy.gossip.epoch import EpochFile
-from swarmpy.gossip.neighbours import GossipConfig, GossipSupervisor
+from swarmpy.gossip.supervisor import GossipConfig, GossipSupervisor
 from swarmpy.interfaces import Clock, Consensus, Disk, GossipMembership, GossipSnapshot
 from swarmpy.pb.dispatcher_pb2 import GossipAccess
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE

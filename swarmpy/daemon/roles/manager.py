@@ -11,9 +11,9 @@ import grpc
 import structlog
 
 from swarmpy.core.cluster.keyring import KEY_BYTES
+from swarmpy.daemon.bootstrap_state import BootstrapState
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.diagnostics.status import NodeStatus
-from swarmpy.daemon.first import BootstrapState
 from swarmpy.daemon.keys.data_key_file import RaftKeys
 from swarmpy.daemon.keys.rewrap import KeyRewrapper
 from swarmpy.daemon.keys.self_signing import sign_from_log
@@ -36,12 +36,12 @@ from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.pb.objects_pb2 import ManagerStatus, NodeDescription
 from swarmpy.raft.node import RaftNode
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.offline import OfflineStorage
-from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.address import join_address
 from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.streams import on_streams
 from swarmpy.runtime.docker.images import DockerImageResolver

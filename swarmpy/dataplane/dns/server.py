@@ -16,7 +16,7 @@ import structlog
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.model.protocol import UDP
 from swarmpy.dataplane.dns.forward import DNS_PORT, Forwarder
-from swarmpy.dataplane.dns.holder import identify_server
+from swarmpy.dataplane.dns.identify import identify_server
 from swarmpy.dataplane.dns.listener import Listener
 from swarmpy.dataplane.dns.resolvers import RESOLV_CONF, Resolvers
 from swarmpy.dataplane.dns.responder import Responder

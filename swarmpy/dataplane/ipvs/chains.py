@@ -14,7 +14,7 @@ from ipaddress import IPv4Address
 from typing import Final
 
 from swarmpy.core.network.routing import Vip
-from swarmpy.dataplane.nftables.wanted import Rules
+from swarmpy.dataplane.nftables.desired import Rules
 
 CHAIN: Final = "SWARMPY-VIRTUAL"
 ENTRIES: Final = (("mangle", "PREROUTING"), ("mangle", "OUTPUT"), ("filter", "INPUT"))

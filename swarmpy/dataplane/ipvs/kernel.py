@@ -29,9 +29,9 @@ from swarmpy.dataplane.ipvs.services import (
 )
 from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.conntrack import ANY_MARK, delete_stale_flows
+from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules, changed_entries
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.routes import VipRoutes, set_sysctl
-from swarmpy.dataplane.nftables.wanted import ChangedEntries, Rules, changed_entries
 from swarmpy.errors import Unavailable
 
 OWNER_FLAG: Final = 0x20

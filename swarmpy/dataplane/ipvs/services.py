@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 from swarmpy.core.model.protocol import UDP
 from swarmpy.core.network.routing import Listener
 from swarmpy.core.network.session_affinity import AffinityTable
-from swarmpy.dataplane.nftables.wanted import Rules, hop_targets
+from swarmpy.dataplane.nftables.desired import Rules, hop_targets
 
 ROUND_ROBIN: Final = "wrr"
 SOURCE_HASH: Final = "mh"

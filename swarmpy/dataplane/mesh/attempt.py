@@ -9,9 +9,9 @@ from typing import Final, TypeAlias
 
 from swarmpy.core.network.proxy_protocol import encode_proxy_header
 from swarmpy.dataplane.mesh.balance import Balancer, Target
-from swarmpy.dataplane.mesh.place import SocketFactory
 from swarmpy.dataplane.mesh.ports import close_with_reset
 from swarmpy.dataplane.mesh.reactor import FAILED, WRITABLE, Reactor
+from swarmpy.dataplane.mesh.socket_factory import SocketFactory
 
 TRIES: Final = 3
 """Maximum number of endpoints tried for one connection."""

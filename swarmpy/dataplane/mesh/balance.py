@@ -14,8 +14,8 @@ from typing import Final
 
 from swarmpy.core.network.routing import Endpoint
 from swarmpy.core.network.session_affinity import rendezvous_pick
-from swarmpy.dataplane.mesh.place import EVERY_PORT
 from swarmpy.dataplane.mesh.ports import family_of
+from swarmpy.dataplane.mesh.socket_factory import EVERY_PORT
 
 AVOIDED_S: Final = 5.0
 """How long an endpoint that refused a connection is skipped while others are available.

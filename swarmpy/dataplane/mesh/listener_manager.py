@@ -9,14 +9,14 @@ from typing import Final, TypeAlias
 from swarmpy.core.model.diff import without
 from swarmpy.core.model.protocol import TCP, UDP
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
+from swarmpy.dataplane.listener_diff import diff_listeners
 from swarmpy.dataplane.mesh.balance import Balancer
-from swarmpy.dataplane.mesh.place import SocketFactory
+from swarmpy.dataplane.mesh.connection_table import ConnectionTable
 from swarmpy.dataplane.mesh.ports import covered_by_wildcard, describe_bind_error
 from swarmpy.dataplane.mesh.reactor import Reactor
+from swarmpy.dataplane.mesh.socket_factory import SocketFactory
 from swarmpy.dataplane.mesh.tcp_listener import TcpListener
-from swarmpy.dataplane.mesh.traffic import ConnectionTable
 from swarmpy.dataplane.mesh.udp_listener import UdpListener
-from swarmpy.dataplane.sync import diff_listeners
 
 SUPPORTED_PROTOCOLS: Final = frozenset({TCP, UDP})
 PortErrors: TypeAlias = dict[tuple[str, int], str]

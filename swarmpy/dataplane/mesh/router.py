@@ -13,8 +13,8 @@ import structlog
 
 from swarmpy.core.network.routing import Listener, RoutingTable
 from swarmpy.dataplane.mesh.listener_manager import ListenerManager
-from swarmpy.dataplane.mesh.place import SocketFactory
 from swarmpy.dataplane.mesh.reactor import Reactor
+from swarmpy.dataplane.mesh.socket_factory import SocketFactory
 from swarmpy.dataplane.resolve import EndpointResolver
 from swarmpy.interfaces import Clock
 

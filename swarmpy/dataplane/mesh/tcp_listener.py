@@ -7,9 +7,9 @@ from typing import Final
 
 from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.balance import Balancer
-from swarmpy.dataplane.mesh.place import SocketFactory
+from swarmpy.dataplane.mesh.connection_table import ConnectionTable
 from swarmpy.dataplane.mesh.reactor import READABLE, Reactor
-from swarmpy.dataplane.mesh.traffic import ConnectionTable
+from swarmpy.dataplane.mesh.socket_factory import SocketFactory
 
 BACKLOG: Final = 1024
 ACCEPTS_PER_TURN: Final = 64

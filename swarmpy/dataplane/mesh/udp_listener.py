@@ -11,8 +11,8 @@ from typing import Any, Final, TypeAlias
 
 from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.balance import Balancer, Target
-from swarmpy.dataplane.mesh.place import EVERY_PORT, SocketFactory
 from swarmpy.dataplane.mesh.reactor import READABLE, Reactor
+from swarmpy.dataplane.mesh.socket_factory import EVERY_PORT, SocketFactory
 
 IDLE_S: Final = 30.0
 """Idle timeout of a client.

@@ -20,8 +20,8 @@ from pyroute2 import IPRoute
 
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.core.network.routing import Listener
-from swarmpy.dataplane.mesh.callers import ClientNamespaces, addresses_in
-from swarmpy.dataplane.mesh.place import EVERY_PORT, SocketFactory
+from swarmpy.dataplane.mesh.client_namespaces import ClientNamespaces, addresses_in
+from swarmpy.dataplane.mesh.socket_factory import EVERY_PORT, SocketFactory
 from swarmpy.dataplane.mesh.steering import Steering
 from swarmpy.dataplane.overlay.namespace import create_anonymous, inside
 from swarmpy.linux import claim

@@ -22,9 +22,9 @@ from typing import Final
 
 from swarmpy.core.model.protocol import PROTOCOL_BY_NUMBER, SCTP, TCP, UDP
 from swarmpy.core.network.routing import Listener, VirtualPort
+from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules
 from swarmpy.dataplane.nftables.netlink import NESTED, Message, Netlink, attribute, attributes
 from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, PUBLISHED_MARK, VIRTUAL_MARK
-from swarmpy.dataplane.nftables.wanted import ChangedEntries, Rules
 
 ANY_MARK: Final = 0
 _GET: Final = (1 << 8) | 1  # NFNL_SUBSYS_CTNETLINK, IPCTNL_MSG_CT_GET

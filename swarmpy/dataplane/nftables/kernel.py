@@ -11,17 +11,17 @@ from typing import Final
 
 import structlog
 
-from swarmpy.dataplane.nftables import firewall, guards
+from swarmpy.dataplane.nftables import firewall, policies
 from swarmpy.dataplane.nftables.conntrack import delete_stale_flows, delete_unreplied_flows
+from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules, changed_entries
 from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
-from swarmpy.dataplane.nftables.kept_table import ManagedTable
 from swarmpy.dataplane.nftables.libnftables import Libnftables
+from swarmpy.dataplane.nftables.managed_table import ManagedTable
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.routes import VipRoutes, set_sysctl
 from swarmpy.dataplane.nftables.rules import changes, full_ruleset, removal
 from swarmpy.dataplane.nftables.skeleton import TABLE, Options, skeleton
 from swarmpy.dataplane.nftables.tunnel_routes import TunnelRoutes
-from swarmpy.dataplane.nftables.wanted import ChangedEntries, Rules, changed_entries
 from swarmpy.errors import Unavailable
 
 log = structlog.get_logger()
@@ -51,7 +51,9 @@ class NftablesKernel:
         self._bridges: set[str] = set()
         self._changed = ChangedEntries()
         """Entries changed since the last `settle`."""
-        self._policies = ManagedTable(guards.TABLE, lambda: nullcontext(self._netfilter), self._run)
+        self._policies = ManagedTable(
+            policies.TABLE, lambda: nullcontext(self._netfilter), self._run
+        )
         self._verified_generation = UNKNOWN
         """The ruleset generation at which the table was last known to be correct."""
         self._fingerprint: int | None = None
@@ -77,7 +79,7 @@ class NftablesKernel:
             Unavailable: the kernel rejected them, and its state is now unknown.
             OSError: the same, for the VIP routes.
         """
-        self._policies.write(guards.policy_commands(rules.guards))
+        self._policies.write(policies.policy_commands(rules.guards))
         before, self._applied = self._applied, None
         if self.keeps_clients and (before is None or before.nodes != rules.nodes):
             self._tunnel.set_nodes(rules.nodes)
@@ -143,7 +145,7 @@ class NftablesKernel:
         self._applied = None
         self._routes.delete(self._routes.installed())
         self._tunnel.remove()
-        self._nft.run(removal() + guards.REMOVAL)
+        self._nft.run(removal() + policies.REMOVAL)
         firewall.remove_accept_rule()
 
     def _rewrite(self, rules: Rules) -> None:

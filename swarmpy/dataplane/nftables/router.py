@@ -19,11 +19,11 @@ import structlog
 from swarmpy.core.model.diff import without
 from swarmpy.core.network.routing import RoutingTable
 from swarmpy.dataplane.mesh.router import MeshRouter
+from swarmpy.dataplane.nftables.desired import Rules, RulesBuilder
 from swarmpy.dataplane.nftables.kernel import NftablesKernel
 from swarmpy.dataplane.nftables.node_marks import uniquely_marked_peers
-from swarmpy.dataplane.nftables.reach import Reachability
+from swarmpy.dataplane.nftables.reachability import Reachability
 from swarmpy.dataplane.nftables.sctp_ports import SctpPorts, without_sctp
-from swarmpy.dataplane.nftables.wanted import Rules, RulesBuilder
 from swarmpy.dataplane.resolve import EndpointResolver
 from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Clock

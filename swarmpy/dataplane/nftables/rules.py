@@ -18,11 +18,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from swarmpy.core.network.routing import Vip
+from swarmpy.dataplane.nftables.balancing import PUBLISHED, VIRTUAL, VIRTUAL_PORTS
 from swarmpy.dataplane.nftables.commands import chain, elements
+from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules, changed_entries
 from swarmpy.dataplane.nftables.node_marks import from_nodes, to_nodes
 from swarmpy.dataplane.nftables.skeleton import TABLE, Options, skeleton
-from swarmpy.dataplane.nftables.spread import PUBLISHED, VIRTUAL, VIRTUAL_PORTS
-from swarmpy.dataplane.nftables.wanted import ChangedEntries, Rules, changed_entries
 
 
 def full_ruleset(rules: Rules, options: Options) -> str:

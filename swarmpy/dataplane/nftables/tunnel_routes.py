@@ -26,7 +26,7 @@ from swarmpy.core.network.overlay import mac_of
 from swarmpy.dataplane.nftables.node_marks import mark_of
 from swarmpy.dataplane.nftables.routes import mtu_of, set_sysctl, translate_netlink_errors
 from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, TUNNEL
-from swarmpy.dataplane.overlay.difference import OVERHEAD_BYTES, VXLAN_PORT
+from swarmpy.dataplane.overlay.diff import OVERHEAD_BYTES, VXLAN_PORT
 from swarmpy.dataplane.overlay.echo import echo
 from swarmpy.dataplane.overlay.namespace import inside, namespace_path
 

@@ -25,7 +25,7 @@ from swarmpy.dataplane.nftables.netlink import (
     attribute,
     attributes,
 )
-from swarmpy.dataplane.overlay.difference import AddPeer, RemovePeer
+from swarmpy.dataplane.overlay.diff import AddPeer, RemovePeer
 
 _HEADER: Final = struct.Struct("=B3xiHBx")
 _DESTINATION, _MAC, _MASTER = 1, 2, 9

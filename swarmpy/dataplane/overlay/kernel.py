@@ -16,7 +16,7 @@ from pyroute2.netlink.rtnl import rt_scope
 from swarmpy.dataplane.nftables.netlink import ROUTE, Netlink
 from swarmpy.dataplane.nftables.routes import mtu_of, set_sysctl
 from swarmpy.dataplane.overlay import entries
-from swarmpy.dataplane.overlay.difference import (
+from swarmpy.dataplane.overlay.diff import (
     INTERNAL_GROUP,
     VXLAN_PORT,
     Action,

@@ -17,7 +17,7 @@ from swarmpy.core.network.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
 from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY
 from swarmpy.core.network.overlay import OverlayNetwork
 from swarmpy.core.network.task_ports import TaskPorts
-from swarmpy.dataplane.overlay.difference import (
+from swarmpy.dataplane.overlay.diff import (
     OVERHEAD_BYTES,
     AddPeer,
     DesiredOverlay,

@@ -22,7 +22,7 @@ from swarmpy.dataplane.wireguard.handshake import load_backends
 from swarmpy.dataplane.wireguard.peer import Peer
 from swarmpy.dataplane.wireguard.tun import open_tun
 from swarmpy.dataplane.wireguard.tunnel import Tunnel
-from swarmpy.dataplane.wireguard.wire import UdpTransport
+from swarmpy.dataplane.wireguard.udp import UdpTransport
 from swarmpy.linux import drop_privileges
 
 PACKETS_PER_TURN: Final = 64

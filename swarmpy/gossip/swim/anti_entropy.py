@@ -17,7 +17,7 @@ from swarmpy.gossip.swim.context import PACKET_BYTES, SwimContext
 from swarmpy.gossip.swim.fingerprint import SHORT_MASK
 from swarmpy.gossip.swim.member import Member
 from swarmpy.gossip.swim.membership import MemberList
-from swarmpy.gossip.swim.streams import MAX_FRAME_ENTRIES, StreamSync
+from swarmpy.gossip.swim.stream_sync import MAX_FRAME_ENTRIES, StreamSync
 from swarmpy.gossip.swim.table import EndpointTable, RecentChanges
 from swarmpy.pb.gossip_pb2 import (
     GossipDigest,

@@ -27,7 +27,7 @@ from swarmpy.gossip.swim.membership import (
     next_incarnation,
 )
 from swarmpy.gossip.swim.probes import Prober
-from swarmpy.gossip.swim.streams import StreamSync
+from swarmpy.gossip.swim.stream_sync import StreamSync
 from swarmpy.gossip.swim.table import EndpointTable
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_DEAD,

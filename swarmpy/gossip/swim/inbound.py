@@ -11,7 +11,7 @@ from swarmpy.gossip.swim.context import SwimContext
 from swarmpy.gossip.swim.local_state import LocalEndpoints
 from swarmpy.gossip.swim.membership import MemberList, MemberStateMachine
 from swarmpy.gossip.swim.probes import Prober
-from swarmpy.gossip.swim.streams import MAX_FRAME_ENTRIES, StreamSync
+from swarmpy.gossip.swim.stream_sync import MAX_FRAME_ENTRIES, StreamSync
 from swarmpy.gossip.swim.table import EndpointTable, key_of
 from swarmpy.pb.gossip_pb2 import (
     GossipAck,

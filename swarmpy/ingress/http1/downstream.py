@@ -13,8 +13,8 @@ from swarmpy.ingress.http1.response import ResponseEncoder, ResponseHead
 from swarmpy.ingress.http2.downstream import PREFACE, Http2Downstream
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.exchange import Exchange
+from swarmpy.ingress.worker.local_reply import render_reply
 from swarmpy.ingress.worker.loop import IN, NEVER
-from swarmpy.ingress.worker.page import render_reply
 from swarmpy.ingress.worker.pool import QUEUE_TIMEOUT_S
 from swarmpy.ingress.worker.protocols import IDLE_TIMEOUT_S, STALL_TIMEOUT_S
 from swarmpy.ingress.worker.state import WorkerState

@@ -28,7 +28,7 @@ from swarmpy.ingress.http2.connection import (
 )
 from swarmpy.ingress.http2.fields import lines_to_fields, request_from_fields, response_to_fields
 from swarmpy.ingress.worker.exchange import Exchange
-from swarmpy.ingress.worker.page import reply_body
+from swarmpy.ingress.worker.local_reply import reply_body
 from swarmpy.ingress.worker.pool import QUEUE_TIMEOUT_S
 from swarmpy.ingress.worker.protocols import IDLE_TIMEOUT_S, STALL_TIMEOUT_S
 from swarmpy.ingress.worker.state import WorkerState

@@ -11,7 +11,7 @@ from swarmpy.core.model.file_versions import family_of
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.load import UnknownFields, load_objects
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.update.carry_over import merge_changes
+from swarmpy.kubernetes.update.merge import merge_changes
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import StackSpec

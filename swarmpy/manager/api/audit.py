@@ -13,7 +13,7 @@ from swarmpy.manager.events import node_display_name
 from swarmpy.pb.audit_pb2 import AuditEntries, AuditQuery
 from swarmpy.pb.audit_pb2_grpc import AuditStub
 from swarmpy.pb.objects_pb2 import Node
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.task_group import TaskGroup
 
 READ_TIMEOUT_S: Final = 20.0

@@ -18,7 +18,7 @@ from swarmpy.core.model.references import NameIndex, file_references, resolve_re
 from swarmpy.core.model.service import is_job
 from swarmpy.errors import AlreadyExists, InUse, NotFound
 from swarmpy.manager.api.lookup import relevant_files
-from swarmpy.manager.api.service_rows import set_spec
+from swarmpy.manager.api.service_changes import set_spec
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.pb.objects_pb2 import Config, Secret

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.model.references import resolve_references
 from swarmpy.errors import NotFound, WrongState
-from swarmpy.manager.api.service_rows import restart, restore_revision, resume, roll_back
+from swarmpy.manager.api.service_changes import restart, restore_revision, resume, roll_back
 from swarmpy.manager.api.services import edit_service, names_for
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries.image_pins import digests_of_revision

@@ -25,7 +25,7 @@ from swarmpy.core.validation.errors import REPLICAS_MAX
 from swarmpy.core.validation.stack import validate_service, validate_service_update
 from swarmpy.errors import AlreadyExists, Conflict, InUse, InvalidInput, WrongState
 from swarmpy.manager.api.lookup import relevant_files
-from swarmpy.manager.api.service_rows import init_service, reject_taken_ports, set_spec
+from swarmpy.manager.api.service_changes import init_service, reject_taken_ports, set_spec
 from swarmpy.manager.api.volumes import remove_service_volumes
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder

@@ -16,7 +16,7 @@ from swarmpy.errors import Clash, InUse
 from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.file_versions import update_followers
 from swarmpy.manager.api.lookup import relevant_files
-from swarmpy.manager.api.service_rows import init_service, reject_taken_ports, set_spec
+from swarmpy.manager.api.service_changes import init_service, reject_taken_ports, set_spec
 from swarmpy.manager.api.services import tally_of
 from swarmpy.manager.api.volumes import remove_stack_volumes
 from swarmpy.manager.context import ManagerContext

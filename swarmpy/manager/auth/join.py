@@ -57,8 +57,8 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_UNKNOWN,
     NodeRole,
 )
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
 from swarmpy.rpc.frames import read_frame, write_frame
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.rpc.peer import Peer
 from swarmpy.security.possession import ProvenNode, verify_possession
 from swarmpy.security.tokens import matches

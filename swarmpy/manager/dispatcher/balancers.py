@@ -16,7 +16,7 @@ from swarmpy.core.model.task import is_running
 from swarmpy.core.network.balancer import balancer_endpoints, receives_traffic
 from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
 from swarmpy.core.network.task_ports import any_encrypted
-from swarmpy.manager.dispatcher.guards import NetworkPolicyCache
+from swarmpy.manager.dispatcher.network_policies import NetworkPolicyCache
 from swarmpy.manager.queries.selectors import selected_tasks
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Task

@@ -7,7 +7,7 @@ from typing import Any
 
 from swarmpy.manifest.compose.ingress import BALANCING, PATHS, PROTOCOLS
 from swarmpy.manifest.export.container import ShortName
-from swarmpy.manifest.export.words import (
+from swarmpy.manifest.export.formatting import (
     copy_of,
     duration,
     keyword_for,

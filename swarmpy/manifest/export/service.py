@@ -15,7 +15,7 @@ from swarmpy.manifest.compose.service.extension import OPERATORS
 from swarmpy.manifest.compose.service.pods import RESTARTS
 from swarmpy.manifest.compose.service.ports import MODES
 from swarmpy.manifest.export.container import ShortName, export_container
-from swarmpy.manifest.export.words import (
+from swarmpy.manifest.export.formatting import (
     budget,
     copy_of,
     duration,

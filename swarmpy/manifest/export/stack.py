@@ -14,9 +14,9 @@ from swarmpy.core.network.overlay import MTU_OPTION
 from swarmpy.manifest.compose.networks import BRIDGE
 from swarmpy.manifest.compose.typed_scalars import canonical_form
 from swarmpy.manifest.compose.volumes import RETENTIONS, SCOPES
+from swarmpy.manifest.export.formatting import keyword_for, non_empty
 from swarmpy.manifest.export.routes import export_routes
 from swarmpy.manifest.export.service import export_cron_job, export_service
-from swarmpy.manifest.export.words import keyword_for, non_empty
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, StackSpec, VolumeSpec
 
 

@@ -18,7 +18,7 @@ import google_crc32c
 
 from swarmpy.pb.raft_pb2 import RaftFileHeader
 from swarmpy.raft.storage import errors
-from swarmpy.raft.storage.sealing import SALT_BYTES, TAG_BYTES, Encryption, FileCipher
+from swarmpy.raft.storage.encryption import SALT_BYTES, TAG_BYTES, Encryption, FileCipher
 
 MAGIC: Final = b"\xa5SwPyR2\n"
 VERSION: Final = 3

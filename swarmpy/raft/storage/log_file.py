@@ -7,9 +7,9 @@ from pathlib import Path
 
 from swarmpy.pb.raft_pb2 import RaftBatch, RaftRecord
 from swarmpy.raft.storage import errors, old_format
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.file_header import FileHeader, read_header
 from swarmpy.raft.storage.records import RecordKind, decrypt_record, intact_records, is_torn
-from swarmpy.raft.storage.sealing import Encryption
 
 
 @dataclass(frozen=True, slots=True)

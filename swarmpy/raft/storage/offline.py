@@ -9,9 +9,9 @@ from pathlib import Path
 from swarmpy.interfaces import AppendFile, Clock, Disk, StateMachine
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.commands import TRANSACTION, Members
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.recovery import force_new_cluster, recover
-from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore

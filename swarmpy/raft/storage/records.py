@@ -27,7 +27,7 @@ import google_crc32c
 
 from swarmpy.pb.raft_pb2 import RaftBatch, RaftRecord
 from swarmpy.raft.storage.commands import Entry, write_runs
-from swarmpy.raft.storage.sealing import TAG_BYTES, FileCipher
+from swarmpy.raft.storage.encryption import TAG_BYTES, FileCipher
 
 PAYLOAD_MAX_BYTES: Final = 64 << 20
 MAGIC: Final = b"\xa5Rr"

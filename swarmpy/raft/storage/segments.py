@@ -26,6 +26,7 @@ from swarmpy.interfaces import AppendFile, Disk
 from swarmpy.pb.raft_pb2 import RaftBallot, RaftBatch, RaftRecord
 from swarmpy.raft.storage import errors
 from swarmpy.raft.storage.disk import make_durable
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.file_header import FileHeader, make_header
 from swarmpy.raft.storage.log_file import LogFile, read_log_file
 from swarmpy.raft.storage.records import (
@@ -36,7 +37,6 @@ from swarmpy.raft.storage.records import (
     encode_record,
     last_index_of,
 )
-from swarmpy.raft.storage.sealing import Encryption
 
 log = structlog.get_logger()
 

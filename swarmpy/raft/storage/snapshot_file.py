@@ -19,6 +19,7 @@ import google_crc32c
 from swarmpy.pb.raft_pb2 import RaftSnapshotHeader
 from swarmpy.raft.storage import errors, old_format
 from swarmpy.raft.storage.commands import Members, decode_members, encode_members
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.file_header import FileHeader, make_header, read_header
 from swarmpy.raft.storage.records import (
     Record,
@@ -27,7 +28,6 @@ from swarmpy.raft.storage.records import (
     encode_record,
     intact_records,
 )
-from swarmpy.raft.storage.sealing import Encryption
 
 
 @dataclass(frozen=True, slots=True)

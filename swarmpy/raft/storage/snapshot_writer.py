@@ -11,7 +11,7 @@ from collections.abc import Callable
 import structlog
 
 from swarmpy.interfaces import Clock
-from swarmpy.raft.member import Replica
+from swarmpy.raft.replica import Replica
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.full_disk import is_out_of_space
 from swarmpy.raft.storage.snapshot_file import Snapshot

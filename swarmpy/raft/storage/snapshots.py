@@ -19,7 +19,7 @@ import structlog
 from swarmpy.interfaces import Clock, Disk
 from swarmpy.raft.storage import errors
 from swarmpy.raft.storage.disk import make_durable
-from swarmpy.raft.storage.sealing import Encryption
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.snapshot_file import (
     Snapshot,
     SnapshotFileWriter,

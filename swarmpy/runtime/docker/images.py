@@ -23,9 +23,9 @@ from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused
 from swarmpy.pb.objects_pb2 import RegistryCredential
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
+from swarmpy.runtime.architecture import go_architecture
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.pause_image import PROGRAM, image_tar
-from swarmpy.runtime.go_names import go_architecture
 
 MEGABYTE = 1_000_000
 

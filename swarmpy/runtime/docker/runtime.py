@@ -26,6 +26,7 @@ from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.types_pb2 import Platform, Resources
+from swarmpy.runtime.architecture import go_architecture
 from swarmpy.runtime.disk_space import disk_space
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.containers import Containers
@@ -37,8 +38,7 @@ from swarmpy.runtime.docker.mounts import find_mount_conflicts
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
 from swarmpy.runtime.docker.state import container_of, read_usage
 from swarmpy.runtime.docker.volumes import remove_volume, stopped_tasks_using, volume_ids
-from swarmpy.runtime.go_names import go_architecture
-from swarmpy.runtime.host_counts import host_generic_resources
+from swarmpy.runtime.host_resources import host_generic_resources
 
 POLL_INTERVAL_S = 60.0
 """The interval at which waiters inspect a container even without an event."""

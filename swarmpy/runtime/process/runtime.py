@@ -30,10 +30,10 @@ from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Platform, Resources
 from swarmpy.runtime import task_files
+from swarmpy.runtime.architecture import go_architecture
 from swarmpy.runtime.disk_space import disk_space
-from swarmpy.runtime.go_names import go_architecture
 from swarmpy.runtime.health import Health, schedule_of
-from swarmpy.runtime.host_counts import host_generic_resources
+from swarmpy.runtime.host_resources import host_generic_resources
 from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process import exec as process_exec
 from swarmpy.runtime.process.launch import choose_ports, launch_of

@@ -25,7 +25,7 @@ from swarmpy.pb.dispatcher_pb2_grpc import (
     DispatcherStub,
     add_DispatcherServicer_to_server,
 )
-from swarmpy.rpc.errors_on_the_wire import convert_grpc_errors
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.conformance.echo_servicer import Servicer, new_servicer
 from swarmpy.testing.rpc_frames import END_OF_STREAM
 

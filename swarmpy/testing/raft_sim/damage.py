@@ -9,9 +9,9 @@ from __future__ import annotations
 import random
 from pathlib import Path
 
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.file_header import read_header
 from swarmpy.raft.storage.records import intact_records
-from swarmpy.raft.storage.sealing import Encryption
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.raft_sim.member import DIRECTORY
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 from swarmpy.errors import StorageCorrupt, SwarmPyError, Unavailable
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.storage.sealing import Encryption
+from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.raft_sim.clock import DriftingClock

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 from grpc.aio import insecure_channel
 
-from swarmpy.cli.kubectl.port_forward import _forward
+from swarmpy.cli.kubectl.debug.port_forward import _forward
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.errors import NotFound, PermissionDenied, Unavailable, WrongState

@@ -25,7 +25,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TaskState,
 )
-from tests.core.scheduler.placement_rows import mesh, network, service, task
+from tests.core.scheduler.placement_builders import mesh, network, service, task
 
 
 def new(task_id: str, *networks: str, state: TaskState.ValueType = TASK_STATE_NEW) -> Task:

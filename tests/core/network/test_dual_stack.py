@@ -16,7 +16,7 @@ from swarmpy.core.network.dual_stack import DualStack, ipv6_counterpart, ipv6_su
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import NetworkSpec
-from tests.core.dns.name_world import SERVICES, SHOP
+from tests.core.dns.sample_zone import SERVICES, SHOP
 
 BOTH = Network(subnet="10.1.0.0/24", ipv6_subnet="fd00:1::/64")
 NETWORKS = DualStack.of([Network(subnet="10.2.0.0/24"), BOTH, Network()])

@@ -6,7 +6,7 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from swarmpy.agent.network.locations import PeerTable, address_announcements, existing_peers
+from swarmpy.agent.network.peer_table import PeerTable, address_announcements, existing_peers
 from swarmpy.core.network.gossip_endpoints import MESH
 from swarmpy.core.network.overlay import OverlayNetwork, gateway_of, mac_of, overlay_of, peer_of
 from swarmpy.pb.gossip_pb2 import (
@@ -26,7 +26,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TaskState,
 )
-from tests.core.scheduler.placement_rows import network, task
+from tests.core.scheduler.placement_builders import network, task
 
 NET = "id-net"
 

@@ -14,7 +14,7 @@ from swarmpy.pb.dispatcher_pb2 import (
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress
 from swarmpy.pb.specs_pb2 import NetworkSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, PortBinding, PortConfig
-from tests.core.scheduler.placement_rows import mesh, node, routed, service, task
+from tests.core.scheduler.placement_builders import mesh, node, routed, service, task
 
 OVERLAY = Network(id="o", spec=NetworkSpec(name="o", driver="overlay"), subnet="10.5.0.0/24")
 BRIDGE = Network(id="b", spec=NetworkSpec(name="b", driver="bridge"), subnet="10.6.0.0/24")

@@ -16,7 +16,7 @@ from swarmpy.pb.specs_pb2 import (
     CronJobSpec,
 )
 from swarmpy.testing.builders import cron_job_spec
-from tests.core.toy_world import ToyCluster, exits
+from tests.core.toy_cluster import ToyCluster, exits
 
 MINUTE_MS = 60_000
 EVERY_MS = 5 * MINUTE_MS

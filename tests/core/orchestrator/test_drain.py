@@ -15,7 +15,7 @@ from swarmpy.pb.types_pb2 import (
     UpdateConfig,
 )
 from swarmpy.testing.builders import service_spec
-from tests.core.toy_world import ToyCluster
+from tests.core.toy_cluster import ToyCluster
 
 BATCHES = st.builds(
     UpdateConfig,

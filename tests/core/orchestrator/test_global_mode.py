@@ -39,7 +39,7 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing import builders
 from tests.core.pick import pick
-from tests.core.toy_world import ToyCluster, exits
+from tests.core.toy_cluster import ToyCluster, exits
 
 AN_HOUR_MS = 3_600_000
 SHUTDOWN, REMOVE = TASK_STATE_SHUTDOWN, TASK_STATE_REMOVE

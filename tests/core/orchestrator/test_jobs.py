@@ -22,7 +22,7 @@ from swarmpy.pb.types_pb2 import (
     RestartPolicy,
 )
 from swarmpy.testing.builders import service_spec, task_spec
-from tests.core.toy_world import TaskBehavior, ToyCluster, exits
+from tests.core.toy_cluster import TaskBehavior, ToyCluster, exits
 
 
 def job(

@@ -23,7 +23,7 @@ from swarmpy.pb.types_pb2 import (
     UPDATE_ORDER_STOP_FIRST,
 )
 from swarmpy.testing.builders import service_spec, task_spec
-from tests.core.toy_world import ToyCluster, exits
+from tests.core.toy_cluster import ToyCluster, exits
 
 
 def web(image: str = "web:1", replicas: int | None = 3) -> ServiceSpec:

@@ -13,7 +13,7 @@ from swarmpy.core.scheduler.place import place
 from swarmpy.pb.objects_pb2 import Eviction, Node, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
 from tests.core.pick import pick
-from tests.core.scheduler.placement_rows import node, service, task
+from tests.core.scheduler.placement_builders import node, service, task
 
 UNSCHEDULABLE = (
     "no suitable node; needs 1.0 cpus (missing on 1 of 1); "

@@ -36,8 +36,8 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing.builders import node, service, service_spec, task_spec
 from swarmpy.testing.builders import task as made
-from tests.core.ready_world import ReadinessCluster
-from tests.core.toy_world import STOP_MS, ToyCluster
+from tests.core.readiness_cluster import ReadinessCluster
+from tests.core.toy_cluster import STOP_MS, ToyCluster
 
 MONITOR_MS = 1000
 

@@ -17,7 +17,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TaskAffinity,
 )
-from tests.core.scheduler.placement_rows import node, service, task
+from tests.core.scheduler.placement_builders import node, service, task
 
 NODES = [node("a"), node("b"), node("c")]
 

@@ -27,7 +27,7 @@ from swarmpy.pb.types_pb2 import (
     UpdateConfig,
 )
 from swarmpy.testing.builders import stateful_spec, task_spec
-from tests.core.toy_world import ToyCluster, exits
+from tests.core.toy_cluster import ToyCluster, exits
 
 DAY_MS = 24 * 3600 * 1000
 

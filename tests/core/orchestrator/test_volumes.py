@@ -28,7 +28,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 from swarmpy.testing.builders import service, service_spec, stateful_spec, task_spec
-from tests.core.toy_world import ToyCluster
+from tests.core.toy_cluster import ToyCluster
 
 
 def with_data(image: str = "db:1") -> TaskSpec:

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from swarmpy.core.scheduler.constraint import is_key, matches, parse
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
-from tests.core.scheduler.placement_rows import node
+from tests.core.scheduler.placement_builders import node
 
 THE_NODE = node(
     "n1",

@@ -33,7 +33,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     PortConfig,
 )
-from tests.core.scheduler.placement_rows import node, service, task
+from tests.core.scheduler.placement_builders import node, service, task
 
 NOW_MS = 1_000_000
 RUNNING = TASK_STATE_RUNNING

@@ -21,7 +21,7 @@ from swarmpy.pb.types_pb2 import (
     Platform,
     Toleration,
 )
-from tests.core.scheduler.placement_rows import GIB, node, task
+from tests.core.scheduler.placement_builders import GIB, node, task
 
 NAMED = {one.name: one for one in FILTERS}
 RUNNING = TASK_STATE_RUNNING

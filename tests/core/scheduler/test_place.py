@@ -26,7 +26,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
-from tests.core.scheduler.placement_rows import GIB, node, task
+from tests.core.scheduler.placement_builders import GIB, node, task
 
 RUNNING = TASK_STATE_RUNNING
 

@@ -31,8 +31,8 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing import builders
 from tests.core.pick import pick
-from tests.core.scheduler.placement_rows import node
-from tests.core.toy_world import ToyCluster
+from tests.core.scheduler.placement_builders import node
+from tests.core.toy_cluster import ToyCluster
 
 NO_SCHEDULE = TAINT_EFFECT_NO_SCHEDULE
 NO_EXECUTE = TAINT_EFFECT_NO_EXECUTE

@@ -32,7 +32,7 @@ from swarmpy.pb.types_pb2 import (
     UpdateOrder,
 )
 from swarmpy.testing.builders import service_spec, task_spec
-from tests.core.toy_world import STOP_MS, TaskBehavior, ToyCluster, exits
+from tests.core.toy_cluster import STOP_MS, TaskBehavior, ToyCluster, exits
 
 MONITOR_MS = 1000
 

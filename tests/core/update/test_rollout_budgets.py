@@ -10,7 +10,7 @@ from swarmpy.core.model.task import is_live
 from swarmpy.core.update.strategies import budgets
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_PAUSED
 from swarmpy.pb.types_pb2 import Budget, UpdateConfig
-from tests.core.toy_world import STOP_MS, ToyCluster, exits
+from tests.core.toy_cluster import STOP_MS, ToyCluster, exits
 from tests.core.update.test_rollout import MONITOR_MS, deployed
 
 

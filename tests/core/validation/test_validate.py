@@ -30,7 +30,7 @@ from swarmpy.pb.types_pb2 import (
     Resources,
     UpdateConfig,
 )
-from tests.core.scheduler.placement_rows import host, mesh, service_spec
+from tests.core.scheduler.placement_builders import host, mesh, service_spec
 
 
 def changed(change: Callable[[ServiceSpec], object]) -> ServiceSpec:

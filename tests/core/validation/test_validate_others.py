@@ -22,7 +22,7 @@ from swarmpy.pb.specs_pb2 import (
     StackSpec,
 )
 from swarmpy.pb.types_pb2 import TAINT_EFFECT_NO_SCHEDULE, PortConfig, Taint
-from tests.core.scheduler.placement_rows import host, mesh, service_spec
+from tests.core.scheduler.placement_builders import host, mesh, service_spec
 
 
 @pytest.mark.parametrize(

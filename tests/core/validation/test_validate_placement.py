@@ -19,7 +19,7 @@ from swarmpy.pb.types_pb2 import (
     Toleration,
     TopologySpread,
 )
-from tests.core.scheduler.placement_rows import service_spec
+from tests.core.scheduler.placement_builders import service_spec
 
 ZONES = TopologySpread(max_skew=1, topology_key="node.labels.zone")
 

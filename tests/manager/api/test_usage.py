@@ -7,9 +7,9 @@ import asyncio
 from swarmpy.manager.api.tasks import SAMPLE_INTERVAL_S, Usage
 from swarmpy.pb.control_pb2 import MeasureTasksRequest
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport
+from tests.manager.controllers.test_autoscaler import with_web
 from tests.manager.fake_agent import FakeAgent, Swarm
 from tests.manager.stopped_clock import settle
-from tests.manager.test_autoscaler import with_web
 
 
 def report_usage(swarm: Swarm, agent: FakeAgent, *, cpu_seconds: float) -> None:

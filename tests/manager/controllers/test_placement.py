@@ -22,8 +22,8 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
-from tests.core.scheduler.placement_rows import mesh, network, node, service, task
-from tests.manager.hand_clock import ManualClock, settle
+from tests.core.scheduler.placement_builders import mesh, network, node, service, task
+from tests.manager.manual_clock import ManualClock, settle
 
 
 class Manager:

@@ -1,0 +1,92 @@
+"""`kubectl create`: create new objects from manifests or from flags."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE
+from swarmpy.cli.kubectl.generators import CreateFlags, generate
+from swarmpy.cli.kubectl.making import GeneratorFlags, create_object
+from swarmpy.cli.kubectl.manifests import apply_manifests
+from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output.serialize import as_yaml
+from swarmpy.core.auth.rbac import USER_PREFIX
+from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes.kubeconfig import kubeconfig
+from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
+
+app = verb()
+
+
+@app.command(cls=Verb)
+@with_flags
+def create(
+    flags: CreateFlags,
+    words: Annotated[
+        list[str] | None, typer.Argument(metavar="[KIND NAME [-- COMMAND...]]", show_default=False)
+    ] = None,
+) -> None:
+    """Create resources from manifests, or one resource from flags. Fails if one already exists.
+
+    Examples: create -f web.yaml; create deployment web --image=nginx; create configmap x
+    --from-literal=a=b
+
+    Kinds: namespace, configmap, secret generic, secret tls, secret docker-registry, deployment,
+    job, cronjob, service clusterip, ingress, serviceaccount, role, clusterrole, rolebinding,
+    clusterrolebinding; token SERVICEACCOUNT.
+    """
+    if bool(flags.files) == bool(words):
+        raise InvalidInput("expected either -f FILE, or KIND and NAME")
+    if flags.files:
+        apply_manifests(flags, APPLY_MODE_CREATE)
+        return
+    if words and words[0] == "token":
+        _print_token(words[1:], flags)
+        return
+    if words and words[:2] == ["secret", "docker-registry"]:
+        _log_in_to_registry(flags)
+        return
+    generator_flags = GeneratorFlags(flags.namespace or "default", flags.dry_run, flags.output)
+    create_object(generate(words or [], flags), generator_flags)
+
+
+def _log_in_to_registry(flags: CreateFlags) -> None:
+    """Store registry credentials for all nodes. SwarmPy does not keep these in a Secret."""
+    user, password = flags.docker_username, flags.docker_password
+    if not (user and password):
+        raise InvalidInput("--docker-username and --docker-password are required")
+    if flags.dry_run and flags.output:
+        raise InvalidInput(
+            "a docker-registry secret cannot be printed as a manifest",
+            remedy="use swarmpy registry login",
+        )
+    if flags.dry_run:
+        typer.echo(f"every node would pull from {flags.docker_server} as {user} (dry run)")
+        return
+    with SyncClient.connect() as client:
+        login = client.login_registry(flags.docker_server, user, password)
+    typer.echo(f"every node pulls from {login.registry} as {user}; pods need no imagePullSecrets")
+
+
+def _print_token(names: Sequence[str], flags: CreateFlags) -> None:
+    """Print a service account credential: a locally generated key and its certificate."""
+    if len(names) != 1:
+        raise InvalidInput("expected the name of one service account: create token NAME")
+    if flags.dry_run:
+        raise InvalidInput("create token does not support --dry-run", remedy="remove the flag")
+    account = f"{USER_PREFIX}{flags.namespace or DEFAULT_NAMESPACE}:{names[0]}"
+    with SyncClient.connect() as client:
+        identity = client.certify_account(account, ttl_s=flags.duration)
+        if not flags.kubeconfig:
+            typer.echo(identity.pem, nl=False)
+            return
+        nodes = client.nodes().nodes
+    managers = [node.status.address for node in nodes if node.role == NODE_ROLE_MANAGER]
+    namespace = flags.namespace or DEFAULT_NAMESPACE
+    typer.echo(as_yaml(kubeconfig(managers[0], names[0], namespace, identity)), nl=False)

@@ -1,0 +1,67 @@
+"""`kubectl edit`: open objects in an editor and apply the changes to the swarm."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+import tempfile
+from pathlib import Path
+
+from swarmpy import SyncClient
+from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, TargetsArgument
+from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
+from swarmpy.cli.kubectl.targets import parse_targets
+from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output import render
+from swarmpy.cli.output.serialize import as_yaml
+from swarmpy.cli.output.table import write_lines
+from swarmpy.errors import InvalidInput, SwarmPyError
+from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.rewrite import write_back
+
+app = verb()
+
+EDITOR_VARIABLES = ("KUBE_EDITOR", "VISUAL", "EDITOR")
+"""Environment variables that name the editor, in order of precedence. The default is vi."""
+
+
+@app.command(cls=Verb)
+def edit(targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAMESPACE) -> None:
+    """Edit resources in your editor ($KUBE_EDITOR, $VISUAL or $EDITOR)."""
+    parsed_targets, selection = parse_targets(targets), Selection(namespace)
+    with SyncClient.connect() as client:
+        picture = fetch_snapshot(client, parsed_targets, selection, ["stacks"])
+        for kind, obj in select_objects(picture, parsed_targets, selection):
+            name, before = f"{kind.resource}/{obj['metadata']['name']}", as_yaml(obj)
+            path = _write_temp_file(before)
+            _run_editor(path)
+            after = path.read_text()
+            if after == before:
+                path.unlink()
+                write_lines(["Edit cancelled, no changes made."])
+                continue
+            try:
+                client.run(write_back(client.client, picture, obj, after, "edited"))
+            except SwarmPyError:
+                render.warn(f"your changes were saved to {path}")
+                raise
+            path.unlink()
+            write_lines([f"{name} edited"])
+
+
+def _write_temp_file(text: str) -> Path:
+    handle, name = tempfile.mkstemp(prefix="kubectl-edit-", suffix=".yaml")
+    with os.fdopen(handle, "w") as file:
+        file.write(text)
+    return Path(name)
+
+
+def _run_editor(path: Path) -> None:
+    editor = next((os.environ[name] for name in EDITOR_VARIABLES if os.environ.get(name)), "vi")
+    try:
+        process = subprocess.run([*shlex.split(editor), str(path)], check=False)
+    except OSError as error:
+        raise InvalidInput(f"{editor}: {error.strerror}", remedy="set EDITOR") from error
+    if process.returncode:
+        raise InvalidInput(f"{editor} exited with code {process.returncode}; nothing was changed")

@@ -1,0 +1,92 @@
+"""`kubectl attach`: connect to the input and output of a container's main process."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
+from swarmpy.cli.kubectl.pods import find_pods
+from swarmpy.cli.kubectl.until import wait_until
+from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output import render
+from swarmpy.cli.output.terminal import exec_in_task
+from swarmpy.client.picture import Picture
+from swarmpy.errors import Unhealthy, WrongState
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.columns import pod_status_text
+from swarmpy.kubernetes.encode.kinds import find_kind
+from swarmpy.kubernetes.encode.pod import pods
+from swarmpy.kubernetes.encode.selectors import Selection
+
+app = verb()
+
+STARTING_STATUSES = frozenset({"Pending", "ContainerCreating", "PodInitializing"})
+STARTED_STATUSES = frozenset({"Running", "Completed", "Error"})
+StdinOption = Annotated[bool, typer.Option("--stdin", "-i", help="Pass stdin to the container.")]
+TtyOption = Annotated[bool, typer.Option("--tty", "-t", help="Treat stdin as a TTY.")]
+
+
+@app.command(cls=Verb)
+def attach(
+    pod: Annotated[str, typer.Argument(metavar="POD | TYPE/NAME")],
+    interactive: StdinOption = False,
+    tty: TtyOption = False,
+    container: Annotated[
+        str, typer.Option("--container", "-c", help="Container name. Default: the first container.")
+    ] = "",
+    namespace: NamespaceOption = DEFAULT_NAMESPACE,
+) -> None:
+    """Attach to a running container until it exits. With -i, also pass stdin to it."""
+    with SyncClient.connect() as client:
+        found = find_pods(client, pod, Selection(namespace))[0]
+        attach_to_pod(client, found, interactive=interactive, tty=tty, container=container)
+
+
+def attach_to_pod(
+    client: SyncClient, pod: Object, *, interactive: bool, tty: bool, container: str = ""
+) -> None:
+    """Attach and exit with the container's exit code. If it has already exited, print its logs."""
+    uid = pod["metadata"]["uid"]
+    try:
+        exec_in_task(client, uid, (), interactive=interactive, tty=tty, container=container)
+    except WrongState:
+        for response in client.logs(uid, container=container):
+            for line in response.lines:
+                render.echo_raw(line.data)
+        raise typer.Exit(client.task(uid).status.exit_code) from None
+
+
+def wait_for_pod_start(
+    client: SyncClient, name: str, namespace: str, *, timeout_s: float
+) -> Object:
+    """Wait until the containers of a new pod have started, and return the pod.
+
+    Raises:
+        Unhealthy: the containers cannot be created.
+        TimedOut: they did not start within `timeout_s`.
+    """
+    found: list[Object] = []
+
+    def is_this_pod(metadata: Object) -> bool:
+        return (metadata["name"], metadata["namespace"]) == (name, namespace)
+
+    def has_started(picture: Picture) -> bool:
+        found[:] = [pod for pod in pods(ClusterView(picture)) if is_this_pod(pod["metadata"])]
+        status = pod_status_text(found[0]) if found else "Pending"
+        return status not in STARTING_STATUSES and not status.startswith("Init:")
+
+    wait_until(
+        client,
+        find_kind("pod").tables,
+        has_started,
+        timeout_s=timeout_s,
+        description=f"pod {name} started",
+    )
+    [pod] = found
+    if pod_status_text(pod) not in STARTED_STATUSES:
+        message = pod["status"].get("message", "")
+        raise Unhealthy(f"pod {name}: {pod_status_text(pod)}: {message}")
+    return pod

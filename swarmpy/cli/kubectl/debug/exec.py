@@ -1,0 +1,42 @@
+"""`kubectl exec`: run a command in a container on any node."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
+from swarmpy.cli.kubectl.pods import find_pods
+from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output.terminal import exec_in_task
+from swarmpy.kubernetes.encode.selectors import Selection
+
+app = verb()
+
+
+@app.command("exec", cls=Verb)
+def exec_(
+    pod: Annotated[str, typer.Argument(metavar="POD | TYPE/NAME")],
+    argv: Annotated[list[str], typer.Argument(metavar="-- COMMAND...")],
+    interactive: Annotated[
+        bool, typer.Option("--stdin", "-i", help="Pass stdin to the command.")
+    ] = False,
+    tty: Annotated[bool, typer.Option("--tty", "-t", help="Allocate a TTY.")] = False,
+    container: Annotated[
+        str, typer.Option("--container", "-c", help="Container name. Default: the first container.")
+    ] = "",
+    namespace: NamespaceOption = DEFAULT_NAMESPACE,
+) -> None:
+    """Run a command in a container and exit with its exit code."""
+    with SyncClient.connect() as client:
+        found = find_pods(client, pod, Selection(namespace))[0]
+        exec_in_task(
+            client,
+            found["metadata"]["uid"],
+            argv,
+            interactive=interactive,
+            tty=tty,
+            container=container,
+        )

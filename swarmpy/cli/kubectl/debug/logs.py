@@ -1,0 +1,161 @@
+"""`kubectl logs`: print the logs of a pod, a workload's first pod, or pods matching a selector."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import Annotated
+
+import typer
+
+from swarmpy import Client, SyncClient
+from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.flags.parse import duration_s
+from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, SelectorOption
+from swarmpy.cli.kubectl.pods import find_pods
+from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output import render, time
+from swarmpy.errors import InvalidInput, NotFound
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.metadata import parse_timestamp
+from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.pb.dispatcher_pb2 import LogLine
+from swarmpy.task_group import TaskGroup
+
+app = verb()
+
+SELECTOR_TAIL_LINES = 10
+"""Default number of lines per pod when a label selector is used."""
+
+
+@dataclass(frozen=True, slots=True)
+class LogsFlags:
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Stream new lines.")] = False
+    tail: Annotated[
+        int | None,
+        typer.Option(
+            min=-1, help="Number of recent lines to show; -1 shows all.", show_default=False
+        ),
+    ] = None
+    since: Annotated[
+        str, typer.Option(metavar="DURATION", help="Only show lines newer than this.")
+    ] = ""
+    timestamps: Annotated[
+        bool, typer.Option("--timestamps", help="Prefix each line with its timestamp.")
+    ] = False
+    prefix: Annotated[
+        bool, typer.Option("--prefix", help="Prefix each line with its pod and container.")
+    ] = False
+    container: Annotated[
+        str, typer.Option("--container", "-c", help="Container name. Default: the first container.")
+    ] = ""
+    all_containers: Annotated[
+        bool, typer.Option("--all-containers", help="Show the logs of all containers.")
+    ] = False
+    all_pods: Annotated[
+        bool, typer.Option("--all-pods", help="Show the logs of all pods of TYPE/NAME.")
+    ] = False
+    selector: SelectorOption = ""
+    previous: Annotated[
+        bool, typer.Option("--previous", "-p", help="Show the logs from before the last restart.")
+    ] = False
+    max_log_requests: Annotated[
+        int, typer.Option(min=1, help="Maximum number of logs to follow at once.")
+    ] = 5
+    namespace: NamespaceOption = DEFAULT_NAMESPACE
+
+
+@dataclass(frozen=True, slots=True)
+class LogSource:
+    """One container of one pod."""
+
+    task_id: str
+    pod: str
+    container: str
+    until_ms: int = 0
+    """Lines at or after this time are omitted; 0 means no limit."""
+
+
+@app.command(cls=Verb)
+@with_flags
+def logs(
+    flags: LogsFlags,
+    pod: Annotated[str, typer.Argument(metavar="[POD | TYPE/NAME]", show_default=False)] = "",
+) -> None:
+    """Print the logs of a container."""
+    if bool(pod) == bool(flags.selector):
+        raise InvalidInput("expected one POD or TYPE/NAME, or a selector: -l app=web")
+    with SyncClient.connect() as client:
+        pods = find_pods(client, pod, Selection(flags.namespace, flags.selector))
+        if pod and len(pods) > 1 and not flags.all_pods:
+            name = pods[0]["metadata"]["name"]
+            typer.echo(f"Found {len(pods)} pods, using pod/{name}", err=True)
+            pods = pods[:1]
+        client.run(_print_all(client.client, list(_sources(pods, flags)), flags))
+
+
+def _sources(pods: Sequence[Object], flags: LogsFlags) -> Iterator[LogSource]:
+    for pod in pods:
+        names = [container["name"] for container in pod["spec"]["containers"]]
+        if flags.container:
+            names = [flags.container]
+        elif not flags.all_containers:
+            names = names[:1]
+        for name in names:
+            until_ms = _restarted_ms(pod, name) if flags.previous else 0
+            yield LogSource(pod["metadata"]["uid"], pod["metadata"]["name"], name, until_ms)
+
+
+def _restarted_ms(pod: Object, container: str) -> int:
+    """Return the start time of the container's current run, or 0 if it is not running.
+
+    Raises NotFound if the container has never restarted.
+    """
+    for status in pod["status"].get("containerStatuses", ()):
+        if status["name"] == container and status["restartCount"]:
+            started_at = status["state"].get("running", {}).get("startedAt")
+            return round(parse_timestamp(started_at) * 1000) if started_at else 0
+    name = pod["metadata"]["name"]
+    raise NotFound(f'previous terminated container "{container}" in pod "{name}" not found')
+
+
+async def _print_all(client: Client, sources: Sequence[LogSource], flags: LogsFlags) -> None:
+    """Print the sources one after another, or concurrently when following."""
+    if not flags.follow:
+        for source in sources:
+            await _print(client, source, flags)
+        return
+    if len(sources) > flags.max_log_requests:
+        raise InvalidInput(
+            f"cannot follow {len(sources)} containers at once: "
+            f"the limit is {flags.max_log_requests}",
+            remedy=f"use --max-log-requests {len(sources)}",
+        )
+    async with TaskGroup() as group:
+        for source in sources:
+            group.create_task(_print(client, source, flags))
+
+
+async def _print(client: Client, source: LogSource, flags: LogsFlags) -> None:
+    tail = flags.tail if flags.tail is not None else SELECTOR_TAIL_LINES if flags.selector else -1
+    stream = client.logs(
+        source.task_id,
+        follow=flags.follow,
+        tail=tail,
+        since_ms=time.now_ms() - round(duration_s(flags.since) * 1000) if flags.since else 0,
+        container=source.container,
+    )
+    async with aclosing(stream) as responses:
+        async for response in responses:
+            for warning in response.warnings:
+                render.warn(warning)
+            for line in response.lines:
+                if source.until_ms and line.at_ms >= source.until_ms:
+                    return
+                render.echo_raw(_line_prefix(line, source, flags).encode() + line.data)
+
+
+def _line_prefix(line: LogLine, source: LogSource, flags: LogsFlags) -> str:
+    prefix = f"[pod/{source.pod}/{source.container}] " if flags.prefix else ""
+    return prefix + (f"{time.format_timestamp(line.at_ms)} " if flags.timestamps else "")

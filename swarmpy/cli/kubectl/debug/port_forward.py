@@ -1,0 +1,93 @@
+"""`kubectl port-forward`: forward local ports to a pod."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager, closing
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
+from swarmpy.cli.kubectl.pods import find_pods
+from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output.table import write_lines
+from swarmpy.core.network.node_ports import node_port
+from swarmpy.errors import InvalidInput, SwarmPyError
+from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.pod_ports import PodPorts, pod_ports
+from swarmpy.task_group import TaskGroup
+
+app = verb()
+
+CHUNK_BYTES = 64 * 1024
+
+
+@app.command(cls=Verb)
+def port_forward(
+    pod: Annotated[str, typer.Argument(metavar="POD | TYPE/NAME")],
+    ports: Annotated[list[str], typer.Argument(metavar="[LOCAL_PORT:]PORT")],
+    address: Annotated[str, typer.Option(help="Local address to listen on.")] = "127.0.0.1",
+    namespace: NamespaceOption = DEFAULT_NAMESPACE,
+) -> None:
+    """Forward local ports to a pod until interrupted."""
+    with SyncClient.connect() as client:
+        found = find_pods(client, pod, Selection(namespace))[0]
+        task = client.task(found["metadata"]["uid"])
+        mappings = [_parse_port_mapping(text) for text in ports]
+        for _, pod_port in mappings:
+            node_port(task, pod_port)  # an undeclared port fails now, not at the first connection
+        client.run(_forward(address, pod_ports(client.client, found, task), mappings))
+
+
+def _parse_port_mapping(text: str) -> tuple[int, int]:
+    local_port, _, pod_port = text.rpartition(":")
+    if not pod_port.isdecimal() or not (local_port or pod_port).isdecimal():
+        raise InvalidInput(
+            f"invalid port {text!r}: expected [LOCAL_PORT:]PORT", remedy="write 8080:80"
+        )
+    return int(local_port or pod_port), int(pod_port)
+
+
+async def _forward(
+    address: str, opened: AbstractAsyncContextManager[PodPorts], mappings: Sequence[tuple[int, int]]
+) -> None:
+    async with opened as ports, TaskGroup() as group:
+        for local_port, pod_port in mappings:
+            group.create_task(_serve(address, local_port, ports, pod_port))
+
+
+async def _serve(address: str, local_port: int, ports: PodPorts, pod_port: int) -> None:
+    async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            pod_reader, pod_writer = await ports.connect(pod_port)
+        except SwarmPyError as error:
+            typer.echo(error.message, err=True)
+            writer.close()
+            return
+        try:
+            async with TaskGroup() as group:
+                group.create_task(_copy_stream(reader, pod_writer))
+                group.create_task(_copy_stream(pod_reader, writer))
+        finally:
+            pod_writer.close()
+            writer.close()
+
+    server = await asyncio.start_server(relay, address, local_port)
+    with closing(server):
+        port = server.sockets[0].getsockname()[1]
+        write_lines([f"Forwarding from {address}:{port} -> {pod_port}"])
+        await asyncio.Future()  # `serve_forever` would not exit while a client is connected
+
+
+async def _copy_stream(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
+    """Copy `source` to `target` until EOF, then half-close `target`."""
+    try:
+        while data := await source.read(CHUNK_BYTES):
+            target.write(data)
+            await target.drain()
+        target.write_eof()
+    except OSError:
+        target.close()

@@ -1,0 +1,46 @@
+"""`kubectl scale`: set the number of replicas of a workload."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.kubectl.flags import (
+    DEFAULT_NAMESPACE,
+    NamespaceOption,
+    SelectorOption,
+    TargetsArgument,
+)
+from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
+from swarmpy.cli.kubectl.targets import parse_targets
+from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output.table import write_lines
+from swarmpy.errors import Conflict
+from swarmpy.kubernetes.encode.selectors import Selection
+
+app = verb()
+
+
+@app.command(cls=Verb)
+def scale(
+    targets: TargetsArgument,
+    replicas: Annotated[int, typer.Option(min=0, help="Desired number of replicas.")],
+    current_replicas: Annotated[
+        int,
+        typer.Option(min=-1, help="Only scale if the current size is this.", show_default=False),
+    ] = -1,
+    namespace: NamespaceOption = DEFAULT_NAMESPACE,
+    selector: SelectorOption = "",
+) -> None:
+    """Set the size of a deployment, replicaset, replicationcontroller or statefulset."""
+    parsed_targets, selection = parse_targets(targets), Selection(namespace, selector)
+    with SyncClient.connect() as client:
+        picture = fetch_snapshot(client, parsed_targets, selection)
+        for kind, obj in select_objects(picture, parsed_targets, selection):
+            name, actual = obj["metadata"]["name"], obj["spec"].get("replicas")
+            if current_replicas not in {-1, actual}:
+                raise Conflict(f"expected {current_replicas} replicas of {name}, found {actual}")
+            client.scale(obj["metadata"]["uid"], replicas)
+            write_lines([f"{kind.resource}/{name} scaled"])

@@ -1,0 +1,157 @@
+"""Disaster recovery: builds a single-manager swarm from a backup or after the loss of quorum.
+
+Both end in one transaction that deletes the other managers and records their ids in
+`removed_node_ids`. That revokes their certificates, so a manager that returns with its old log
+cannot mix two histories; it has to leave and join again. Workers are kept, and reconnect if this
+manager has an address that they know.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Iterable
+from dataclasses import replace
+
+from swarmpy.core.auth.ca_rotation import trusted_roots
+from swarmpy.daemon.addresses import with_local_addresses
+from swarmpy.daemon.bootstrap import PreparedNode
+from swarmpy.daemon.clock import SystemClock
+from swarmpy.daemon.keys.data_key_file import KeyFiles
+from swarmpy.daemon.keys.key_choice import DEFAULT_KEY_OPTIONS, KeyOptions, select_key_source
+from swarmpy.daemon.keys.offline import OfflineManager, new_store
+from swarmpy.daemon.new_node import check_preconditions, create_state_dir, first_identity, new_keys
+from swarmpy.daemon.settings import Settings, save
+from swarmpy.daemon.state_lock import lock_state_dir
+from swarmpy.errors import WrongState
+from swarmpy.ids import IdSource
+from swarmpy.manager.removal import record_node_removal
+from swarmpy.pb.keys_pb2 import BackupContent
+from swarmpy.pb.objects_pb2 import ManagerStatus, Node, NodeStatus
+from swarmpy.pb.specs_pb2 import NodeSpec
+from swarmpy.pb.types_pb2 import (
+    AVAILABILITY_ACTIVE,
+    NODE_ROLE_MANAGER,
+    NODE_STATE_UNKNOWN,
+)
+from swarmpy.raft.storage.commands import Voter
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.raft.storage.encryption import Encryption
+from swarmpy.raft.storage.offline import OfflineStorage
+from swarmpy.raft.storage.snapshot_file import Snapshot
+from swarmpy.security.certificates import Authority
+from swarmpy.store.store import Store
+from swarmpy.store.transaction import Transaction
+
+
+def force_new_cluster(manager: OfflineManager) -> list[str]:
+    """`swarmpy init --force-new-cluster`: return the ids of the managers that were removed.
+
+    Raises:
+        WrongState: the daemon is running, or this node is not a Raft member.
+        StorageCorrupt: the log is damaged.
+        OSError: a disk operation failed.
+    """
+    with lock_state_dir(manager.settings.state_dir):
+        return _force_new_cluster(manager)
+
+
+def _force_new_cluster(manager: OfflineManager) -> list[str]:
+    store, _, members = manager.read()
+    node_id, address = manager.identity.node_id, manager.settings.raft_address
+    if node_id not in members:
+        raise WrongState(
+            "this manager never joined the Raft quorum",
+            remedy="run --force-new-cluster on a manager that was a member of the quorum",
+        )
+    lost = sorted(set(members) - {node_id})
+    tx = Transaction(store.view)
+    _remove_nodes(tx, lost)
+    entry = _entry(tx)
+    manager.offline.force_new_cluster(node_id, address, entry)
+    return lost
+
+
+def prepare_restored(
+    settings: Settings, content: BackupContent, key_options: KeyOptions = DEFAULT_KEY_OPTIONS
+) -> PreparedNode:
+    """`swarmpy restore`: prepare this host as the only manager of the swarm in a backup.
+
+    Raises:
+        WrongState, EngineUnavailable, InvalidInput: as `bootstrap.prepare_first`.
+    """
+    settings = with_local_addresses(settings.checked())
+    select_key_source(
+        key_options, "placeholder", settings.state_dir
+    )  # validate it before writing anything
+    disk = LocalDisk()
+    check_preconditions(settings, disk)
+    rng, clock = random.SystemRandom(), SystemClock()
+    store = new_store()
+    store.restore([content.state])
+    cluster = store.view.cluster
+    authority = Authority(cluster.ca_certificate_pem, cluster.ca_key_pem)
+    identity = first_identity(authority, cluster.id, IdSource(rng).new_id(), clock.now())
+    identity = replace(identity, ca_certificate_pem=trusted_roots(cluster))
+    source = select_key_source(key_options, identity.node_id, settings.state_dir)
+    snapshot = _initial_snapshot(settings, identity.node_id, store, content)
+    with create_state_dir(settings, disk) as undo:
+        keys = new_keys(settings, disk, identity, source, undo)
+        files = KeyFiles(disk, settings.state_dir, identity.node_id, cluster.id, rng)
+        encryption = Encryption(cluster.id, files.create_raft(keys.key).keys, rng)
+        offline = OfflineStorage(disk, settings.raft_dir, clock, encryption)
+        asyncio.run(offline.init_from_snapshot(snapshot))
+        identity.save(disk, settings.state_dir, keys.seal)
+        save(settings, disk)
+    return PreparedNode(settings, keys.to_keep)
+
+
+def _initial_snapshot(
+    settings: Settings, node_id: str, store: Store, content: BackupContent
+) -> Snapshot:
+    """Return the first snapshot of the restored swarm, with this node as its only manager."""
+    tx = Transaction(store.view)
+    managers = [
+        node.id
+        for node in store.view.nodes
+        if NODE_ROLE_MANAGER in {node.role, node.spec.role} or node.HasField("manager")
+    ]
+    _remove_nodes(tx, managers)
+    for node in store.view.nodes:
+        if node.id not in managers:
+            with tx.nodes.edit(node.id) as kept:
+                kept.status.state = NODE_STATE_UNKNOWN
+                kept.status.message = "no heartbeat since the swarm was restored"
+    tx.nodes.create(_this_node(settings, node_id))
+    index = content.index + 1
+    store.apply(index, _entry(tx))
+    members = {node_id: Voter(settings.raft_address)}
+    return Snapshot(index, content.term + 1, members, store.as_bytes())
+
+
+def _this_node(settings: Settings, node_id: str) -> Node:
+    return Node(
+        id=node_id,
+        spec=NodeSpec(role=NODE_ROLE_MANAGER, availability=AVAILABILITY_ACTIVE),
+        status=NodeStatus(
+            state=NODE_STATE_UNKNOWN,
+            message="the agent has not connected yet",
+            address=settings.advertise_address,
+        ),
+        role=NODE_ROLE_MANAGER,
+        manager=ManagerStatus(raft_address=settings.raft_address, api_address=settings.api_address),
+    )
+
+
+def _remove_nodes(tx: Transaction, node_ids: Iterable[str]) -> None:
+    """Delete nodes and record them as removed."""
+    with tx.clusters.edit(tx.view.cluster.id) as cluster:
+        for node_id in node_ids:
+            if tx.nodes.find(node_id) is not None:
+                tx.nodes.delete(node_id)
+            record_node_removal(cluster, node_id)
+
+
+def _entry(tx: Transaction) -> bytes:
+    ids = IdSource(random.SystemRandom())
+    return tx.entry(ids.new_id(), int(SystemClock().now() * 1000))

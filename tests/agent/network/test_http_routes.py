@@ -1,0 +1,104 @@
+"""The ingress table follows changes to routes and tasks."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from swarmpy.core.container.step import DRAIN_MAX_S
+from swarmpy.pb.dispatcher_pb2 import IngressQuestion, ManagerMessage
+from swarmpy.pb.http_pb2 import HttpMatch
+from tests.agent.harness import AgentHarness, agent_test
+from tests.core.routes.test_http_table import route, service_endpoints, to
+
+SHOP = route("shop", HttpMatch(hosts=["shop.example"]), backends=[to("web")])
+
+
+async def with_a_route(harness: AgentHarness) -> None:
+    await harness.start_manager()
+    harness.start_agent()
+    harness.manager.assign(SHOP, service_endpoints("web", "t1", "t2"))
+    await harness.until(lambda: harness.ingress.running and harness.ingress.tables)
+
+
+@agent_test
+async def test_a_router_runs_while_there_are_routes(harness: AgentHarness) -> None:
+    await with_a_route(harness)
+    assert harness.manager.hellos[0].description.has_ingress
+    assert {harness.ingress.answer("shop.example") for _ in range(4)} == {(200, "t1"), (200, "t2")}
+    harness.manager.unassign("routes", "shop")
+    await harness.until(lambda: not harness.ingress.running)
+    harness.manager.assign(SHOP)
+    await harness.until(lambda: harness.ingress.running)
+
+
+@agent_test
+async def test_a_task_that_leaves_gets_no_more_requests(harness: AgentHarness) -> None:
+    await with_a_route(harness)
+    harness.manager.assign(service_endpoints("web", "t1"))
+    await harness.until(lambda: len(harness.ingress.tables) > 1)
+    assert {harness.ingress.answer("shop.example") for _ in range(4)} == {(200, "t1")}
+    assert [table.version for table in harness.ingress.tables] == [1, 2]
+
+
+@agent_test
+async def test_the_routes_index_is_reported_once_the_router_uses_it(harness: AgentHarness) -> None:
+    await with_a_route(harness)
+    harness.ingress.may_follow.clear()
+    harness.manager.assign(service_endpoints("web", "t1"), routes_index=7)
+    await harness.clock.sleep(60)
+    assert harness.manager.routes_indexes == []
+    harness.ingress.may_follow.set()
+    await harness.until(lambda: harness.manager.routes_indexes == [7])
+    assert {harness.ingress.answer("shop.example") for _ in range(4)} == {(200, "t1")}
+
+
+@agent_test
+async def test_the_routes_index_is_reported_after_requests_in_flight_finish(
+    harness: AgentHarness,
+) -> None:
+    await with_a_route(harness)
+    for index, has_answered in enumerate(
+        [harness.data_plane.has_answered, harness.ingress.has_answered], start=7
+    ):
+        has_answered.clear()
+        harness.manager.assign(service_endpoints("web", f"t{index}"), routes_index=index)
+        await harness.clock.sleep(DRAIN_MAX_S / 2)
+        assert harness.manager.routes_indexes[-1:] != [index]
+        has_answered.set()
+        await harness.until(partial(harness.manager.routes_indexes.__contains__, index))
+
+
+@agent_test
+async def test_the_wait_for_requests_in_flight_is_limited(harness: AgentHarness) -> None:
+    await with_a_route(harness)
+    harness.data_plane.has_answered.clear()
+    harness.manager.assign(service_endpoints("web", "t1"), routes_index=7)
+    await harness.clock.sleep(DRAIN_MAX_S + 1)
+    assert harness.manager.routes_indexes == [7]
+
+
+@agent_test
+async def test_routes_stay_without_managers(harness: AgentHarness) -> None:
+    await with_a_route(harness)
+    await harness.stop_manager()
+    await harness.clock.sleep(60)
+    assert harness.ingress.answer("shop.example")[0] == 200
+
+
+@agent_test
+async def test_a_port_in_use_is_reported_and_retried(harness: AgentHarness) -> None:
+    harness.ingress.closed["0.0.0.0:80"] = "address already in use"
+    await with_a_route(harness)
+    await harness.until(lambda: [80] in harness.manager.closed_ports)
+    harness.ingress.closed.clear()
+    await harness.until(lambda: harness.manager.closed_ports[-1] == [])
+
+
+@agent_test
+async def test_the_ingress_report_is_sent_on_request(harness: AgentHarness) -> None:
+    await with_a_route(harness)
+    harness.ingress.answer("shop.example")
+    harness.manager.send(ManagerMessage(ingress=IngressQuestion(id="q")))
+    await harness.until(lambda: harness.manager.ingress)
+    (answer,) = harness.manager.ingress
+    assert (answer.question_id, answer.report.routes[0].route_id) == ("q", "shop")

@@ -1,0 +1,38 @@
+"""An agent follows a task's lines from before its containers start until it has ended."""
+
+from __future__ import annotations
+
+from swarmpy.pb.dispatcher_pb2 import LogOptions, LogRequest, ManagerMessage
+from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.pb.types_pb2 import TASK_STATE_PREPARING
+from tests.agent.harness import AgentHarness, agent_test, task
+
+
+async def follow_to_the_end(harness: AgentHarness, assigned) -> list[bytes]:
+    await harness.start_manager()
+    harness.manager.assign(assigned)
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_PREPARING)
+    options = LogOptions(follow=True, tail=0, stdout=True, stderr=True)
+    harness.manager.send(ManagerMessage(logs=LogRequest(id="r1", task_ids=["t1"], options=options)))
+    await harness.until(lambda: harness.manager.log_requests_ended == ["r1"])
+    return [line.data for line in harness.manager.lines]
+
+
+@agent_test
+async def test_a_short_task_that_is_requested_before_it_starts_is_read_in_full(harness):
+    short = task(prepare_s="2", start_s="1", exit_after_s="0.01", log="one\ntwo")
+    assert await follow_to_the_end(harness, short) == [b"one", b"two"]
+
+
+@agent_test
+async def test_a_container_that_starts_after_an_init_container_is_followed(harness):
+    pod = task(prepare_s="1", exit_after_s="1", log="main")
+    labels = {"fake.exit_after_s": "3", "fake.log": "init"}
+    pod.spec.init_containers.append(ContainerSpec(name="init", image="demo:1", labels=labels))
+    assert await follow_to_the_end(harness, pod) == [b"init", b"main"]
+
+
+@agent_test
+async def test_following_a_task_that_is_rejected_ends(harness):
+    assert await follow_to_the_end(harness, task(prepare_s="2", refuse_start="no")) == []

@@ -1,0 +1,265 @@
+"""Overlay networks across three hosts. The tests run in order."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from swarmpy.dataplane.nftables.skeleton import TUNNEL
+from swarmpy.dataplane.overlay.namespace import DIRECTORY as NAMESPACES
+from tests.e2e import hosts as test_hosts
+from tests.e2e.cluster import Cluster, until
+from tests.e2e.hosts import Host
+from tests.packets import capture_frames, inject_frames
+
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(120)]
+
+CANARY = "nobody-else-reads-this"
+STACK = """
+services:
+  web: {image: "swarmpy/hello:1", networks: [front], deploy: {mode: global}}
+  db: {image: "swarmpy/hello:1", networks: [back], deploy: {mode: global}}
+  inner: {image: "swarmpy/hello:1", networks: [closed], deploy: {mode: global}}
+networks:
+  front: {attachable: true}
+  back: {driver: overlay, driver_opts: {encrypted: "false"}}
+  closed: {driver: overlay, internal: true, driver_opts: {com.docker.network.driver.mtu: 1300}}
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(make_hosts: Callable[[int], list[Host]]) -> Cluster:
+    """One manager and two workers, on hosts that drop forwarded traffic by default."""
+    cluster = Cluster(make_hosts(3))
+    for host in cluster.hosts:
+        host.exec("iptables", "-P", "FORWARD", "DROP")
+    first, *others = cluster.hosts
+    cluster.init(first)
+    for host in others:
+        cluster.join(host, "worker")
+    until(lambda: cluster.all_ready(first), 30, "three nodes are ready")
+    return cluster
+
+
+class ServiceContainers:
+    """The containers of one service, one on each host."""
+
+    def __init__(self, cluster: Cluster, service: str) -> None:
+        self._cluster = cluster
+        self._service = service
+        first = cluster.hosts[0]
+        node_of = {row["id"]: row["status"]["address"] for row in cluster.json(first, "node", "ls")}
+        tasks = [
+            row
+            for row in cluster.json(first, "service", "ps", service)
+            if row["status"]["state"] == "running" and row["desired_state"] == "running"
+        ]
+        self.address = {
+            node_of[row["node_id"]]: row["addresses"][0]["address"].partition("/")[0]
+            for row in tasks
+        }
+        """Container address by host address."""
+
+    def run(self, host: Host, *argv: str) -> str:
+        """Run a command in the container of this service on a host; "" when it fails."""
+        ids = host.docker("ps", "-q", "--filter", f"label=swarmpy.service={self._service}").split()
+        return host.docker("exec", ids[0], *argv, check=False)
+
+    def reaches(self, host: Host, address: str, size: int = 56) -> bool:
+        """Return whether a ping gets a reply within a second."""
+        output = self.run(host, "ping", "-c", "1", "-W", "1", "-s", str(size), address)
+        return "1 packets received" in output
+
+    def can_fetch(self, host: Host, name: str) -> bool:
+        """Return whether the container on `host` can fetch a page from this name or address."""
+        return "hello from" in self.run(host, "wget", "-q", "-O", "-", f"http://{name}/")
+
+    def reachable_addresses(self, host: Host, *addresses: str) -> set[str]:
+        """Return the addresses that reply to a ping within a second."""
+        pings = [f"{{ ping -c 1 -W 1 {one} >/dev/null && echo {one}; }} &" for one in addresses]
+        return set(self.run(host, "sh", "-c", " ".join([*pings, "wait"])).split())
+
+
+def pairs(cluster: Cluster) -> list[tuple[Host, Host]]:
+    return [(one, other) for one in cluster.hosts for other in cluster.hosts if one is not other]
+
+
+def overlay_state(host: Host) -> list[str]:
+    """Return every interface, entry and network of an overlay that is left on a host."""
+    output = [
+        *host.exec("ip", "-o", "link").splitlines(),
+        *host.exec("bridge", "fdb", "show").splitlines(),
+        *host.exec("ip", "neigh").splitlines(),
+        *host.exec("ip", "route").splitlines(),
+        *host.docker("network", "ls", "--format", "{{.Name}}").splitlines(),
+    ]
+    pids = test_hosts.run("ip", "netns", "pids", host.namespace).split()
+    commands = [test_hosts.run("ps", "-o", "args=", "-p", pid, check=False) for pid in pids]
+    output = [
+        line for line in output if TUNNEL not in line
+    ]  # the published-port tunnel always exists
+    return [
+        *(line for line in commands if "dataplane.wireguard" in line),
+        *(line for line in output if "swb" in line or "swx" in line or "swarmpy" in line),
+    ]
+
+
+def test_a_stack_with_three_networks_runs_everywhere(cluster: Cluster, tmp_path: Path) -> None:
+    file = tmp_path / "stack.yaml"
+    file.write_text(STACK)
+    cluster.swarmpy(cluster.hosts[0], "stack", "deploy", "-c", str(file), "lan")
+    for service in ("lan_web", "lan_db", "lan_inner"):
+        assert len(ServiceContainers(cluster, service).address) == 3
+
+
+@pytest.mark.parametrize("service", ["lan_web", "lan_db", "lan_inner"])
+def test_containers_on_different_hosts_reach_each_other(cluster: Cluster, service: str) -> None:
+    containers = ServiceContainers(cluster, service)
+    for one, other in pairs(cluster):
+        address = containers.address[other.address]
+        assert containers.reaches(one, address), f"{one.name} does not reach {other.name}"
+        assert containers.reaches(one, address, size=4000), "fragmented packets do not arrive"
+        assert containers.can_fetch(one, address)
+        name = f"{address.replace('.', '-')}.{service.removeprefix('lan_')}"
+        until(
+            partial(containers.can_fetch, one, name), 10, f"{one.name} finds {other.name} by {name}"
+        )
+
+
+def test_the_mtu_accounts_for_the_tunnel_overhead(cluster: Cluster) -> None:
+    for service, mtu in (("lan_web", 1390), ("lan_db", 1450), ("lan_inner", 1300)):
+        output = ServiceContainers(cluster, service).run(
+            cluster.hosts[0], "ip", "link", "show", "eth0"
+        )
+        assert f"mtu {mtu}" in output
+
+
+def test_a_container_reaches_only_networks_that_it_joined(cluster: Cluster) -> None:
+    web, db, inner = (
+        ServiceContainers(cluster, name) for name in ("lan_web", "lan_db", "lan_inner")
+    )
+    host = cluster.hosts[0]
+    for one, other in ((web, db), (db, web), (web, inner), (inner, web)):
+        assert one.reachable_addresses(host, *one.address.values()) == set(one.address.values())
+        assert one.reachable_addresses(host, *other.address.values()) == set()
+    outside = cluster.hosts[1].address
+    assert web.reaches(host, outside), "a normal network allows egress"
+    assert not inner.reaches(host, outside), "an internal one does not"
+
+
+def test_a_standalone_container_can_join_an_attachable_network(cluster: Cluster) -> None:
+    first, second, _ = cluster.hosts
+    attach = partial(cluster.swarmpy, first, "network", "attach")
+    assert "is not attachable" in attach("lan_back", "guest", check=False).stderr
+    assert "lan_web" in attach("lan_front", "lan_web", check=False).stderr
+    docker_network = attach("lan_front", "guest").stdout.strip()
+    assert attach("lan_front", "guest").stdout.strip() == docker_network
+    guest = first.docker("run", "-d", "--network", docker_network, "swarmpy/hello:1").strip()
+    web = ServiceContainers(cluster, "lan_web")
+    for name in ("lan_web", web.address[second.address]):
+        assert "hello from" in first.docker("exec", guest, "wget", "-qO-", f"http://{name}/")
+    until(partial(web.can_fetch, second, "guest"), 10, "another host finds it by its name")
+    first.docker("rm", "-f", guest)
+    cluster.swarmpy(first, "service", "rm", "guest")
+
+
+def test_nothing_is_flooded_to_other_hosts(cluster: Cluster) -> None:
+    containers = ServiceContainers(cluster, "lan_web")
+    host = cluster.hosts[0]
+    subnet = containers.address[host.address].rpartition(".")[0]
+    before = _packets(host, "tx")
+    assert not containers.reachable_addresses(
+        host, *(f"{subnet}.{last}" for last in range(200, 210))
+    )
+    assert _packets(host, "tx") == before, "no packets for unassigned addresses"
+
+
+def _packets(host: Host, direction: str) -> dict[str, int]:
+    """Return the received ("rx") or sent ("tx") packet count of each overlay's VXLAN device."""
+    links = json.loads(host.exec("ip", "-j", "-s", "link", "show", "type", "vxlan"))
+    return {
+        link["ifname"]: int(link["stats64"][direction]["packets"])
+        for link in links
+        if link["ifname"] != TUNNEL
+    }
+
+
+def test_net_top_lists_the_busiest_tasks(cluster: Cluster) -> None:
+    first, second, _ = cluster.hosts
+    db = ServiceContainers(cluster, "lan_db")
+    db.run(
+        first, "sh", "-c", f"ping -i 0.1 -s 10000 {db.address[second.address]} >/dev/null 2>&1 &"
+    )
+    rows = [line.split() for line in cluster.swarmpy(first, "net", "top").stdout.splitlines()]
+    db.run(first, "killall", "ping")
+    busy = [row for row in rows if row.count("kB") == 2]
+    assert busy == rows[1:3], rows
+    assert all(row[0].startswith("lan_db") for row in busy), rows
+
+
+def test_encryption_prevents_eavesdropping_and_injection_unless_disabled(cluster: Cluster) -> None:
+    one, other, _ = cluster.hosts
+    for service, is_encrypted in (("lan_web", True), ("lan_db", False)):
+        containers = ServiceContainers(cluster, service)
+        with capture_frames(one.namespace) as frames:
+            assert containers.reaches(one, containers.address[other.address], size=1000)
+            containers.run(
+                one, "wget", "-q", "-O", "-", f"http://{containers.address[other.address]}/{CANARY}"
+            )
+        assert frames
+        assert any(CANARY.encode() in frame for frame in frames) is not is_encrypted
+    before = _packets(one, "rx")
+    inject_frames(other.namespace, one.address, _vxlan_ids(one), 1000)
+    received = {name: count - before[name] for name, count in _packets(one, "rx").items()}
+    assert sorted(received.values())[:2] == [0, 0], "two networks are encrypted"
+    assert max(received.values()) > 900, "and one is not"
+
+
+def _vxlan_ids(host: Host) -> list[int]:
+    return [int(name.removeprefix("swx")) for name in _packets(host, "rx")]
+
+
+def test_traffic_continues_while_an_agent_is_down(cluster: Cluster) -> None:
+    containers = ServiceContainers(cluster, "lan_web")
+    one, other, _ = cluster.hosts
+    cluster.kill_node(other)
+    until(
+        lambda: cluster.node_states(one).get(other.address) != "ready",
+        45,
+        "the others notice that the agent is gone",
+    )
+    assert containers.reaches(one, containers.address[other.address])
+    assert containers.reaches(other, containers.address[one.address])
+    cluster.start_node(other)
+    until(lambda: cluster.all_ready(one), 30, "the node is back")
+    assert ServiceContainers(cluster, "lan_web").address == containers.address, (
+        "global tasks were kept"
+    )
+    assert containers.reaches(one, containers.address[other.address])
+
+
+def test_deleted_vxlan_devices_are_recreated(cluster: Cluster) -> None:
+    containers = ServiceContainers(cluster, "lan_web")
+    one, other, _ = cluster.hosts
+    links = json.loads(one.exec("ip", "-j", "link", "show", "type", "vxlan"))
+    for link in links:
+        one.exec("ip", "link", "del", link["ifname"])
+    took_s = until(
+        lambda: containers.reaches(one, containers.address[other.address]),
+        15,
+        "containers reach each other",
+    )
+    print(f"removed devices were back after {took_s:.1f} s")
+
+
+def test_nothing_is_left_when_the_stack_is_gone(cluster: Cluster) -> None:
+    assert all(overlay_state(host) for host in cluster.hosts)
+    cluster.swarmpy(cluster.hosts[0], "stack", "rm", "lan")
+    for host in cluster.hosts:
+        until(lambda host=host: not overlay_state(host), 15, f"nothing is left on {host.name}")  # type: ignore[misc]
+    for node in cluster.json(cluster.hosts[0], "node", "ls"):
+        assert not (NAMESPACES / f"swarmpy-{node['id']}").exists()
