@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 
 from swarmpy.daemon.keys.data_key_file import KeyFiles
 from swarmpy.daemon.keys.key_source import AnySource
+from swarmpy.daemon.roles.backends import check_engine
 from swarmpy.daemon.roles.data_plane import select_data_plane
-from swarmpy.daemon.roles.engine import check_engine
 from swarmpy.daemon.settings import Settings, is_member
 from swarmpy.daemon.state_volumes import holds_only_volumes, remove_state
 from swarmpy.errors import StorageFull, WrongState

@@ -17,9 +17,8 @@ from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, unlocker
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.roles.backends import create_ingress, create_overlay
+from swarmpy.daemon.roles.backends import create_ingress, create_overlay, create_runtime
 from swarmpy.daemon.roles.data_plane import open_data_plane
-from swarmpy.daemon.roles.engine import create_runtime
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
 from swarmpy.daemon.roles.metrics_port import serve_metrics

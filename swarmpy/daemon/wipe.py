@@ -12,9 +12,8 @@ from pathlib import Path
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.tasks.stopping import by_task, stop_task
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.roles.backends import create_overlay
+from swarmpy.daemon.roles.backends import create_overlay, create_runtime
 from swarmpy.daemon.roles.data_plane import remove_rules
-from swarmpy.daemon.roles.engine import create_runtime
 from swarmpy.daemon.settings import Settings, load
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Runtime

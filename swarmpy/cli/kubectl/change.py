@@ -7,8 +7,7 @@ import json
 from collections.abc import Callable, Sequence
 
 from swarmpy import SyncClient
-from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
-from swarmpy.cli.kubectl.targets import Target, parse_targets
+from swarmpy.cli.kubectl.objects import Target, fetch_snapshot, parse_targets, select_objects
 from swarmpy.cli.output.table import write_lines
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import ResourceType

@@ -3,28 +3,259 @@
 from __future__ import annotations
 
 import base64
+import json
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any
 
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags.base import StringList, empty_list, repeatable
 from swarmpy.cli.flags.files import (
     FromEnvFileOption,
     FromFileOption,
     FromLiteralOption,
     read_content,
 )
-from swarmpy.cli.flags.parse import read_input_file
-from swarmpy.cli.kubectl.making import build_object, build_workload
-from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
-from swarmpy.cli.kubectl.roles import RBAC_KINDS, build_rbac_object
-from swarmpy.cli.kubectl.route_objects import RouteFlags, build_service_or_ingress
-from swarmpy.cli.kubectl.targets import parse_targets
+from swarmpy.cli.flags.parse import duration_s, read_input_file
+from swarmpy.cli.kubectl.flags import NamespaceOption
+from swarmpy.cli.kubectl.manifests import ApplyFlags
+from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
+from swarmpy.cli.kubectl.output import print_objects
+from swarmpy.cli.output import render
+from swarmpy.cli.output.table import write_lines
+from swarmpy.core.auth.resources import ACCESS, CORE, RESOURCES
 from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes.decode.load import apply_outcomes, load_objects
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE
+
+
+@dataclass(frozen=True, slots=True)
+class GeneratorFlags:
+    namespace: NamespaceOption = DEFAULT_NAMESPACE
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Only print what would be created.")
+    ] = False
+    output: Annotated[
+        str,
+        typer.Option(
+            "--output", "-o", metavar="yaml|json|name", help="Print the resource in this format."
+        ),
+    ] = ""
+
+
+def create_object(obj: Object, flags: GeneratorFlags, *, quiet: bool = False) -> None:
+    """Create a generated object. With --dry-run and -o, only print it as a manifest.
+
+    Raises:
+        AlreadyExists: an object with this name exists.
+    """
+    loaded = load_objects([(obj["kind"].lower(), json.dumps(obj))], namespace=flags.namespace)
+    for warning in loaded.warnings:
+        render.warn(warning)
+    request = loaded.builder.request()
+    request.mode, request.dry_run = APPLY_MODE_CREATE, flags.dry_run
+    if not (flags.dry_run and flags.output):
+        with SyncClient.connect() as client:
+            changes = client.apply_objects(request).changes
+        for name, outcome in (
+            apply_outcomes(loaded.builder.objects, changes) if not (flags.output or quiet) else ()
+        ):
+            write_lines([f"{name} {outcome}" + (" (dry run)" if flags.dry_run else "")])
+    if flags.output:
+        print_objects([(find_kind(obj["kind"]), obj)], flags.output, as_list=False)
+
+
+def build_object(kind: str, api_version: str, name: str, spec: dict[str, Any]) -> Object:
+    """Build an object with an `app` label, as kubectl's generators do."""
+    metadata = {"name": name, "labels": {"app": name}}
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
+
+
+def build_workload(
+    kind: str,
+    name: str,
+    image: str,
+    *,
+    command: Sequence[str] = (),
+    replicas: int | None = None,
+    port: int = 0,
+) -> Object:
+    """Build a Deployment or a Job with one container."""
+    container: dict[str, Any] = {"name": name.partition(".")[0], "image": image}
+    if command:
+        container["command"] = list(command)
+    if port:
+        container["ports"] = [{"containerPort": port}]
+    pod: dict[str, Any] = {"containers": [container]}
+    if kind == "Job":
+        pod["restartPolicy"] = "Never"
+        return build_object(kind, "batch/v1", name, {"template": {"spec": pod}})
+    labels = {"app": name}
+    spec = {
+        "replicas": replicas,
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": pod},
+    }
+    return build_object(kind, "apps/v1", name, spec)
+
+
+RBAC_KINDS = frozenset(
+    {"ServiceAccount", "Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding"}
+)
+
+
+@dataclass(frozen=True, slots=True)
+class RoleFlags(ApplyFlags):
+    """Flags for creating roles, role bindings and tokens."""
+
+    verbs: Annotated[
+        list[str] | None,
+        typer.Option("--verb", metavar="get,list,...", help="Verbs that a role allows."),
+    ] = None
+    resources: Annotated[
+        list[str] | None,
+        typer.Option("--resource", metavar="pods,...", help="Resources that a role covers."),
+    ] = None
+    resource_names: Annotated[
+        list[str] | None,
+        typer.Option("--resource-name", metavar="NAME", help="Limit a role to these objects."),
+    ] = None
+    role: Annotated[str, typer.Option(metavar="NAME", help="Role that a rolebinding grants.")] = ""
+    cluster_role: Annotated[str, typer.Option("--clusterrole", metavar="NAME")] = ""
+    service_accounts: Annotated[
+        list[str] | None, typer.Option("--serviceaccount", metavar="NAMESPACE:NAME")
+    ] = None
+    groups: Annotated[list[str] | None, typer.Option("--group", metavar="NAME")] = None
+    kubeconfig: Annotated[
+        bool, typer.Option("--kubeconfig", help="Print a token as a kubeconfig file.")
+    ] = False
+    duration: Annotated[
+        float, typer.Option(parser=duration_s, metavar="DURATION", help="Lifetime of a token.")
+    ] = "1h"  # type: ignore[assignment]  # typer parses defaults as well
+
+
+def build_rbac_object(kind: str, name: str, flags: RoleFlags) -> Object:
+    """Build an object of one of the RBAC_KINDS. Raises InvalidInput."""
+    header: dict[str, Any] = {"kind": kind, "metadata": {"name": name}}
+    if kind == "ServiceAccount":
+        return {"apiVersion": "v1", **header}
+    header = {"apiVersion": f"{ACCESS}/v1", **header}
+    if kind.endswith("Role"):
+        return {**header, "rules": _rules(flags)}
+    if bool(flags.role) == bool(flags.cluster_role) or (flags.role and kind != "RoleBinding"):
+        raise InvalidInput("expected either --clusterrole or, for a rolebinding, --role")
+    subjects = [{"kind": "Group", "name": group} for group in flags.groups or ()]
+    for text in flags.service_accounts or ():
+        namespace, colon, account = text.partition(":")
+        if not colon or not account:
+            raise InvalidInput(f"invalid --serviceaccount {text!r}: expected NAMESPACE:NAME")
+        subjects.append({"kind": "ServiceAccount", "name": account, "namespace": namespace})
+    role_kind, role = ("Role", flags.role) if flags.role else ("ClusterRole", flags.cluster_role)
+    reference = {"apiGroup": ACCESS, "kind": role_kind, "name": role}
+    return {**header, "roleRef": reference, "subjects": subjects}
+
+
+def _rules(flags: RoleFlags) -> list[Object]:
+    """Return one rule for each API group."""
+    verbs, names_given = _split_commas(flags.verbs), _split_commas(flags.resources)
+    if not verbs or not names_given:
+        raise InvalidInput("--verb and --resource are required: --verb=get,list --resource=pods")
+    by_group: dict[str, list[str]] = defaultdict(list)
+    for value in names_given:
+        resource, group = resolve_resource(value)
+        by_group[group].append(resource)
+    names = {"resourceNames": flags.resource_names} if flags.resource_names else {}
+    return [
+        {"apiGroups": [group], "resources": resources, "verbs": verbs, **names}
+        for group, resources in by_group.items()
+    ]
+
+
+def resolve_resource(text: str) -> tuple[str, str]:
+    """Return ("deployments/scale", "apps") for "deploy/scale". Raises InvalidInput."""
+    value, slash, subresource = text.partition("/")
+    if value == "*":
+        return text, "*"
+    resource = find_kind(value).plural
+    return resource + slash + subresource, RESOURCES[resource].groups[
+        0
+    ] if resource in RESOURCES else CORE
+
+
+def _split_commas(values: Iterable[str] | None) -> Sequence[str]:
+    return [part for value in values or () for part in value.split(",") if part]
+
+
+SERVICE_TYPES = {"clusterip": "ClusterIP", "nodeport": "NodePort", "loadbalancer": "LoadBalancer"}
+INGRESS_RULE = re.compile(r"([^/=]*)(/[^=]*)=([\w.-]+):([\w-]+)(?:,tls(?:=([\w.-]+))?)?")
+
+
+@dataclass(frozen=True, slots=True)
+class RouteFlags(RoleFlags):
+    tcp: Annotated[StringList, repeatable("PORT[:TARGET]", "TCP port of a service.")] = empty_list()
+    rule: Annotated[
+        StringList,
+        repeatable("HOST/PATH=SERVICE:PORT[,tls=SECRET]", "Ingress rule; PATH* matches a prefix."),
+    ] = empty_list()
+    ingress_class: Annotated[str, typer.Option("--class", help="Ingress class.")] = ""
+
+
+def build_service_or_ingress(kind: str, args: Sequence[str], flags: RouteFlags) -> Object:
+    """Build the object for `service TYPE NAME` or `ingress NAME`. Raises InvalidInput."""
+    return _service(args, flags) if kind == "Service" else _ingress(args, flags)
+
+
+def _service(args: Sequence[str], flags: RouteFlags) -> Object:
+    """Build a Service that selects the pods labelled `app=NAME`."""
+    kind, name = args if len(args) == 2 else ("", "")
+    if kind not in SERVICE_TYPES or not flags.tcp:
+        raise InvalidInput(
+            f"expected service {'|'.join(SERVICE_TYPES)} NAME --tcp=PORT:TARGET",
+            remedy="create service clusterip web --tcp=80:8080",
+        )
+    ports = [_service_port(text) for text in flags.tcp]
+    spec = {"type": SERVICE_TYPES[kind], "selector": {"app": name}, "ports": ports}
+    return build_object("Service", "v1", name, spec)
+
+
+def _service_port(text: str) -> dict[str, Any]:
+    port, _, target = text.partition(":")
+    if not port.isdecimal() or (target and not target.isdecimal()):
+        raise InvalidInput(f"--tcp {text}: expected PORT or PORT:TARGET", remedy="--tcp=80:8080")
+    return {"name": text.replace(":", "-"), "port": int(port), "targetPort": int(target or port)}
+
+
+def _ingress(args: Sequence[str], flags: RouteFlags) -> Object:
+    if len(args) != 1 or not flags.rule:
+        remedy = 'create ingress shop --rule="shop.example/*=web:80"'
+        raise InvalidInput("expected ingress NAME --rule=HOST/PATH=SERVICE:PORT", remedy=remedy)
+    rules, tls = [], []
+    for text in flags.rule:
+        match = INGRESS_RULE.fullmatch(text)
+        if match is None:
+            remedy = '--rule="shop.example/*=web:80"'
+            raise InvalidInput(f"--rule {text}: expected HOST/PATH=SERVICE:PORT", remedy=remedy)
+        host, path, service, port, secret = match.groups()
+        number = {"number": int(port)} if port.isdecimal() else {"name": port}
+        http_path = {
+            "path": path.rstrip("*"),
+            "pathType": "Prefix" if path.endswith("*") else "Exact",
+            "backend": {"service": {"name": service, "port": number}},
+        }
+        rules.append({**({"host": host} if host else {}), "http": {"paths": [http_path]}})
+        if ",tls" in text:
+            tls.append({"hosts": [host], **({"secretName": secret} if secret else {})})
+    spec: dict[str, Any] = {"rules": rules, **({"tls": tls} if tls else {})}
+    if flags.ingress_class:
+        spec["ingressClassName"] = flags.ingress_class
+    return build_object("Ingress", "networking.k8s.io/v1", args[0], spec)
 
 
 @dataclass(frozen=True, slots=True)

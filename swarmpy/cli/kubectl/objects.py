@@ -5,15 +5,92 @@ Arguments have the forms `pods`, `pod a b`, `pod/a deploy/b`, `po,svc` and `all`
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
 
-from swarmpy import SyncClient
-from swarmpy.cli.kubectl.targets import Target
+from swarmpy import Client, SyncClient
 from swarmpy.client.picture import Picture
+from swarmpy.errors import InvalidInput, NotFound, TimedOut
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.kind import ResourceType
-from swarmpy.kubernetes.encode.selectors import Selection, find_by_name
+from swarmpy.kubernetes.encode.kinds import KINDS, find_kind
+from swarmpy.kubernetes.encode.selectors import Selection, find_by_name, has_labels
 from swarmpy.pb.access_pb2 import AccessQuestion
+
+
+def wait_until(
+    client: SyncClient,
+    tables: Sequence[str],
+    predicate: Callable[[Picture], bool],
+    *,
+    timeout_s: float,
+    description: str,
+) -> None:
+    """Watch the tables, without polling, until `predicate` holds.
+
+    Raises TimedOut, with `description` in its message.
+    """
+    client.run(_watch_until(client.client, tables, predicate, timeout_s, description))
+
+
+async def _watch_until(
+    client: Client,
+    tables: Sequence[str],
+    predicate: Callable[[Picture], bool],
+    timeout_s: float,
+    description: str,
+) -> None:
+    picture = Picture()
+    try:
+        async with asyncio.timeout(timeout_s), aclosing(client.watch(tables)) as watch:
+            async for changes in watch:
+                picture.take(changes)
+                if predicate(picture):
+                    return
+    except TimeoutError:
+        raise TimedOut(
+            f"timed out waiting for the condition: {description}",
+            remedy="the operation continues in the background; use --timeout to wait longer",
+        ) from None
+
+
+ALL = "all"
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    kind: ResourceType
+    names: tuple[str, ...] = ()
+    """Empty means all objects of the kind."""
+
+
+def parse_targets(args: Sequence[str]) -> list[Target]:
+    """Return one target per kind, or per KIND/NAME. Raises InvalidInput."""
+    if any("/" in arg for arg in args):
+        return [_parse_kind_and_name(arg) for arg in args]
+    names = tuple(args[1:])
+    targets = [Target(kind, names) for arg in args[0].split(",") for kind in _expand_kind(arg)]
+    if names and len(targets) > 1:
+        raise InvalidInput(
+            "names must follow a single kind", remedy="for several kinds, write pod/a service/b"
+        )
+    return targets
+
+
+def _parse_kind_and_name(arg: str) -> Target:
+    kind, slash, name = arg.partition("/")
+    if not slash or not name:
+        raise InvalidInput(
+            f"{arg!r} is not in KIND/NAME form",
+            remedy="use that form for all arguments or for none",
+        )
+    return Target(find_kind(kind), (name,))
+
+
+def _expand_kind(arg: str) -> list[ResourceType]:
+    return [kind for kind in KINDS if kind.in_all] if arg == ALL else [find_kind(arg)]
 
 
 def required_tables(targets: Iterable[Target]) -> list[str]:
@@ -75,3 +152,42 @@ def select_objects(
             objects = find_by_name(target.kind, objects, target.names)
         found.extend((target.kind, obj) for obj in objects)
     return found
+
+
+POD_TABLES = ("stacks", "services", "tasks", "nodes", "revisions", "cron_jobs", "load_balancers")
+
+
+def find_pods(client: SyncClient, arg: str, selection: Selection) -> list[Object]:
+    """Return the pod POD or the pods of TYPE/NAME. If `arg` is empty, use only the selection.
+
+    Raises:
+        NotFound: the object does not exist or has no pods.
+    """
+    pod = find_kind("pod")
+    picture = fetch_tables(client, POD_TABLES)
+    if not arg:
+        return [obj for _, obj in select_objects(picture, [Target(pod)], selection)]
+    [target] = parse_targets([arg] if "/" in arg else ["pod", arg])
+    [(_, found)] = select_objects(picture, [target], selection)
+    if target.kind is pod:
+        return [found]
+    pods = [
+        obj for _, obj in select_objects(picture, [Target(pod)], Selection(selection.namespace))
+    ]
+    related = [obj for obj in pods if _is_owned_by(obj, found) or _is_selected_by(obj, found)]
+    if not related:
+        raise NotFound(f"{arg} has no pods")
+    return sorted(related, key=lambda obj: obj["status"]["phase"] != "Running")
+
+
+def _is_selected_by(pod: Object, service: Object) -> bool:
+    """Return whether `service` is a Service that selects the pod."""
+    selector = service["spec"].get("selector", {}) if service["kind"] == "Service" else {}
+    return bool(selector) and has_labels(pod, selector)
+
+
+def _is_owned_by(pod: Object, owner_object: Object) -> bool:
+    """Return whether the object owns the pod. A Deployment owns pods through its ReplicaSets."""
+    uid = owner_object["metadata"]["uid"]
+    owners: Sequence[Object] = pod["metadata"].get("ownerReferences", ())
+    return any(f"{owner['uid']}-".startswith(f"{uid}-") for owner in owners)

@@ -1,4 +1,7 @@
-"""Selects and creates a node's container runtime, ingress router and overlay backend."""
+"""Selects and creates a node's container runtime, ingress router and overlay backend.
+
+Selects a node's container runtime.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,27 @@ from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.overlay.engine_bridges import EngineBridges
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
-from swarmpy.interfaces import Clock, Ingress, Overlay
+from swarmpy.interfaces import Clock, Ingress, NameServer, Overlay
+from swarmpy.runtime.docker.client import engine_version
+from swarmpy.runtime.docker.runtime import DockerRuntime
+from swarmpy.runtime.process.runtime import ProcessRuntime
+
+
+def check_engine(settings: Settings) -> None:
+    """Raise EngineUnavailable if this node needs a Docker Engine and none is reachable."""
+    if settings.runtime != "process":
+        engine_version(settings.docker_host)
+
+
+def create_runtime(
+    settings: Settings, node_id: str, clock: Clock, dns_server: NameServer | None = None
+) -> DockerRuntime | ProcessRuntime:
+    """Return the configured runtime. The Docker Engine does not have to be running yet."""
+    directory = settings.state_dir / "runtime"
+    address = settings.advertise_address
+    if settings.runtime == "process":
+        return ProcessRuntime(node_id, address, directory, clock)
+    return DockerRuntime(node_id, address, settings.docker_host, directory, clock, dns_server)
 
 
 def create_ingress(settings: Settings, clock: Clock) -> Ingress | None:

@@ -10,7 +10,7 @@ from swarmpy.cli.kubectl.flags import (
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.targets import parse_targets
+from swarmpy.cli.kubectl.objects import parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.selectors import Selection

@@ -10,8 +10,7 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE
-from swarmpy.cli.kubectl.generators import CreateFlags, generate
-from swarmpy.cli.kubectl.making import GeneratorFlags, create_object
+from swarmpy.cli.kubectl.generators import CreateFlags, GeneratorFlags, create_object, generate
 from swarmpy.cli.kubectl.manifests import apply_manifests
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.serialize import as_yaml

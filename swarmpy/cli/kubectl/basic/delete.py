@@ -11,9 +11,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, SelectorOption
 from swarmpy.cli.kubectl.manifests import ManifestFlags, delete_manifests, dry_run_suffix
-from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
-from swarmpy.cli.kubectl.targets import parse_targets
-from swarmpy.cli.kubectl.until import wait_until
+from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects, wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import write_lines

@@ -10,8 +10,7 @@ from pathlib import Path
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, TargetsArgument
-from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
-from swarmpy.cli.kubectl.targets import parse_targets
+from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import as_yaml

@@ -10,9 +10,8 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.flags import TargetsArgument
-from swarmpy.cli.kubectl.making import GeneratorFlags, build_object, create_object
-from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
-from swarmpy.cli.kubectl.targets import parse_targets
+from swarmpy.cli.kubectl.generators import GeneratorFlags, build_object, create_object
+from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object

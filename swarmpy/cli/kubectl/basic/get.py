@@ -19,7 +19,13 @@ from swarmpy.cli.kubectl.flags import (
     TargetsArgument,
     print_none_found,
 )
-from swarmpy.cli.kubectl.objects import required_permissions, required_tables, select_objects
+from swarmpy.cli.kubectl.objects import (
+    Target,
+    parse_targets,
+    required_permissions,
+    required_tables,
+    select_objects,
+)
 from swarmpy.cli.kubectl.output import (
     OutputFlags,
     TablePrinter,
@@ -27,7 +33,6 @@ from swarmpy.cli.kubectl.output import (
     print_objects,
     sort_objects,
 )
-from swarmpy.cli.kubectl.targets import Target, parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import time
 from swarmpy.client.picture import Picture

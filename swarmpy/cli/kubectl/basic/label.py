@@ -19,7 +19,7 @@ from swarmpy.cli.kubectl.flags import (
     TargetsArgument,
 )
 from swarmpy.cli.kubectl.nodes import for_each_node
-from swarmpy.cli.kubectl.targets import parse_targets
+from swarmpy.cli.kubectl.objects import parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import Clash, InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object

@@ -15,7 +15,7 @@ from swarmpy.cli.kubectl.debug.attach import (
     attach_to_pod,
     wait_for_pod_start,
 )
-from swarmpy.cli.kubectl.making import GeneratorFlags, build_object, create_object
+from swarmpy.cli.kubectl.generators import GeneratorFlags, build_object, create_object
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import InvalidInput

@@ -10,7 +10,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags.base import DEFAULT_TIMEOUT
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.kubectl.nodes import NodesArgument, for_each_node
-from swarmpy.cli.kubectl.until import wait_until
+from swarmpy.cli.kubectl.objects import wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.prompts import confirm_drain
 from swarmpy.client.picture import Picture

@@ -14,8 +14,7 @@ from swarmpy.cli.kubectl.flags import (
     SelectorOption,
     print_none_found,
 )
-from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
-from swarmpy.cli.kubectl.targets import Target
+from swarmpy.cli.kubectl.objects import Target, fetch_snapshot, select_objects
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output.table import align_rows, write_lines

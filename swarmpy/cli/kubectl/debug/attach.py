@@ -8,8 +8,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
-from swarmpy.cli.kubectl.pods import find_pods
-from swarmpy.cli.kubectl.until import wait_until
+from swarmpy.cli.kubectl.objects import find_pods, wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
 from swarmpy.cli.output.terminal import exec_in_task

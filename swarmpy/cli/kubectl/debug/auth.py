@@ -8,7 +8,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
-from swarmpy.cli.kubectl.roles import resolve_resource
+from swarmpy.cli.kubectl.generators import resolve_resource
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output.table import align_rows, write_lines

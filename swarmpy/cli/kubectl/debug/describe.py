@@ -12,9 +12,14 @@ from swarmpy.cli.kubectl.flags import (
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.objects import fetch_snapshot, required_tables, select_objects
-from swarmpy.cli.kubectl.targets import Target, parse_targets
-from swarmpy.cli.kubectl.told import INDENT, describe_fields
+from swarmpy.cli.kubectl.objects import (
+    Target,
+    fetch_snapshot,
+    parse_targets,
+    required_tables,
+    select_objects,
+)
+from swarmpy.cli.kubectl.output import INDENT, describe_fields
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import time
 from swarmpy.cli.output.table import align_rows, write_lines

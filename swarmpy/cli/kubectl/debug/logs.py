@@ -13,7 +13,7 @@ from swarmpy import Client, SyncClient
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, SelectorOption
-from swarmpy.cli.kubectl.pods import find_pods
+from swarmpy.cli.kubectl.objects import find_pods
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render, time
 from swarmpy.errors import InvalidInput, NotFound

@@ -11,7 +11,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
-from swarmpy.cli.kubectl.pods import find_pods
+from swarmpy.cli.kubectl.objects import find_pods
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
 from swarmpy.core.network.node_ports import node_port

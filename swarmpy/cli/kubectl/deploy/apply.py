@@ -1,13 +1,25 @@
+"""`kubectl apply`: create or update the objects in Kubernetes manifests, and optionally prune."""
+
 from __future__ import annotations
 
+from dataclasses import dataclass
+from typing import Annotated
+
+import typer
+
 from swarmpy import SyncClient
-from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
-from swarmpy.cli.kubectl.targets import Target
+from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.kubectl.flags import SelectorOption
+from swarmpy.cli.kubectl.manifests import ApplyFlags, apply_manifests, dry_run_suffix
+from swarmpy.cli.kubectl.objects import Target, fetch_snapshot, select_objects
+from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
+from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.update.delete import TABLES, remove
+from swarmpy.pb.control_pb2 import APPLY_MODE_ANY
 
 PRUNABLE_KINDS = (
     "configmap", "secret", "persistentvolumeclaim", "service", "ingress", "cronjob", "job", "pod",
@@ -32,3 +44,33 @@ def prune(
             if not dry_run_note:
                 client.run(remove(client.client, picture, kind, obj))
             write_lines([f"{kind.resource}/{name} pruned{dry_run_note}"])
+
+
+app = verb()
+
+
+@dataclass(frozen=True, slots=True)
+class PruneFlags(ApplyFlags):
+    prune: Annotated[
+        bool,
+        typer.Option("--prune", help="Delete matching resources that are not in the manifests."),
+    ] = False
+    selector: SelectorOption = ""
+    every: Annotated[
+        bool, typer.Option("--all", help="With --prune, match resources with any labels.")
+    ] = False
+
+
+@app.command(cls=Verb)
+@with_flags
+def apply(*, flags: PruneFlags) -> None:
+    """Create or update resources from Kubernetes manifests."""
+    if flags.prune is not bool(flags.selector or flags.every):
+        raise InvalidInput(
+            "--prune requires -l or --all, and they require --prune",
+            remedy="use --prune -l app=web, or --prune --all",
+        )
+    applied = apply_manifests(flags, APPLY_MODE_ANY)
+    if flags.prune:
+        with SyncClient.connect() as client:
+            prune(client, applied, flags.selector, dry_run_note=dry_run_suffix(flags))

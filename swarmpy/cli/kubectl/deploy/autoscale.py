@@ -8,8 +8,8 @@ import typer
 
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.flags import TargetsArgument
-from swarmpy.cli.kubectl.making import GeneratorFlags, build_object, create_object
-from swarmpy.cli.kubectl.targets import parse_targets
+from swarmpy.cli.kubectl.generators import GeneratorFlags, build_object, create_object
+from swarmpy.cli.kubectl.objects import parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 
 app = verb()

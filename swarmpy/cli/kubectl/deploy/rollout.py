@@ -16,9 +16,8 @@ from swarmpy.cli.kubectl.flags import (
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.objects import fetch_snapshot, fetch_tables, select_objects
-from swarmpy.cli.kubectl.targets import parse_targets
-from swarmpy.cli.kubectl.told import describe_fields
+from swarmpy.cli.kubectl.objects import fetch_snapshot, fetch_tables, parse_targets, select_objects
+from swarmpy.cli.kubectl.output import describe_fields
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output.table import align_rows, write_lines

@@ -13,8 +13,7 @@ from swarmpy.cli.kubectl.flags import (
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.objects import fetch_snapshot, select_objects
-from swarmpy.cli.kubectl.targets import parse_targets
+from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import Conflict

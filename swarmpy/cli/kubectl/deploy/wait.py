@@ -16,9 +16,13 @@ from swarmpy.cli.kubectl.flags import (
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.objects import fetch_snapshot, required_tables, select_objects
-from swarmpy.cli.kubectl.targets import parse_targets
-from swarmpy.cli.kubectl.until import wait_until
+from swarmpy.cli.kubectl.objects import (
+    fetch_snapshot,
+    parse_targets,
+    required_tables,
+    select_objects,
+    wait_until,
+)
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
 from swarmpy.client.picture import Picture
