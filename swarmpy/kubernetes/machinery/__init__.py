@@ -1,0 +1,1 @@
+"""Kubernetes API machinery as pure functions on JSON objects. See README.md."""

@@ -1,0 +1,184 @@
+"""Builds the OpenAPI v3 and v2 documents that kubectl and helm read."""
+
+from __future__ import annotations
+
+import copy
+import hashlib
+from collections.abc import Sequence
+from typing import Any
+
+from swarmpy.kubernetes.machinery.errors import compact_json
+from swarmpy.kubernetes.machinery.schema import (
+    OPENAPI_TYPES,
+    Object,
+    Resource,
+    Schema,
+    openapi_name,
+)
+
+OPENAPI_V2_CONTENT_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
+_GVK = "x-kubernetes-group-version-kind"
+_PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
+_INFO = {"title": "SwarmPy", "version": "v1.34"}
+_SCHEMAS = "#/components/schemas/"
+
+
+def openapi_v3_index(resources: Sequence[Resource]) -> Object:
+    """Return /openapi/v3. A URL changes when a custom resource's schema does."""
+    paths = {}
+    for root in sorted({_root(one) for one in resources}):
+        content = [(one.kind, one.schema.openapi) for one in resources if _root(one) == root]
+        digest = hashlib.sha256(compact_json([_INFO, content]).encode()).hexdigest()
+        paths[root] = {"serverRelativeURL": f"/openapi/v3/{root}?hash={digest}"}
+    return {"paths": paths}
+
+
+def openapi_v3(resources: Sequence[Resource], root: str) -> Object | None:
+    """Return the document for "api/v1" or "apis/GROUP/VERSION", or None if it is not served."""
+    selected = [one for one in resources if _root(one) == root]
+    if not selected:
+        return None
+    paths = {}
+    for one in selected:
+        if one.plural:
+            paths[_collection(one)] = {"post": _operation(one, "post")}
+            paths[_collection(one) + "/{name}"] = {"patch": _operation(one, "patch")}
+    components = {"schemas": copy.deepcopy(_definitions(selected))}
+    return {"openapi": "3.0.0", "info": dict(_INFO), "paths": paths, "components": components}
+
+
+def openapi_v2_protobuf(resources: Sequence[Resource]) -> bytes:
+    """Return /openapi/v2 as a gnostic `Document` message. Clients validate `List` files with it."""
+    paths = b""
+    for one in resources:
+        if one.plural:
+            queries = (
+                _field(2, "query") + _field(4, name) + _field(6, "string") for name in _PARAMETERS
+            )
+            operation = b"".join(
+                _field(8, _field(1, _field(2, _field(3, query)))) for query in queries
+            )
+            operation += _extension(13, _GVK, _gvk(one))
+            paths += _named(2, _collection(one) + "/{name}", _field(8, operation))
+    definitions = (
+        _named(1, name, _v2_schema(one)) for name, one in _definitions(resources).items()
+    )
+    info = _field(1, _INFO["title"]) + _field(2, _INFO["version"])
+    return _field(1, "2.0") + _field(2, info) + _field(8, paths) + _field(9, b"".join(definitions))
+
+
+def _root(resource: Resource) -> str:
+    return ("apis/" if "/" in resource.api_version else "api/") + resource.api_version
+
+
+def _collection(resource: Resource) -> str:
+    scope = "/namespaces/{namespace}" if resource.namespaced else ""
+    return f"/{_root(resource)}{scope}/{resource.plural}"
+
+
+def _gvk(resource: Resource) -> Object:
+    group, _, version = resource.api_version.rpartition("/")
+    return {"group": group, "version": version, "kind": resource.kind}
+
+
+def _operation(resource: Resource, action: str) -> Object:
+    types, parameters = ["json"], dict.fromkeys(_PARAMETERS, "string")
+    if action == "patch":
+        types = ["apply-patch+yaml", "json-patch+json", "merge-patch+json"]
+        types += ["strategic-merge-patch+json"] if resource.schema.ref else []
+        parameters["force"] = "boolean"
+    return {
+        "parameters": [
+            {"name": k, "in": "query", "schema": {"type": v}} for k, v in parameters.items()
+        ],
+        "requestBody": {"content": {f"application/{one}": {"schema": {}} for one in types}},
+        "responses": {"200": {"description": "OK"}},
+        "x-kubernetes-action": action,
+        _GVK: _gvk(resource),
+    }
+
+
+def _definitions(resources: Sequence[Resource]) -> Object:
+    definitions: Object = {}
+    for one in resources:
+        gvk = _gvk(one)
+        if one.schema.ref:
+            name = _define(one.schema, definitions)
+        else:
+            name = ".".join([*reversed(gvk["group"].split(".")), gvk["version"], one.kind])
+            implicit = ("apiVersion", "kind", "metadata")
+            properties = {key: _describe(one.schema.child(key), definitions) for key in implicit}
+            properties = (one.schema.openapi.get("properties") or {}) | properties
+            definitions[name] = {**one.schema.openapi, "type": "object", "properties": properties}
+        definitions[name].setdefault(_GVK, []).append(gvk)
+    return definitions
+
+
+def _define(schema: Schema, definitions: Object) -> str:
+    name = openapi_name(schema.ref)
+    if name not in definitions:
+        entry = definitions[name] = {"type": "object"}
+        entry["properties"] = {k: _describe(v, definitions) for k, v in schema.properties.items()}
+        entry |= {"required": list(schema.required)} if schema.required else {}
+    return name
+
+
+def _describe(schema: Schema, definitions: Object) -> Object:
+    result = dict(OPENAPI_TYPES.get(schema.type, {}))
+    if schema.ref:
+        result = {"allOf": [{"$ref": _SCHEMAS + _define(schema, definitions)}]}
+    elif schema.items:
+        keyword = "items" if schema.type == "array" else "additionalProperties"
+        result = {"type": schema.type, keyword: _describe(schema.items, definitions)}
+    attributes = {
+        "default": schema.default,
+        "enum": schema.enum,
+        "x-kubernetes-list-type": schema.list_type,
+        "x-kubernetes-list-map-keys": schema.list_keys,
+        "x-kubernetes-map-type": schema.atomic and "atomic",
+        "x-kubernetes-patch-strategy": schema.patch_strategy,
+        "x-kubernetes-patch-merge-key": schema.merge_key,
+    }
+    return result | {name: value for name, value in attributes.items() if value}
+
+
+def _v2_schema(schema: Any) -> bytes:
+    """Encode a v3 schema. What v2 cannot express becomes a schema that accepts any value."""
+    if not isinstance(schema, dict):
+        return b""
+    result = b"".join(
+        _extension(31, k, v) for k, v in schema.items() if k.startswith("x-kubernetes-")
+    )
+    if "type" not in schema and (reference := (schema.get("allOf") or [{}])[0].get("$ref")):
+        return result + _field(1, reference.replace(_SCHEMAS, "#/definitions/"))
+    is_open = schema.get("nullable") or schema.get("x-kubernetes-preserve-unknown-fields")
+    if is_open or "type" not in schema or (schema["type"] == "array" and "items" not in schema):
+        return result
+    result += _field(22, _field(1, schema["type"]))
+    if "items" in schema:
+        result += _field(23, _field(1, _v2_schema(schema["items"])))
+    if "additionalProperties" in schema:
+        result += _field(21, _field(1, _v2_schema(schema["additionalProperties"])))
+    if properties := schema.get("properties"):
+        result += _field(25, b"".join(_named(1, k, _v2_schema(v)) for k, v in properties.items()))
+        for name in schema.get("required", ()):
+            if not {"default", "nullable"} & properties.get(name, {}).keys():
+                result += _field(19, name)
+    return result
+
+
+def _extension(number: int, name: str, value: Any) -> bytes:
+    return _named(number, name, _field(2, compact_json(value)))
+
+
+def _named(number: int, name: str, value: bytes) -> bytes:
+    return _field(number, _field(1, name) + _field(2, value))
+
+
+def _field(number: int, value: str | bytes) -> bytes:
+    data = value.encode() if isinstance(value, str) else value
+    return _varint(number << 3 | 2) + _varint(len(data)) + data
+
+
+def _varint(value: int) -> bytes:
+    return bytes([value]) if value < 128 else bytes([value & 127 | 128]) + _varint(value >> 7)
