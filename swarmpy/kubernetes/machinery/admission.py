@@ -196,7 +196,7 @@ def _in_scope(quota: Object, obj: Object) -> bool:
 
 
 def _matches(scope: Object, spec: Object) -> bool:
-    name = scope["scopeName"]
+    name: str = scope["scopeName"]
     if name == "PriorityClass":
         value, operator = spec.get("priorityClassName"), scope["operator"]
         found = value in scope.get("values", ()) if operator.endswith("In") else bool(value)

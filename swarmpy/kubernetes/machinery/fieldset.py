@@ -114,7 +114,7 @@ def merge(live: Any, applied: Any, schema: Schema) -> Any:
 def remove_unowned(
     value: Any, schema: Schema, previous: AbstractSet[Path], owned: AbstractSet[Path]
 ) -> Any:
-    """Remove the fields that a manager applied before (`previous`) and nobody owns now."""
+    """Remove the fields that a manager applied before (`previous`) and that are now unowned."""
 
     def members(value: Any) -> set[Path]:
         return _with_parents(fields_of(value, schema), schema)

@@ -14,7 +14,7 @@ from swarmpy.kubernetes.machinery.defaults import apply_defaults
 from swarmpy.kubernetes.machinery.errors import ApplyConflict, Cause, compact_json
 from swarmpy.kubernetes.machinery.fieldset import Path
 from swarmpy.kubernetes.machinery.normalize import format_time, normalize
-from swarmpy.kubernetes.machinery.patch import LAST_APPLIED, with_last_applied
+from swarmpy.kubernetes.machinery.patch import LAST_APPLIED, encode_last_applied, merge_patch
 from swarmpy.kubernetes.machinery.schema import Object, Schema, get_path, schema_of
 from swarmpy.kubernetes.machinery.validation import check_types, find_unknown_fields, require_types
 
@@ -213,7 +213,9 @@ def _last_applied(obj: Object) -> str:
 
 def _last_applied_update(applied: Object) -> Object:
     """Keep the annotation current, so that a user can go back to client-side apply."""
-    return {"metadata": {"annotations": {LAST_APPLIED: _last_applied(with_last_applied(applied))}}}
+    if _last_applied(applied):
+        applied = merge_patch(applied, {"metadata": {"annotations": {LAST_APPLIED: None}}})
+    return {"metadata": {"annotations": {LAST_APPLIED: encode_last_applied(applied)}}}
 
 
 def _client_side_fields(live: Object, manager: str, schema: Schema) -> set[Path]:

@@ -65,11 +65,16 @@ def with_last_applied(obj: Object) -> Object:
     annotations = get_path(result, "metadata.annotations") or {}
     annotations.pop(LAST_APPLIED, None)
     result["metadata"] = (result.get("metadata") or {}) | {"annotations": annotations}
-    text = compact_json(result)
+    annotations[LAST_APPLIED] = encode_last_applied(result)
+    return result
+
+
+def encode_last_applied(obj: Object) -> str:
+    """Serialize an object exactly as kubectl does for the annotation."""
+    text = compact_json(obj)
     for character in "<>&\u2028\u2029":  # Go escapes these; kubectl compares the text
         text = text.replace(character, f"\\u{ord(character):04x}")
-    annotations[LAST_APPLIED] = text + "\n"
-    return result
+    return text + "\n"
 
 
 def _error(detail: str) -> InvalidInput:
@@ -163,13 +168,12 @@ def _merge_value(original: Any, patch: Any, schema: Schema) -> Any:
     if isinstance(original, dict) and isinstance(patch, dict):
         if schema.patch_strategy != "replace":
             return _merge_map(original, patch, schema)
-    elif isinstance(original, list) and isinstance(patch, list):
-        if "merge" in schema.patch_strategy:
-            wanted = [item for item in patch if not _has_directive(item)]
-            merged = _merge_items(original, patch, schema)
-            return _sort(
-                merged, wanted, [] if _replaces(patch) else original, _key_function(schema)
-            )
+    elif (
+        isinstance(original, list) and isinstance(patch, list) and "merge" in schema.patch_strategy
+    ):
+        wanted = [item for item in patch if not _has_directive(item)]
+        merged = _merge_items(original, patch, schema)
+        return _sort(merged, wanted, [] if _replaces(patch) else original, _key_function(schema))
     return _without_directives(patch)
 
 

@@ -122,7 +122,7 @@ def custom_resources(definition: Object) -> list[Resource]:
 
 
 def schema_of(obj: Object, schema: Schema | None = None) -> Schema:
-    """Return `schema` if given, else the object's built-in schema, else one that allows anything."""
+    """Return `schema` if given, else the object's built-in schema, else an open schema."""
     if schema is not None:
         return schema
     resource = find_resource(str(obj.get("apiVersion")), str(obj.get("kind")))
@@ -151,7 +151,7 @@ def from_openapi(source: Mapping[str, Any], *, root: bool = False) -> Schema:
     return Schema(
         {"integer": "int64", "number": "double"}.get(kind, kind),
         declared=declared,
-        items=from_openapi(inner) if isinstance(inner, dict | list) else ANY if is_open else None,
+        items=from_openapi(inner) if isinstance(inner, dict) else ANY if is_open else None,
         required=source.get("required") or (),
         enum=source.get("enum") or (),
         default=source.get("default"),

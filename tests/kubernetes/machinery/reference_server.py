@@ -39,7 +39,8 @@ def reference_server(bin_dir: Path):
             " --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --token-auth-file=tokens"
             " --endpoint-reconciler-type=none --service-account-key-file=key --allow-privileged"
             " --service-account-signing-key-file=key --service-account-issuer=test"
-            f" --service-cluster-ip-range=10.0.0.0/16 --disable-admission-plugins={DISABLED_PLUGINS}",
+            " --service-cluster-ip-range=10.0.0.0/16"
+            f" --disable-admission-plugins={DISABLED_PLUGINS}",
         ):
             program, *flags = command.split()
             process = subprocess.Popen([bin_dir / program, *flags], cwd=work, stderr=log)

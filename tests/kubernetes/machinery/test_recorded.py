@@ -27,6 +27,8 @@ def comparable(obj):
     owners = {
         (one["manager"], one["operation"]): one["fieldsV1"] for one in metadata["managedFields"]
     }
+    if obj["kind"] == "DaemonSet":  # the API server adds a deprecated generation annotation
+        owners = {owner: fields["f:spec"] for owner, fields in owners.items()}
     rest = {k: v for k, v in obj.items() if k not in {"status", "metadata"}}
     return rest, owners, annotations, metadata.get("labels"), metadata.get("finalizers")
 
