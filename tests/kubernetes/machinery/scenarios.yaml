@@ -52,3 +52,23 @@ binding: [rbac.authorization.k8s.io/v1, RoleBinding, create a: {roleRef: {kind: 
 storage: [storage.k8s.io/v1, StorageClass, create a: {provisioner: a}]
 service: [v1, Service, create a: {spec: {type: ExternalName, externalName: a.example, ports: [{port: 80}]}}]
 limits: [v1, LimitRange, create a: {spec: {limits: [{type: Container, max: {cpu: 2}, min: {memory: 1e3}}]}}]
+widgets.example.com:
+- apiextensions.k8s.io/v1
+- CustomResourceDefinition
+- create a:
+    spec:
+      group: example.com
+      scope: Namespaced
+      names: {plural: widgets, kind: Widget}
+      versions:
+      - name: v1
+        served: true
+        storage: true
+        subresources: {status: {}}
+        schema:
+          openAPIV3Schema:
+            type: object
+            properties:
+              flag: {type: boolean, default: false}
+              sizes: {type: array, items: {type: number, minimum: 0, enum: [0, 1.5]}}
+              tags: {type: object, additionalProperties: {type: string}}

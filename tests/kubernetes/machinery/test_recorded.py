@@ -60,3 +60,16 @@ def test_writes_match_the_api_server(name):
             assert apply_defaults(new) == new
             assert write(new, *step, NOW + timedelta(hours=1)) == new
             current = new
+
+
+def test_subresources_own_only_their_fields():
+    created = write(None, *next(steps("ownership")), NOW)
+    head = {"apiVersion": "apps/v1", "kind": "Deployment"}
+    body = head | {"spec": {"replicas": 9}, "status": {"replicas": 1}}
+    result = server_side_apply(created, body, manager="c", now=NOW, subresource="status")
+    assert (result["spec"], result["status"]) == (created["spec"], {"replicas": 1})
+    scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": 5}}
+    result = server_side_apply(result, scale, manager="s", force=True, now=NOW, subresource="scale")
+    assert result["spec"] == created["spec"] | {"replicas": 5}
+    with pytest.raises(ApplyConflict, match=r'"s" with subresource "scale": \.spec\.replicas'):
+        write(result, *next(steps("ownership")), NOW)
