@@ -140,12 +140,15 @@ def _wrapper(fields: _Fields, form: str) -> Any:
     if form in {"quantity", "raw"}:
         text = _last(fields, 1).decode()
         return text if form == "quantity" else json.loads(text or "null")
-    schema = named_type(_JSON_SCHEMA)
     if form == "schema-or-bool":
-        return _value(_last(fields, 2), schema) if 2 in fields else bool(integer(1))
-    items = schema if form == "schema-or-array" else named_type("string")
-    return (
-        [_value(raw, items) for raw in fields[2]]
-        if 2 in fields
-        else _value(_last(fields, 1), schema)
-    )
+        return _json_schema(_last(fields, 2)) if 2 in fields else bool(integer(1))
+    if 2 not in fields:
+        return _json_schema(_last(fields, 1))
+    is_schemas = form == "schema-or-array"
+    return [_json_schema(raw) if is_schemas else _bytes(raw).decode() for raw in fields[2]]
+
+
+def _json_schema(raw: Any) -> Any:
+    """Decode a schema inside a union, which `normalize` does not descend into."""
+    schema = named_type(_JSON_SCHEMA)
+    return normalize(_value(raw, schema), schema)

@@ -109,3 +109,18 @@ def test_limit_range_and_quota():
         check_quota(quota, used, pod)
     with pytest.raises(PermissionDenied, match=r"must specify limits\.cpu for: a"):
         check_quota(quota, {}, bare)
+
+
+def test_nested_schemas_in_protobuf_lose_their_zero_values():
+    def field(number, data):
+        tag = number << 3 | 2
+        return (
+            bytes([tag] if tag < 128 else [tag & 127 | 128, tag >> 7]) + bytes([len(data)]) + data
+        )
+
+    body = field(4, b"") + field(5, b"string")  # description and type
+    for number in (1, 24, 1, 4, 7, 2, 2):  # up through items, schema, versions and spec
+        body = field(number, body)
+    head = field(1, b"apiextensions.k8s.io/v1") + field(2, b"CustomResourceDefinition")
+    version = decode_protobuf(b"k8s\0" + field(1, head) + body)["spec"]["versions"][0]
+    assert version["schema"] == {"openAPIV3Schema": {"items": {"type": "string"}}}
