@@ -33,7 +33,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--retry-failed-files",
         action="store_true",
-        help="rerun the files that had a failure in the last run; whole, since tests share fixtures",
+        help=(
+            "rerun the files that had a failure in the last run; whole, since tests share fixtures"
+        ),
     )
 
 

@@ -4,7 +4,7 @@ import asyncio
 import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from typing import Any
+from typing import Any, Self
 
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 
@@ -72,7 +72,7 @@ class TcpClient:
         self.writer = writer
 
     @classmethod
-    async def connect(cls, port: int, host: str = HOST) -> "Caller":
+    async def connect(cls, port: int, host: str = HOST) -> Self:
         async with asyncio.timeout(5):
             return cls(*await asyncio.open_connection(host, port))
 

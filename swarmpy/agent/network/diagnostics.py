@@ -187,7 +187,10 @@ class ConnectivityChecker:
         except NotFound as error:
             return error.message
         if check.expected and addresses.isdisjoint(check.expected):
-            return f"{check.name} resolves to {_format_addresses(addresses)}, expected {_format_addresses(check.expected)}"
+            return (
+                f"{check.name} resolves to {_format_addresses(addresses)}, "
+                f"expected {_format_addresses(check.expected)}"
+            )
         return ""
 
 

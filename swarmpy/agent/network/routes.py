@@ -163,7 +163,10 @@ class RouteSync:
             (
                 UDP,
                 DNS_PORT,
-            ): f"{reason}: containers on that network resolve service names through the engine's DNS"
+            ): (
+                f"{reason}: containers on that network resolve service "
+                "names through the engine's DNS"
+            )
         }
 
     def _closed_ports_report(self) -> ClosedPorts | None:

@@ -239,7 +239,8 @@ class TaskRunner:
                 await self._wakeup.wait()
         except TimeoutError:
             if not self._is_pod or self._observer.observed.engine_unreachable:
-                self._observer.invalidate()  # a pod's containers are watched; its timeouts are for probes
+                # a pod's containers are watched; its timeouts are for probes
+                self._observer.invalidate()
 
     # --- reporting
 

@@ -286,7 +286,8 @@ def maintenance(
         ends_ms = starts_ms + round(duration_s(lasts) * 1000)
         client.maintain_node(node, starts_ms, ends_ms)
         render.echo(
-            f"{node} is drained from {time.format_timestamp(starts_ms)} to {time.format_timestamp(ends_ms)}"
+            f"{node} is drained from {time.format_timestamp(starts_ms)} "
+            f"to {time.format_timestamp(ends_ms)}"
         )
 
 

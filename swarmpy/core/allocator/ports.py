@@ -114,7 +114,8 @@ def _allocate(service: Service, holders: PortHolders) -> Iterator[AllocatePorts]
         port = _with_published_port(requested[i], service, holders, filled.values())
         if port is None:
             errors.append(
-                f"no port from {DYNAMIC_PORTS[0]} to {DYNAMIC_PORTS[-1]} is free for port {requested[i].target}"
+                f"no port from {DYNAMIC_PORTS[0]} to {DYNAMIC_PORTS[-1]} "
+                f"is free for port {requested[i].target}"
             )
         else:
             filled[i] = port

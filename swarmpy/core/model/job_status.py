@@ -144,7 +144,10 @@ def _backoff_limit_error(service: Service, tasks: Iterable[Task]) -> str:
     if len(failed) <= limit:
         return ""
     last = max(failed, key=lambda task: task.status.since_ms)
-    return f"backoff limit exceeded (failed tasks: {len(failed)}); last: {events.termination_reason(last)}"
+    return (
+        f"backoff limit exceeded (failed tasks: {len(failed)}); "
+        f"last: {events.termination_reason(last)}"
+    )
 
 
 def _backoff_limit(service: Service) -> int | None:

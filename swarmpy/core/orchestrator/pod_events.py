@@ -15,7 +15,10 @@ def pod_events(task: Task, status: TaskStatus) -> Iterator[RecordEvent]:
     for current in status.containers:
         previous = before.get(current.name, ContainerStatus())
         if current.restarts > previous.restarts:
-            message = f"container {current.name} restarted (restart {current.restarts}): {current.message}"
+            message = (
+                f"container {current.name} restarted (restart {current.restarts}): "
+                f"{current.message}"
+            )
             yield task_event(task, "ContainerRestarted", message, warning=True)
         elif current.killed_because and not previous.killed_because:
             message = f"container {current.name} was killed: {current.killed_because}"

@@ -71,7 +71,10 @@ def describe_task_state(
     where = f" on {_name(task, nodes)}" if task.node_id else ""
     if is_terminated(task):
         verb = "failed" if has_failed(task) else "stopped"
-        return f"{verb}{where} {format_ms_as_seconds(_age_ms(task, now_ms))} ago: {termination_reason(task)}"
+        return (
+            f"{verb}{where} {format_ms_as_seconds(_age_ms(task, now_ms))} ago: "
+            f"{termination_reason(task)}"
+        )
     if is_being_stopped(task):
         return f"is being stopped{where}"
     parts = [_STATE_DESCRIPTIONS.get(task.status.state, "is in an unknown state") + where]
@@ -136,7 +139,8 @@ def _previous_failure(task: Task, tasks: Iterable[Task], now_ms: int) -> Iterabl
     last = max(before, key=since_ms, default=None)
     if last is not None and has_failed(last):
         yield (
-            f"the previous task failed {format_ms_as_seconds(_age_ms(last, now_ms))} ago: {termination_reason(last)}"
+            f"the previous task failed {format_ms_as_seconds(_age_ms(last, now_ms))} ago: "
+            f"{termination_reason(last)}"
         )
 
 
@@ -269,7 +273,10 @@ def _explain(task: Task, view: _ClusterView) -> TaskExplanation:
     nodes = [info for info in view.node_infos.values() if task.node_id in {"", info.node.id}]
     verdicts = [_verdict(filters, requirements, info) for info in nodes]
     if task.bound_by and not any(verdict.eligible for verdict in verdicts):
-        summary = f"is pending: {volume_bound_reason(requirements, task, view.node_infos.get(task.node_id))}"
+        summary = (
+            "is pending: "
+            f"{volume_bound_reason(requirements, task, view.node_infos.get(task.node_id))}"
+        )
     elif task.node_id and not nodes:
         summary = f"is pending: its node {task.node_id} is not in the swarm"
     elif any(verdict.eligible for verdict in verdicts):

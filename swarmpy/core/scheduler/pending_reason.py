@@ -63,7 +63,10 @@ def volume_bound_reason(requirements: TaskRequirements, task: Task, info: NodeIn
         )
     where = f"{volumes} on node {info.name}"
     if not _READY.passes(requirements, info):
-        message = f"{where}, which {_READY.explain(requirements, info)}; {_READY.remedy(requirements, info)}"
+        message = (
+            f"{where}, which {_READY.explain(requirements, info)}; "
+            f"{_READY.remedy(requirements, info)}"
+        )
         may_have_left = is_down(info.node) and not info.node.status.engine_silence
         return (
             f"{message}, or, if it rejoined as a new node, run {reattach}"
@@ -95,7 +98,10 @@ def pending_reason(requirements: TaskRequirements, nodes: Iterable[NodeInfo]) ->
                 (-count, f"{check.describe(requirements)} (missing on {count} of {len(failures)})")
             )
     needs = ", ".join(text for _, text in sorted(missing))
-    return f"no suitable node; needs {needs}; closest match is {_closest_node_remedy(requirements, failures)}"
+    return (
+        f"no suitable node; needs {needs}; closest match is "
+        f"{_closest_node_remedy(requirements, failures)}"
+    )
 
 
 def nearest_miss(requirements: TaskRequirements, nodes: Iterable[NodeInfo]) -> str:

@@ -1,7 +1,4 @@
-"""Selects and creates a node's container runtime, ingress router and overlay backend.
-
-Selects a node's container runtime.
-"""
+"""Selects and creates a node's container runtime, ingress router and overlay backend."""
 
 from __future__ import annotations
 

@@ -80,7 +80,10 @@ def _direction(
             yield (
                 f"add rule {TABLE} {name} {family} saddr . {family} daddr {{ {self_pairs} }} accept"
             )
-            yield f"add rule {TABLE} {name} {family} {subject_field} vmap {{ {', '.join(to_chains)} }}"
+            yield (
+                f"add rule {TABLE} {name} {family} {subject_field} "
+                f"vmap {{ {', '.join(to_chains)} }}"
+            )
 
 
 def _rules(opening: Opening, peer_field: str) -> Iterator[str]:

@@ -311,7 +311,10 @@ class VxlanOverlay:
                 "nodes allows; omit mtu or lower it"
             )
         if desired.mtu_bytes < (IPV6_MTU_MIN_BYTES if desired.ipv6_subnet else MTU_MIN_BYTES):
-            return f"the MTU of the interface with {self._local} is too small ({underlay_mtu_bytes} bytes)"
+            return (
+                f"the MTU of the interface with {self._local} is too "
+                f"small ({underlay_mtu_bytes} bytes)"
+            )
         problem = ""
         for _ in range(2):  # the retry sees external changes made since the last read
             try:

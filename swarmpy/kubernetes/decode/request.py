@@ -94,7 +94,10 @@ def add_basic_auth(
         users = secret.entries.get(AUTH_KEY, b"").decode(errors="replace").split() if secret else []
         if not users:
             name = protected.secret.partition("_")[2]
-            message = f"{protected.place} metadata.annotations: no Secret {name!r} with the key {AUTH_KEY!r}"
+            message = (
+                f"{protected.place} metadata.annotations: "
+                f"no Secret {name!r} with the key {AUTH_KEY!r}"
+            )
             raise InvalidManifest(message, remedy="include the Secret in the same manifests")
         auth = BasicAuth(users=users, realm=protected.realm, keep_header=True)
         for route in (routes[name] for name in protected.routes):

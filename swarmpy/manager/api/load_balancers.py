@@ -52,8 +52,11 @@ class LoadBalancers:
             balancer = tx.view.load_balancers.resolve(request.spec.name)
             if request.version and request.version != balancer.version:
                 raise Conflict(
-                    f"load balancer {balancer.spec.name!r} has changed since version {request.version}",
-                    remedy=f"inspect it, then try again: swarmpy balancer inspect {balancer.spec.name}",
+                    f"load balancer {balancer.spec.name!r} has changed "
+                    f"since version {request.version}",
+                    remedy=(
+                        f"inspect it, then try again: swarmpy balancer inspect {balancer.spec.name}"
+                    ),
                 )
             _reject_unknown_networks(tx.view, request.spec)
             with tx.load_balancers.edit(balancer.id) as edited:

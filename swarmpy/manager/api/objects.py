@@ -136,7 +136,8 @@ def find_named(view: View, wanted: ObjectName) -> Any:
     """Return the stored object that is or contains the named object, or None."""
     if wanted.kind not in {*TABLES, *EMBEDDED_FIELDS}:
         raise InvalidInput(
-            f"unknown kind {wanted.kind!r}: expected one of {', '.join([*TABLES, *EMBEDDED_FIELDS])}"
+            f"unknown kind {wanted.kind!r}: expected one of "
+            f"{', '.join([*TABLES, *EMBEDDED_FIELDS])}"
         )
     if wanted.kind in EMBEDDED_FIELDS:
         return next(iter(_services_embedding(view, wanted.kind, wanted.name)), None)

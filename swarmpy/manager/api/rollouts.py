@@ -90,7 +90,8 @@ def _revision(view: View, service: Service, number: int) -> Revision:
     if found is None:
         available = ", ".join(str(row.number) for row in sorted(rows, key=lambda row: row.number))
         raise NotFound(
-            f"service {service.spec.name!r} has no revision {number}; available: {available or 'none'}",
+            f"service {service.spec.name!r} has no revision {number}; "
+            f"available: {available or 'none'}",
             remedy=f"swarmpy service history {service.spec.name}",
         )
     return found

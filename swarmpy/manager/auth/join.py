@@ -209,7 +209,8 @@ def _check_grace(view: View, node: Node, proven: ProvenNode, now_s: float) -> No
     late_s, grace_s = now_s - proven.expires_at_s, certificate_grace_s(view.cluster.spec)
     if late_s > grace_s:
         raise PermissionDenied(
-            f"the certificate of node {node_display_name(node)} expired {late_s / DAY_S:.1f} days ago, "
+            f"the certificate of node {node_display_name(node)} "
+            f"expired {late_s / DAY_S:.1f} days ago, "
             f"and the grace period for renewing it is {grace_s / DAY_S:g} days",
             remedy=f"on a manager: swarmpy token create --node {node.id}; then run the "
             "swarmpy rejoin command that it prints on this node",

@@ -381,7 +381,10 @@ class LogBroker:
             for node_request in list(subscription.requests):
                 may_be_idle = subscription.options.follow and node_request.attached
                 if not may_be_idle and now - node_request.last_seen_at >= timeout_s:
-                    reason = f"cannot get logs from {node_request.node_name}: no response for {timeout_s:g} s"
+                    reason = (
+                        f"cannot get logs from {node_request.node_name}: "
+                        f"no response for {timeout_s:g} s"
+                    )
                     self._fail(subscription, node_request, reason)
                     self._cancel(subscription, node_request)
             if subscription.outages:

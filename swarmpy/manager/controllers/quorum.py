@@ -48,11 +48,13 @@ def require_quorum_without(ctx: ManagerContext, view: View, node: Node) -> None:
     remaining = set(members) - removed
     if not remaining:
         raise WrongState(
-            f"{node_display_name(node)} is the last manager: demoting it would lose the swarm's state",
+            f"{node_display_name(node)} is the last manager: "
+            "demoting it would lose the swarm's state",
             remedy="promote another node first: swarmpy node promote NODE",
         )
     raise WrongState(
-        f"without {node_display_name(node)} only {len(remaining & reachable)} of {len(remaining)} managers "
+        f"without {node_display_name(node)} only {len(remaining & reachable)} "
+        f"of {len(remaining)} managers "
         f"are reachable, and a quorum needs {len(remaining) // 2 + 1}",
         remedy="start the managers that are down, or promote another node first",
     )

@@ -109,7 +109,8 @@ class Session:
         """
         if len(self._requests) >= MAX_QUEUED_REQUESTS:
             raise Unavailable(
-                f"node {self.node_id} is overloaded: {MAX_QUEUED_REQUESTS} requests are queued for it",
+                f"node {self.node_id} is overloaded: "
+                f"{MAX_QUEUED_REQUESTS} requests are queued for it",
                 remedy="try again when fewer logs are followed",
             )
         self._requests.append(request)

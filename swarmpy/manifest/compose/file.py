@@ -71,7 +71,6 @@ def _record(
     """Record one validation error. `owners` maps cron jobs and routes to their service."""
     match = _VALIDATION_ERROR.fullmatch(line)
     kind, name, fields, what = match.groups() if match else ("", "", "", line)
-    what = what
     if kind == "routes":
         fields, what = "", f"route {name}: {fields.lstrip('.')} {what}"
     if (kind, name) in owners:

@@ -87,7 +87,7 @@ class SnapshotStore:
         try:
             size = await self._write(path, snapshot, log_number)
         except OSError as error:
-            if error.errno == errno.ENOSPC:
+            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
                 self._disk.remove(path)
             raise
         self._newest, self.index, self.log_number = name, snapshot.index, log_number

@@ -68,6 +68,7 @@ def _run(build: ImageBuild, argv: list[str], stdin: str = "") -> None:
         ) from None
     if result.returncode:
         raise ImageMissing(
-            f"image {build.image}: `{' '.join(argv[:2])}` failed with exit code {result.returncode}",
+            f"image {build.image}: `{' '.join(argv[:2])}` failed "
+            f"with exit code {result.returncode}",
             remedy="see its output above",
         )

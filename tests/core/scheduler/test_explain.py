@@ -285,7 +285,8 @@ def test_a_running_service_reports_its_closed_ports() -> None:
     row = task("t", on="a", state=RUNNING)
     result = explain_service(web, explain_input(nodes, [web], [row])).summary
     assert result == (
-        "web is running: 1 of 1 tasks are up; port 8080/tcp is not open on host-b: address already in use"
+        "web is running: 1 of 1 tasks are up; port 8080/tcp is not "
+        "open on host-b: address already in use"
     )
 
 

@@ -84,9 +84,10 @@ def test_a_kernel_without_nftables_balances_by_ipvs(
 def test_a_daemon_without_cap_net_admin_selects_the_mesh_router(tmp_path: Path) -> None:
     require_namespaces()  # the test needs the capability in order to drop it
     script = (
-        "from pathlib import Path; from swarmpy.daemon.roles.data_plane import choose\n"
+        "from pathlib import Path; from swarmpy.daemon.roles.data_plane import select_data_plane\n"
         "from swarmpy.daemon.settings import Settings\n"
-        f"print(choose(Settings(state_dir=Path({str(tmp_path)!r}), advertise_address='192.0.2.1')))"
+        f"print(select_data_plane(Settings(state_dir=Path({str(tmp_path)!r}), "
+        "advertise_address='192.0.2.1')))"
     )
     without = ("setpriv", "--bounding-set", "-net_admin", "--inh-caps", "-net_admin")
     done = subprocess.run(

@@ -306,8 +306,10 @@ def test_connections_are_distributed_by_weight(cluster: Cluster) -> None:
     cluster.swarmpy(first, "balancer", "weigh", "shop", "colour=blue:0")
     for host in cluster.hosts:
         until(
-            lambda: set() < {*responding_tasks(host, 8092, 9)} <= green, 10, "only green responds"
-        )  # noqa: B023
+            lambda host=host: set() < {*responding_tasks(host, 8092, 9)} <= green,
+            10,
+            "only green responds",
+        )
 
 
 def test_an_external_address_works_on_whichever_node_has_it(

@@ -35,7 +35,10 @@ class Plugins(Filter):
         )
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
-        return f"install {_plugin_names(_missing(requirements, info))} on {info.name}, or choose another driver"
+        return (
+            f"install {_plugin_names(_missing(requirements, info))} on {info.name}, "
+            "or choose another driver"
+        )
 
 
 def _missing(requirements: TaskRequirements, info: NodeInfo) -> frozenset[str]:
@@ -105,7 +108,10 @@ class Nominations(Filter):
         )
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
-        return f"wait until {' and '.join(_nominated_services(requirements, info))} is scheduled, or raise the priority"
+        return (
+            f"wait until {' and '.join(_nominated_services(requirements, info))} "
+            "is scheduled, or raise the priority"
+        )
 
 
 def _availability(node: Node) -> str:
@@ -221,7 +227,10 @@ class Platforms(Filter):
 
     def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         actual = info.node.description.platform
-        return f"needs {self.describe(requirements)}; it is {'/'.join(platform_key(actual.os, actual.architecture))}"
+        return (
+            f"needs {self.describe(requirements)}; "
+            f"it is {'/'.join(platform_key(actual.os, actual.architecture))}"
+        )
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         return (

@@ -44,13 +44,15 @@ class Reservations(Filter):
             total = info.total_nano_cpus / NANO
             free = total - info.nano_cpus / NANO
             parts.append(
-                f"needs {format_cpu_amount(requirements.nano_cpus)}; {free:.1f} of {total:.1f} are free"
+                f"needs {format_cpu_amount(requirements.nano_cpus)}; "
+                f"{free:.1f} of {total:.1f} are free"
             )
         if requirements.memory_bytes:
             has_bytes = info.total_memory_bytes
             parts.append(
                 f"needs {format_binary_size(requirements.memory_bytes)} of memory; "
-                f"{format_binary_size(has_bytes - info.memory_bytes)} of {format_binary_size(has_bytes)} are free"
+                f"{format_binary_size(has_bytes - info.memory_bytes)} of "
+                f"{format_binary_size(has_bytes)} are free"
             )
         return "; ".join(parts)
 
@@ -249,7 +251,10 @@ class DiskReservations(Filter):
 
     def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         free = info.total_disk_bytes - info.disk_bytes
-        return f"needs {self.describe(requirements)}; {format_binary_size(free)} of {format_binary_size(info.total_disk_bytes)} are free"
+        return (
+            f"needs {self.describe(requirements)}; {format_binary_size(free)} of "
+            f"{format_binary_size(info.total_disk_bytes)} are free"
+        )
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         return capacity_remedy(

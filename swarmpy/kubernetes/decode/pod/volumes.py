@@ -146,7 +146,10 @@ def _volume_mounter(volume: str, scope: PodScope, *, read_only: bool = False) ->
         if mount.sub_path:
             first_sub_path = scope.context.sub_paths.setdefault(volume, mount.sub_path)
             if first_sub_path != mount.sub_path:
-                message = f"conflicts with subPath {first_sub_path!r}, because the whole volume is mounted"
+                message = (
+                    f"conflicts with subPath {first_sub_path!r}, "
+                    "because the whole volume is mounted"
+                )
                 mount.add_error(message, "use one PersistentVolumeClaim per subPath")
             elif is_template(mount.sub_path) and not is_per_pod:
                 message = "the whole volume is mounted, so pods would overwrite each other's files"
