@@ -17,6 +17,7 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.manager.auth.admission import admit
 from swarmpy.manager.settings import ManagerSettings
+from swarmpy.manager.write_size import check_write_size
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.pb.objects_pb2 import Node
@@ -51,7 +52,7 @@ class WriteSequencer:
             write = PendingWrite(tx.write_sets())
             self._pending.add(write)
         try:
-            await store.commit(tx)
+            await store.commit(tx, check_write_size)
         finally:
             self._pending.remove(write)
             write.done.set()
@@ -161,7 +162,10 @@ class ManagerContext:
 
     async def dry_run(self, decide: Callable[[Transaction], T]) -> T:
         """Return or raise what `write` would, without committing anything."""
-        return admit(Transaction(await self.read()), decide)
+        tx = Transaction(await self.read())
+        result = admit(tx, decide)
+        check_write_size(tx.view, tx, len(tx.entry("dry run", self.now_ms)))
+        return result
 
     async def write(self, decide: Callable[[Transaction], T]) -> T:
         """Commit what `decide` writes and return its result.
@@ -171,6 +175,7 @@ class ManagerContext:
 
         Raises:
             PermissionDenied: admission control rejected the write; see manager/auth/admission.py.
+            InvalidInput, WrongState: the write is too large; see manager/write_size.py.
             NotLeader, OutcomeUnknown, StorageFull: as `Consensus.propose`.
             Conflict: the data that `decide` read changed during each of ten attempts.
         """

@@ -57,6 +57,8 @@ AUDITED = "swarmpy-audited"
 """Set by a follower that records the call in its own audit log."""
 LOCAL = ""
 """The value of the leader's address when this manager is the leader."""
+OLD_REQUEST_MAX_BYTES = 4 << 20
+"""The largest request that a manager of the first release accepts."""
 RETRY_S = 0.05
 CONNECT_TIMEOUT_S = 1.0
 """Timeout for connecting to the leader."""
@@ -117,6 +119,7 @@ class ControlForwarder:
             impersonated = impersonation_in(metadata)
             try:
                 if leader != LOCAL:
+                    self._check_request_size(request)
                     on_behalf = (
                         (FOR_ACCOUNT, account_id),
                         (FOR_CREDENTIAL, certificate.encode()),
@@ -144,9 +147,18 @@ class ControlForwarder:
 
     def _impersonation_metadata(self, impersonated: Impersonation) -> tuple[str, str]:
         """Return the metadata for the leader. Raises WrongState if the leader would ignore it."""
-        leader = self._ctx.store.view.nodes.find(self._ctx.consensus.leadership.leader_id or "")
-        require_upgraded([] if leader is None else [leader], "impersonate a user")
+        self._require_upgraded_leader("impersonate a user")
         return IMPERSONATE, impersonated.encode()
+
+    def _check_request_size(self, request: Any) -> None:
+        """Raise WrongState if the leader would not accept a request of this size."""
+        if isinstance(request, bytes) and len(request) > OLD_REQUEST_MAX_BYTES:
+            operation = f"send a request of more than {OLD_REQUEST_MAX_BYTES >> 20} MiB"
+            self._require_upgraded_leader(operation)
+
+    def _require_upgraded_leader(self, operation: str) -> None:
+        leader = self._ctx.store.view.nodes.find(self._ctx.consensus.leadership.leader_id or "")
+        require_upgraded([] if leader is None else [leader], operation)
 
     async def _serve_locally(
         self, method: Method, request: Any, send: Send, caller: ResponseWriter

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarmpy.core.container.images import ImageBuild, used_builds
-from swarmpy.core.validation.stack import STACK_MAX_BYTES
+from swarmpy.core.validation.stack import SOURCE_MAX_BYTES
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.file import check_spec, read_stack
@@ -106,9 +106,10 @@ def _load(
         check_spec(spec, file, context)
     problems.raise_if_any()
     if not context.inline_secrets:  # anyone who can read a stack can read its source
-        spec.source = "\n---\n".join(sources.texts.values())
-        if spec.ByteSize() > STACK_MAX_BYTES:
-            spec.ClearField("source")
+        source = "\n---\n".join(sources.texts.values())
+        if len(source.encode()) <= SOURCE_MAX_BYTES:
+            spec.source = source
+        else:
             problems.warn(file.place, "top level", "the file's text is too large to be stored")
     return LoadedStack(
         spec, list(dict.fromkeys(problems.warnings)), used_builds(context.builds, spec)

@@ -602,6 +602,7 @@ class RaftFrame(_message.Message):
 
     TERM_FIELD_NUMBER: _builtins.int
     LOG_ID_FIELD_NUMBER: _builtins.int
+    PAUSE_MS_FIELD_NUMBER: _builtins.int
     APPEND_FIELD_NUMBER: _builtins.int
     APPEND_REPLY_FIELD_NUMBER: _builtins.int
     VOTE_REQUEST_FIELD_NUMBER: _builtins.int
@@ -617,6 +618,10 @@ class RaftFrame(_message.Message):
     term: _builtins.int
     log_id: _builtins.int
     """the sender's"""
+    pause_ms: _builtins.int
+    """On a heartbeat: the next one may be this late, because the leader is about to write or send a
+    large entry. Followers start no election meanwhile, unless the link breaks.
+    """
     @_builtins.property
     def append(self) -> Global___RaftAppend: ...
     @_builtins.property
@@ -646,6 +651,7 @@ class RaftFrame(_message.Message):
         *,
         term: _builtins.int = ...,
         log_id: _builtins.int = ...,
+        pause_ms: _builtins.int = ...,
         append: Global___RaftAppend | None = ...,
         append_reply: Global___RaftAppendReply | None = ...,
         vote_request: Global___RaftVoteRequest | None = ...,
@@ -661,7 +667,7 @@ class RaftFrame(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["append", b"append", "append_reply", b"append_reply", "body", b"body", "ping", b"ping", "pre_vote_reply", b"pre_vote_reply", "pre_vote_request", b"pre_vote_request", "read_probe", b"read_probe", "read_reply", b"read_reply", "snapshot_chunk", b"snapshot_chunk", "snapshot_reply", b"snapshot_reply", "timeout_now", b"timeout_now", "vote_reply", b"vote_reply", "vote_request", b"vote_request"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append", b"append", "append_reply", b"append_reply", "body", b"body", "log_id", b"log_id", "ping", b"ping", "pre_vote_reply", b"pre_vote_reply", "pre_vote_request", b"pre_vote_request", "read_probe", b"read_probe", "read_reply", b"read_reply", "snapshot_chunk", b"snapshot_chunk", "snapshot_reply", b"snapshot_reply", "term", b"term", "timeout_now", b"timeout_now", "vote_reply", b"vote_reply", "vote_request", b"vote_request"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append", b"append", "append_reply", b"append_reply", "body", b"body", "log_id", b"log_id", "pause_ms", b"pause_ms", "ping", b"ping", "pre_vote_reply", b"pre_vote_reply", "pre_vote_request", b"pre_vote_request", "read_probe", b"read_probe", "read_reply", b"read_reply", "snapshot_chunk", b"snapshot_chunk", "snapshot_reply", b"snapshot_reply", "term", b"term", "timeout_now", b"timeout_now", "vote_reply", b"vote_reply", "vote_request", b"vote_request"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["append", "append_reply", "vote_request", "vote_reply", "pre_vote_request", "pre_vote_reply", "read_probe", "read_reply", "snapshot_chunk", "snapshot_reply", "timeout_now", "ping"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015

@@ -68,6 +68,8 @@ class FrameRouter:
         if kind in REPLIES and not self._is_current(kind, frame.term):
             return
         if parsed.append is not None:
+            if not parsed.append.entries:
+                self._elections.expect_pause(frame.pause_ms / 1000)
             self._follower.append(peer, parsed.append)
         else:
             self._handlers[kind](peer, frame)

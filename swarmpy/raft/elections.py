@@ -9,6 +9,9 @@ A broken link to the leader shortens the election timeout, because its process h
 exited. If it has not, the members that are still connected to it reject the pre-vote. Source:
 Ongaro 2014, sections 4.2.3 and 9.6.
 
+Heartbeats wait behind a large entry, so the leader announces a pause first. Until the pause ends or
+the next heartbeat arrives, a follower with an intact link considers the leader alive.
+
 A member whose disk is full declines a leadership transfer and lets the others campaign first. It
 campaigns only if they elect no leader, since it may be the only member with a complete log.
 """
@@ -62,6 +65,7 @@ class Elections:
         self._settings = settings
         self._now = now
         self._leader_contact_at = IMMEDIATELY
+        self._pause_ends_at = IMMEDIATELY
         self._broken: set[str] = set()
         """Peers whose links are down."""
         self._suspected: str | None = None
@@ -87,7 +91,19 @@ class Elections:
             return True
         is_recent = self._now() - self._leader_contact_at < self._settings.election_min_s
         leader = self.core.leader_id
-        return is_recent and leader is not None and leader not in self._broken
+        is_linked = leader is not None and leader not in self._broken
+        return (is_recent and is_linked) or self.is_leader_paused
+
+    @property
+    def is_leader_paused(self) -> bool:
+        """Whether the leader is within a pause that it announced, and its link is intact."""
+        leader = self.core.leader_id
+        is_linked = leader is not None and leader not in self._broken
+        return is_linked and self._now() < self._pause_ends_at
+
+    def expect_pause(self, pause_s: float) -> None:
+        """Record how late the leader's next heartbeat may be."""
+        self._pause_ends_at = self._now() + pause_s
 
     def link_changed(self, peer: str, *, up: bool) -> None:
         """Record that a link went up or down. `tick` acts on it."""
@@ -119,7 +135,9 @@ class Elections:
         self._suspect_disconnected_leader()
         if not IMMEDIATELY < self.core.election_deadline < self._now():
             return
-        if self._defers_to_others():
+        if self.is_leader_paused:
+            self.reset_timer()
+        elif self._defers_to_others():
             self._skipped += 1
             self.reset_timer()
             self.core.forget_leader()

@@ -61,6 +61,16 @@ class Proposals:
         """
         return len(self._queue) == 1 and not self._appended and self._last_group <= 1
 
+    @property
+    def next_group_bytes(self) -> int:
+        """The size of the group that `append_group` would write."""
+        size = 0
+        for command, _ in self._queue:
+            size += len(command)
+            if size >= self._settings.group_bytes:
+                break
+        return size
+
     def add(self, command: bytes) -> asyncio.Future[int]:
         """Queue a command for the next step. The future resolves to its index once applied."""
         applied: asyncio.Future[int] = asyncio.Future(loop=self._loop)

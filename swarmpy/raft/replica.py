@@ -138,7 +138,8 @@ class Replica:
         """Compact the log up to a durable snapshot, keeping the last `snapshot_keep` entries."""
         self.log.set_snapshot_base(snapshot.index, snapshot.members)
         keep_from = snapshot.index - self._settings.snapshot_keep
-        self.log.compact(max(self.log.first_index, keep_from))
+        fitting = self.log.start_of_tail(snapshot.index, self._settings.snapshot_keep_bytes)
+        self.log.compact(max(fitting, keep_from))
 
     # --- the step
 
@@ -159,6 +160,8 @@ class Replica:
         if self.core.commit():
             # Send before applying committed entries, because followers are waiting.
             self.replication.send_new(self.core.term, self.core.commit_index)
+            for peer in self.replication.receiving_large():
+                self.core.record_response(peer)
         with self.full_disk:
             self.core.tick()
         self.voters.refresh()
@@ -191,6 +194,8 @@ class Replica:
         """Run periodic work. The caller follows it with `step`."""
         self._now = now
         self.reachable.ping_if_due(self.voters.others, self.core.term, now)
+        if self.elections.is_leader_paused and self.core.leader_id is not None:
+            self.reachable.record_contact(self.core.leader_id, now)
 
     @property
     def has_unsent_commit(self) -> bool:
@@ -290,6 +295,8 @@ class Replica:
 
     def _append_proposals(self) -> None:
         if self.core.role is Role.LEADER and self.proposals.has_more:
+            size = self.proposals.next_group_bytes
+            self.replication.announce_pause(size, self.core.term, self.core.commit_index)
             with self.full_disk:
                 self.proposals.append_group(self.core.term)
             self.voters.refresh()

@@ -42,6 +42,14 @@ class Progress:
     stall_reported: bool = False
     rank: tuple[int, float] = (0, 0.0)
     """Sort key: lower for the follower that has more entries, or that got them earlier."""
+    large_index: int = 0
+    """The newest large entry that was sent."""
+    large_due_at: float = -math.inf
+    """When it must have been acknowledged, in monotonic seconds."""
+
+    def is_receiving_large(self, now: float) -> bool:
+        """Return whether a large entry is in flight, which delays heartbeats and their replies."""
+        return self.match_index < self.large_index and now < self.large_due_at
 
     def can_send(self, window_frames: int) -> bool:
         return len(self.in_flight) < (1 if self.probing else window_frames)
@@ -79,6 +87,7 @@ class Progress:
         """Discard the in-flight appends and probe again, for example after a lost connection."""
         self.probing = True
         self.stalled_since = None
+        self.large_index, self.large_due_at = 0, -math.inf
         self.in_flight.clear()
 
 
@@ -120,6 +129,11 @@ class Replication:
     def has_sent_commit(self, commit_index: int) -> bool:
         """Return whether all connected followers have been sent at least this commit index."""
         return all(progress.sent_commit >= commit_index for _, progress in self._connected())
+
+    def receiving_large(self) -> list[str]:
+        """Return the followers that cannot be expected to reply until a large entry has arrived."""
+        now = self._now()
+        return [peer for peer, p in self._progress.items() if p.is_receiving_large(now)]
 
     def most_advanced(self, voters: Iterable[str]) -> str | None:
         """Return the voting follower with the highest match index."""
@@ -183,6 +197,7 @@ class Replication:
             if progress.snapshot is not None:
                 self._push_snapshot(peer, progress, progress.snapshot, term)
             elif progress.next_index <= self._log.first_index:
+                self.announce_pause(self._snapshots.size_bytes, term, commit_index)
                 self._start_snapshot(peer, progress, term)
             self._send_empty_append(peer, progress, term, commit_index)
 
@@ -190,6 +205,16 @@ class Replication:
         """Send the commit index in an empty append, when there are no entries to carry it."""
         for peer, progress in self._connected():
             self._send_empty_append(peer, progress, term, commit_index)
+
+    def announce_pause(self, size_bytes: int, term: int, commit_index: int) -> None:
+        """Extend the followers' election timeouts before a step that handles this much data."""
+        if pause_s := self._pause_s(size_bytes):
+            for peer, progress in self._connected():
+                self._send_empty_append(peer, progress, term, commit_index, pause_s)
+
+    def _pause_s(self, size_bytes: int) -> float:
+        is_large = size_bytes > self._settings.large_entry_bytes
+        return size_bytes / self._settings.slowest_bytes_per_s if is_large else 0.0
 
     def _connected(self) -> list[tuple[str, Progress]]:
         return [(peer, p) for peer, p in self._progress.items() if peer in self._linked]
@@ -200,8 +225,14 @@ class Replication:
         prev_term = self._log.term_at(prev_index)
         if prev_term is None:
             return False
+        # An entry that exceeds `append_bytes` is always the first and only one of its frame.
+        first_bytes = len(self._log.entries[progress.next_index - self._log.first_index][0])
+        pause_s = self._pause_s(first_bytes)
+        if pause_s and not self._send_empty_append(peer, progress, term, commit_index, pause_s):
+            return False
         cache_key = (prev_index, prev_term, self._log.last_index, term, commit_index)
         if self._cache_key != cache_key:
+            self.announce_pause(first_bytes, term, commit_index)
             entries = self._log.slice(progress.next_index, self._settings.append_bytes)
             append = Append(prev_index, prev_term, entries, commit_index)
             self._cache_key, self._cached_append = (
@@ -212,18 +243,26 @@ class Replication:
         if not self._send(peer, frame):
             return False
         progress.sent(last_index, self._now())
+        if pause_s:
+            is_behind_another = progress.is_receiving_large(self._now())
+            starts_at = progress.large_due_at if is_behind_another else self._now()
+            progress.large_index, progress.large_due_at = last_index, starts_at + pause_s
         progress.sent_commit = commit_index
         return True
 
     def _send_empty_append(
-        self, peer: str, progress: Progress, term: int, commit_index: int
-    ) -> None:
-        """Send an append without entries. A rejection reveals the follower's position."""
+        self, peer: str, progress: Progress, term: int, commit_index: int, pause_s: float = 0.0
+    ) -> bool:
+        """Send an append without entries. A rejection reveals the follower's position.
+
+        Returns False if the link's queue is full.
+        """
         prev_index = max(progress.next_index - 1, self._log.first_index)
         prev_term = self._log.term_at(prev_index)
         assert prev_term is not None, (prev_index, self._log.last_index)
         progress.sent_commit = commit_index
-        self._send(peer, encode_append(term, Append(prev_index, prev_term, [], commit_index)))
+        append = Append(prev_index, prev_term, [], commit_index)
+        return self._send(peer, encode_append(term, append, pause_s))
 
     # --- replies
 
@@ -234,7 +273,7 @@ class Replication:
             return False
         if reply.success:
             progress.matched(reply.match_index, self._now())
-            if progress.in_flight:
+            if progress.in_flight and not progress.is_receiving_large(self._now()):
                 self._report_stall(peer, progress)
         elif not progress.rejected(reply) and reply.next_index <= progress.match_index:
             self._report_loss(peer, progress)

@@ -39,9 +39,15 @@ class RaftSettings:
     quorum follower stalls. Lower: more frames and syncs.
     """
 
-    proposal_bytes: int = 1_500_000
+    proposal_bytes: int = 120 << 20
     """Maximum proposal size. Higher: one write blocks the others for longer. This plus append_bytes
-    must stay below the transport's frame limit.
+    must stay below the limits of a frame and of a log record.
+    """
+    large_entry_bytes: int = 2 << 20
+    """Size above which an entry can delay heartbeats, so that the leader announces a pause."""
+    slowest_bytes_per_s: int = 1 << 20
+    """The lowest rate at which a large entry is expected to reach a follower's disk. Higher: a slow
+    link causes a leader change. Lower: a host that fails during the transfer is detected later.
     """
     proposals_waiting: int = 4096
     """Maximum pending proposals; further callers wait. Higher: more memory, and longer waits on
@@ -64,11 +70,13 @@ class RaftSettings:
     state is written more often.
     """
     snapshot_log_bytes: int = 256 << 20
-    """Log bytes between snapshots. Without it, 10,000 entries of maximum size would be 15 GB."""
+    """Log bytes between snapshots. It bounds the log's memory when entries are large."""
     snapshot_keep: int = 500
     """Entries kept after compaction, so that a briefly disconnected follower needs no snapshot.
     Higher: more memory.
     """
+    snapshot_keep_bytes: int = 16 << 20
+    """Maximum total size of those entries."""
     snapshot_chunk_bytes: int = 1 << 20
     """Chunk size for writing and sending snapshots. One chunk per follower is in flight, so
     throughput is this size per round trip. Higher: longer steps.
@@ -89,6 +97,8 @@ class RaftSettings:
     """Interval between probes for free space while the disk is full. Higher: the member takes
     longer to become electable again after space is freed.
     """
+    space_probe_bytes: int = 1_500_000
+    """Free space that a full disk must regain, unless `proposal_bytes` is smaller."""
     stall_warning_s: float = 3.0
     """How long a follower may respond without storing entries before the leader logs a warning."""
 

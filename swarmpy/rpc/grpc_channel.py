@@ -11,12 +11,12 @@ from swarmpy.security.names import MANAGER_NAME
 if TYPE_CHECKING:
     from swarmpy.security.node_identity import NodeIdentity
 
-REQUEST_MAX_BYTES: Final = 4 * 1024 * 1024
-"""The largest request is a stack, built from a manifest of at most 1 MiB plus its configs. The
-limit keeps a client from exhausting the server's memory.
+REQUEST_MAX_BYTES: Final = 48 << 20
+"""Above the largest valid stack. Only callers with a certificate of the swarm, or with access to
+the local socket, can send a request; joining nodes are limited by rpc/frames.py.
 """
-RESPONSE_MAX_BYTES: Final = 64 * 1024 * 1024
-"""Responses come from a manager and can hold a whole swarm: 20,000 tasks of 2 KiB or more."""
+RESPONSE_MAX_BYTES: Final = 1 << 30
+"""Responses come from a manager and can hold a whole swarm, such as every config version."""
 METADATA_MAX_BYTES: Final = 64 * 1024
 """Errors are sent in metadata, and a long message exceeds gRPC's default limit of 8 KiB."""
 

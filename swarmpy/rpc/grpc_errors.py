@@ -107,6 +107,12 @@ def _transport_failure(error: grpc.aio.AioRpcError) -> SwarmPyError:
                 f"the node does not support this call: {details}",
                 remedy="run the same version of swarmpy on both sides (swarmpy version)",
             )
+        case grpc.StatusCode.RESOURCE_EXHAUSTED if "larger than max" in details:
+            return InvalidInput(
+                f"the message is too large for this connection: {details}",
+                remedy="split the request, or upgrade all managers: older versions accept only "
+                "4 MiB (docs/reference/limits.md)",
+            )
         case grpc.StatusCode.DEADLINE_EXCEEDED:
             return TimedOut("the request timed out", remedy="try again or use a longer --timeout")
         case grpc.StatusCode.INTERNAL if details == WRITE_ABORTED:

@@ -16,6 +16,8 @@ from swarmpy.store.wire import change_bytes
 
 PIECE_ROWS: Final = 200
 """Rows serialized per piece, which takes a few milliseconds."""
+PIECE_BYTES: Final = 1 << 20
+"""Size at which a piece ends early."""
 _ROWS: Final = StoreSnapshot.ROWS_FIELD_NUMBER
 
 
@@ -30,9 +32,16 @@ def _pieces(
 ) -> Iterator[bytes]:
     yield _bytes(StoreSnapshot(index=index))
     for schema, rows in tables:
-        for start in range(0, len(rows), PIECE_ROWS):
-            piece = rows[start : start + PIECE_ROWS]
-            yield b"".join(change_bytes(_ROWS, schema.field, row) for row in piece)
+        piece: list[bytes] = []
+        size = 0
+        for row in rows:
+            piece.append(change_bytes(_ROWS, schema.field, row))
+            size += len(piece[-1])
+            if len(piece) == PIECE_ROWS or size >= PIECE_BYTES:
+                yield b"".join(piece)
+                piece, size = [], 0
+        if piece:
+            yield b"".join(piece)
     yield _bytes(StoreSnapshot(recent_transaction_ids=recent_transaction_ids))
 
 

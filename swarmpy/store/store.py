@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from typing import TypeAlias
 
 from swarmpy.errors import Conflict
 from swarmpy.ids import IdSource
@@ -26,6 +27,9 @@ from swarmpy.store.watch import LIMIT, Commit, Watch
 
 DEDUPLICATION_WINDOW = 4096
 """Number of applied transaction ids that are kept to deduplicate repeated proposals."""
+
+SizeCheck: TypeAlias = Callable[[View, Transaction, int], None]
+"""Gets a transaction's serialized size in bytes before it is proposed, and raises to reject it."""
 
 
 class Store:
@@ -68,12 +72,14 @@ class Store:
         yield tx
         await self.commit(tx)
 
-    async def commit(self, tx: Transaction) -> None:
-        """Commit a transaction. Raises the same errors as `update`."""
+    async def commit(self, tx: Transaction, check_size: SizeCheck | None = None) -> None:
+        """Commit a transaction. Raises the same errors as `update`, and what `check_size` does."""
         transaction_id = self._ids.new_id()
         entry = tx.entry(transaction_id, int(self._clock.now() * 1000))
         if not entry:
             return
+        if check_size is not None:
+            check_size(self.view, tx, len(entry))
         assert self._propose is not None, "call store.connect() first"
         self._in_flight.add(transaction_id)
         try:

@@ -21,7 +21,7 @@ from swarmpy.store.wire import change_bytes
 M = TypeVar("M", bound=Row)
 
 FULL_BYTES = 500_000
-"""A third of the maximum Raft entry size, leaving room for the last step and for edits."""
+"""Keeps a controller's transactions short, so that they do not delay other writes."""
 
 
 @dataclass(slots=True)
@@ -110,6 +110,12 @@ class TableWriter(Generic[M]):
         """Return (stored row or None, new row) for each row that is created or edited."""
         rows = self._changed.items()
         return [(self._before.get(row_id), row) for row_id, row in rows if row is not None]
+
+    def growth_bytes(self) -> int:
+        """Return by how much the table's serialized size grows. Negative if it shrinks."""
+        after: int = sum(row.ByteSize() for row in self._changed.values() if row is not None)
+        before: int = sum(row.ByteSize() for row in self._before.values())
+        return after - before
 
     def write_set(self) -> WriteSet:
         """Return the transaction's write set for this table."""

@@ -76,13 +76,13 @@ def test_a_write_larger_than_the_limit_is_refused_and_one_as_large_is_not() -> N
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
-        limit = RaftSettings().proposal_bytes
+        limit = cluster.settings.proposal_bytes
         await leader.node.propose(b"x" * limit)
         with pytest.raises(InvalidInput):
             await leader.node.propose(b"x" * (limit + 1))
         await cluster.settle()
 
-    simulate(scenario)
+    simulate(scenario, settings=RaftSettings(proposal_bytes=3 << 20))
 
 
 def test_writes_resume_within_five_seconds_of_the_death_of_the_leader() -> None:

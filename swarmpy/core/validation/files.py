@@ -56,20 +56,22 @@ def check_volume(spec: VolumeSpec, errors: ErrorList) -> None:
 
 
 DATA_MAX_BYTES = 1024 * 1024
-"""Limit for all keys together. Every manager stores the data, and it must fit into one Raft log
-entry.
-"""
+"""Limit for all keys together. Every manager keeps the data in memory."""
 KEYS_MAX = 1000
 _KEY = re.compile(r"(?!\.\.)[A-Za-z0-9._-]{1,253}")
+
+
+def data_size(spec: ConfigSpec | SecretSpec) -> int:
+    """Return the size in bytes of a config's or secret's contents, over all keys."""
+    return len(spec.data) + sum(map(len, spec.entries.values()))
 
 
 def check_data(spec: ConfigSpec | SecretSpec, errors: ErrorList) -> None:
     """Validate a config or secret spec."""
     errors.check_name("name", spec.name)
-    size = len(spec.data)
+    size = data_size(spec)
     if spec.entries:
         _check_keys(spec, errors)
-        size += sum(map(len, spec.entries.values()))
     if size > DATA_MAX_BYTES:
         errors.add("data", f"has {size} bytes", f"at most {DATA_MAX_BYTES}", "use a volume")
     if spec.template:

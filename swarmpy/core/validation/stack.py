@@ -13,7 +13,7 @@ from swarmpy.core.model.events import port_name
 from swarmpy.core.orchestrator.depends_on import check_dependency_cycles
 from swarmpy.core.validation.access import check_account, check_role, check_role_binding
 from swarmpy.core.validation.errors import ErrorList
-from swarmpy.core.validation.files import check_data, check_volume
+from swarmpy.core.validation.files import check_data, check_volume, data_size
 from swarmpy.core.validation.network import check_balancer, check_network, check_policy
 from swarmpy.core.validation.placement import check_taint
 from swarmpy.core.validation.route import check_route
@@ -32,8 +32,16 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, Availability, NodeRole, PortConfig
 
-STACK_MAX_BYTES = 4_000_000
-"""Below the size limit of one gRPC request."""
+STACK_MAX_BYTES = 32 << 20
+"""The contents of all configs and secrets of a stack. A deployment writes them once."""
+SPECS_MAX_BYTES = 8 << 20
+"""The rest of a stack, except its source. A deployment writes up to five copies: the current and
+previous spec of each service, its revision, and the stack's current and previous revision.
+"""
+SOURCE_MAX_BYTES = 2 << 20
+"""The manifest text that is stored with a stack. A deployment writes up to three copies."""
+OBJECTS_MAX = 20_000
+"""Objects in a stack. With the limits above, its deployment fits into one Raft entry."""
 BATCH_MAX = 1000
 """Maximum configs or secrets in one call. A larger batch blocks the leader for longer."""
 
@@ -137,6 +145,7 @@ def stack_errors(spec: StackSpec) -> ErrorList:
     """Return all validation errors of a stack."""
     errors = ErrorList()
     errors.check_name("name", spec.name)
+    _check_size(spec, errors)
     for kind, specs in (
         ("services", spec.services),
         ("cron_jobs", spec.cron_jobs),
@@ -166,11 +175,24 @@ def stack_errors(spec: StackSpec) -> ErrorList:
     _check_roles(spec.roles, spec.role_bindings, errors)
     _check_port_conflicts(spec, errors)
     check_dependency_cycles(spec.services, errors)
-    if spec.ByteSize() > STACK_MAX_BYTES:
-        errors.add(
-            "", f"has {spec.ByteSize()} bytes", f"at most {STACK_MAX_BYTES}", "split the stack"
-        )
     return errors
+
+
+def _check_size(spec: StackSpec, errors: ErrorList) -> None:
+    files: list[ConfigSpec | SecretSpec] = [*spec.configs, *spec.secrets]
+    data_bytes = sum(map(data_size, files))
+    source_bytes = len(spec.source.encode())
+    specs_bytes = spec.ByteSize() - data_bytes - source_bytes
+    objects = sum(len(value) for field, value in spec.ListFields() if field.message_type)
+    for amount, unit, limit in (
+        (data_bytes, "bytes in configs and secrets", STACK_MAX_BYTES),
+        (specs_bytes, "bytes of specs", SPECS_MAX_BYTES),
+        (objects - len(spec.labels), "objects", OBJECTS_MAX),
+    ):
+        if amount > limit:
+            errors.add("", f"has {amount} {unit}", f"at most {limit}", "split the stack")
+    if source_bytes > SOURCE_MAX_BYTES:
+        errors.add("source", f"has {source_bytes} bytes", f"at most {SOURCE_MAX_BYTES}", "omit it")
 
 
 def validate_roles(roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec]) -> None:

@@ -138,8 +138,8 @@ def _reject_unknown_fields(message: Message) -> None:
             )
 
 
-BODY_BYTES_MAX = 3 << 20
-"""The maximum size of a request body, as in Kubernetes."""
+BODY_BYTES_MAX = 8 << 20
+"""The maximum size of a request body: a 1 MiB ConfigMap fits even if JSON escapes every byte."""
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 PATCH_TYPES = {
     "application/strategic-merge-patch+json": "strategic",

@@ -33,7 +33,7 @@ class FullDisk:
     Records that could not be written stay queued in the log and are retried each step. Messages
     that were to follow the write are not sent, so peers see a lost frame.
 
-    A failed write sets `is_full`. Only a probe that finds room for the largest proposal clears
+    A failed write sets `is_full`. Only a probe that finds room for an ordinary proposal clears
     it: a small write can succeed on a full disk, in blocks that the log file already has.
     """
 
@@ -112,8 +112,9 @@ class FullDisk:
 
     def _probe(self) -> None:
         path = self._directory / PROBE_FILE
+        size = min(self._settings.space_probe_bytes, self._settings.proposal_bytes)
         try:
             with closing(self._disk.append_to(path)) as file:
-                file.append(bytes(self._settings.proposal_bytes))
+                file.append(bytes(size))
         finally:
             self._disk.remove(path)

@@ -136,6 +136,15 @@ class RaftLog:
             taken.append(entry)
         return taken
 
+    def start_of_tail(self, index: int, max_bytes: int) -> int:
+        """Return the lowest index from which the entries before `index` fit into `max_bytes`."""
+        while index > self.first_index:
+            max_bytes -= len(self.entries[index - 1 - self.first_index][0])
+            if max_bytes < 0:
+                break
+            index -= 1
+        return index
+
     # --- changes: applied in memory immediately and queued for the disk
 
     def append(self, command: bytes, index: int, term: int) -> None:

@@ -29,7 +29,7 @@ from swarmpy.pb.raft_pb2 import RaftBatch, RaftRecord
 from swarmpy.raft.storage.commands import Entry, write_runs
 from swarmpy.raft.storage.encryption import TAG_BYTES, FileCipher
 
-PAYLOAD_MAX_BYTES: Final = 64 << 20
+PAYLOAD_MAX_BYTES: Final = 128 << 20
 MAGIC: Final = b"\xa5Rr"
 _HEAD: Final = struct.Struct("<3sBIQQ")
 _CRC: Final = struct.Struct("<I")

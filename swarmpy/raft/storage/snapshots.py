@@ -49,6 +49,8 @@ class SnapshotStore:
         """The last entry in the newest snapshot; 0 without one."""
         self.log_number = 0
         """The newest log segment when that snapshot was started; 0 without one."""
+        self.size_bytes = 0
+        """The size of the state in that snapshot."""
         self.unfinished: Path | None = None
         """A file that `recover` found incomplete or damaged."""
 
@@ -71,7 +73,7 @@ class SnapshotStore:
                 raise errors.renamed(path, _name(snapshot.index))
             make_durable(self._disk, path)  # the log will be compacted up to it
             self._newest, self.index = name, snapshot.index
-            self.log_number = stored.log_number
+            self.log_number, self.size_bytes = stored.log_number, stored.header.state_bytes
             return snapshot
         return None
 
@@ -91,6 +93,7 @@ class SnapshotStore:
                 self._disk.remove(path)
             raise
         self._newest, self.index, self.log_number = name, snapshot.index, log_number
+        self.size_bytes = size
         for other in self._names():
             if other != name:
                 self._disk.remove(self.directory / other)

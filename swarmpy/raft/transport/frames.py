@@ -37,8 +37,8 @@ def ping(term: int) -> bytes:
     return RaftFrame(term=term, ping=RaftPing()).SerializeToString()
 
 
-def encode_append(term: int, append: Append) -> bytes:
-    frame = RaftFrame(term=term)
+def encode_append(term: int, append: Append, pause_s: float = 0.0) -> bytes:
+    frame = RaftFrame(term=term, pause_ms=int(pause_s * 1000))
     body = frame.append  # filling in place is three times faster than building the parts
     body.prev_index, body.prev_term = append.prev_index, append.prev_term
     body.commit_index = append.commit_index

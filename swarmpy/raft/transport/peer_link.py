@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import struct
+from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from swarmpy.errors import InvalidInput
 
 LENGTH: Final = struct.Struct(">I")
-FRAME_MAX_BYTES: Final = 64 << 20
+FRAME_MAX_BYTES: Final = 128 << 20
 """Snapshots are sent in chunks, so the largest frame is one group plus one proposal."""
 QUEUE_MAX_BYTES: Final = 32 << 20
-"""Send buffer limit. Higher: a slow peer uses more memory, and heartbeats are delayed longer."""
+"""Unsent bytes at which further frames are refused, so one frame may exceed it. Higher: a slow peer
+uses more memory, and heartbeats are delayed longer.
+"""
+SLICE_BYTES: Final = 1 << 20
+"""A longer frame is encrypted in slices as the socket accepts them, rather than all at once."""
 
 
 class PeerLink(asyncio.Protocol):
@@ -25,6 +30,10 @@ class PeerLink(asyncio.Protocol):
         self._transport = transport
         self._buffer = bytearray()
         """A partially received frame."""
+        self._slices: deque[bytes | memoryview] = deque()
+        """Data that has not been passed to the transport yet."""
+        self._sliced_bytes = 0
+        self._is_paused = False
         self._on_frames: Callable[[str, Sequence[bytes]], None] = lambda _peer, _frames: None
         self._closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -45,16 +54,37 @@ class PeerLink(asyncio.Protocol):
         transport, length = self._transport, len(frame)
         if transport.is_closing() or length > FRAME_MAX_BYTES:
             return False
-        if transport.get_write_buffer_size() + length > QUEUE_MAX_BYTES:
+        if transport.get_write_buffer_size() + self._sliced_bytes >= QUEUE_MAX_BYTES:
             return False
-        transport.write(LENGTH.pack(length) + frame)
+        if length <= SLICE_BYTES and not self._slices:
+            transport.write(LENGTH.pack(length) + frame)
+            return True
+        is_idle, view = not self._slices, memoryview(frame)
+        self._slices.append(LENGTH.pack(length))
+        self._slices.extend(view[at : at + SLICE_BYTES] for at in range(0, length, SLICE_BYTES))
+        self._sliced_bytes += LENGTH.size + length
+        if is_idle:
+            self._write_slices()
         return True
+
+    def _write_slices(self) -> None:
+        while self._slices and not self._is_paused and not self._transport.is_closing():
+            data = self._slices.popleft()
+            self._sliced_bytes -= len(data)
+            self._transport.write(data)
 
     def abort(self) -> None:
         """Close the link immediately. No further frames are delivered."""
         self._close(None)
 
     # --- asyncio.Protocol
+
+    def pause_writing(self) -> None:
+        self._is_paused = True
+
+    def resume_writing(self) -> None:
+        self._is_paused = False
+        self._write_slices()
 
     def data_received(self, data: bytes) -> None:
         received: bytes | bytearray = data
@@ -68,7 +98,7 @@ class PeerLink(asyncio.Protocol):
             end = start + LENGTH.size + length
             if size < end:
                 break
-            frames.append(bytes(received[start + LENGTH.size : end]))
+            frames.append(bytes(memoryview(received)[start + LENGTH.size : end]))
             start = end
         if received is data:
             self._buffer += data[start:]
@@ -89,6 +119,7 @@ class PeerLink(asyncio.Protocol):
             self._closed.set_result(None)
         else:
             self._closed.set_exception(error)
+        self._slices.clear()
         self._transport.abort()
 
 

@@ -156,6 +156,19 @@ async def test_an_endless_frame_ends_the_link() -> None:
         assert a.links == [("b", True), ("b", False)]
 
 
+async def test_a_frame_larger_than_the_queue_arrives_whole_and_in_order() -> None:
+    async with ends("a") as (a,):
+        reader, writer = streams_of(await End("b").port.dial(a.address, PROTOCOL, "a"))
+        await until(lambda: a.is_linked)
+        small, large = b"heartbeat", bytes(range(256)) * (QUEUE_MAX_BYTES // 256 + 1)
+        assert a.network.send("b", small)
+        assert a.network.send("b", large)
+        assert a.network.send("b", small)
+        for frame in (small, large, small):
+            assert await reader.readexactly(4 + len(frame)) == LENGTH.pack(len(frame)) + frame
+        await close_connection(writer)
+
+
 async def test_what_a_peer_does_not_read_does_not_pile_up() -> None:
     async with ends("a") as (a,):
         reader, writer = streams_of(await End("b").port.dial(a.address, PROTOCOL, "a"))
