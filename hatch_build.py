@@ -1,4 +1,4 @@
-"""Puts machine code for ingress workers into a wheel; only when hooks are enabled."""
+"""Build hook that adds the compiled ingress workers to a wheel. It is disabled by default."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 
 class CustomBuildHook(BuildHookInterface):  # type: ignore[misc, type-arg]
-    """Compiles in a folder of its own."""
+    """Compiles in a temporary folder."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         self._folder = Path(tempfile.mkdtemp())
