@@ -19,6 +19,8 @@ from tests.client.fake_control import FakeControl, serving
 from tests.client.served import served
 from tests.client.specs import web
 
+pytestmark = pytest.mark.slow
+
 
 def client_of(tmp_path, *names: str) -> Client:
     return Client(Connection(names, lambda name: dial_local(f"unix:{tmp_path}/{name}.sock")))

@@ -15,6 +15,8 @@ from tests.dataplane.stages import (
     virtual_mesh,
 )
 
+pytestmark = pytest.mark.slow
+
 promises = pytest.mark.parametrize("promise", PROMISES, ids=lambda one: one.__name__)
 with_virtual = pytest.mark.parametrize(
     "promise", [*PROMISES, *VIRTUAL_PROMISES], ids=lambda one: one.__name__

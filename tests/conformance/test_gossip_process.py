@@ -17,6 +17,8 @@ from swarmpy.testing.conformance.neighbours import PROMISES, Promise, Side
 from tests.conformance.identities import CLUSTER_ID, SwarmIdentities
 from tests.gossip.ports import free_address
 
+pytestmark = pytest.mark.slow
+
 RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(range(32)))], primary_id=1)
 
 

@@ -7,6 +7,8 @@ import pytest
 from swarmpy.testing.conformance.ingress import PROMISES, Promise
 from tests.ingress.support.environments import fake_environment, real_environment
 
+pytestmark = pytest.mark.slow
+
 promises = pytest.mark.parametrize("promise", PROMISES, ids=lambda one: one.__name__)
 
 

@@ -7,6 +7,8 @@ from swarmpy.testing.conformance.runtime_files import FILE_PROMISES
 from swarmpy.testing.conformance.runtime_volumes import VOLUME_PROMISES
 from tests.conformance.conftest import IMAGE, MakeRuntime
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.engine
 @pytest.mark.parametrize(

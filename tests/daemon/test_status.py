@@ -27,7 +27,7 @@ def watched(session, *local):
 
 
 def ended(session, error, *, accepted=False):
-    attempt = SimpleNamespace(was_welcome=accepted)
+    attempt = SimpleNamespace(was_accepted=accepted)
     with contextlib.suppress(SwarmPyError), session.tracking(attempt, "m1:4243"):
         raise error
 
@@ -44,7 +44,7 @@ async def test_a_refusal_is_reported_until_a_session_is_accepted():
         assert list((await status.get()).conditions) == [
             condition(Reason.SESSION_REFUSED, REFUSAL.message, REFUSAL.remedy, needs_operator=True)
         ]
-    with session.tracking(SimpleNamespace(was_welcome=True), "m1:4243"):
+    with session.tracking(SimpleNamespace(was_accepted=True), "m1:4243"):
         assert (await status.get()).ready
     ended(session, WrongState("opened another session"), accepted=True)
     assert await reasons(status) == ["ManagerUnreachable"]

@@ -31,6 +31,8 @@ from tests.conformance.identities import CLUSTER_ID, SwarmIdentities
 from tests.gossip.ports import free_address
 from tests.privileges import assert_unprivileged, forbid_late_imports
 
+pytestmark = pytest.mark.slow
+
 RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(range(32)))], primary_id=1)
 TIMEOUT_S = 20.0
 

@@ -32,6 +32,7 @@ async def remote_tasks_and_host_processes_are_reached(stage: Stage, protocol: st
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.long
 async def test_ipvs_passes_the_conformance_suite(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stages, "TIMEOUT_S", 3.0)
     monkeypatch.setattr(data_plane, "ASKED", 9)  # round robin reaches every task in few requests

@@ -14,6 +14,8 @@ from tests.e2e import loopback
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm, state_directory
 
+pytestmark = pytest.mark.long
+
 STACK = """
 services:
   web:

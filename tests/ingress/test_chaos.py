@@ -21,6 +21,8 @@ from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.pb.http_pb2 import HTTP_VERSION_1, HTTP_VERSION_2, BackendPolicy
 from tests.ingress.support.harness import CLOSED_PORT, LAST, Harness, table
 
+pytestmark = pytest.mark.slow
+
 SEEDS = int(os.environ.get("SWARMPY_CHAOS_SEEDS", "40"))
 STEPS = 1500
 POST = b"POST / HTTP/1.1\r\nHost: x\r\n"

@@ -15,6 +15,8 @@ from tests.ingress.support.backend import Backend, backend
 from tests.ingress.support.harness import Harness, run_worker, table
 from tests.ingress.support.proxies import PROXIES, is_installed, proxy
 
+pytestmark = pytest.mark.slow
+
 NEXT = b"GET /next HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 
 

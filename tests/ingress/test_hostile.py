@@ -27,6 +27,8 @@ from tests.ingress.support.certificates import certificate, insecure_context
 from tests.ingress.support.harness import LAST, Harness, read_all, run_worker, table
 from tests.ingress.support.http2 import Http2
 
+pytestmark = pytest.mark.slow
+
 INVALID_RECORD = b"\x17\x03\x03\x00\x20" + bytes(32)
 """Looks like a TLS record but cannot be decrypted."""
 LONG_BYTES = 3_000_000
@@ -80,7 +82,7 @@ def test_client_that_never_reads_gets_backpressure(host: bytes, router: Harness)
         sock.settimeout(3)
         with pytest.raises(TimeoutError):
             sock.sendall(many)
-        [kept] = [one._inbound.buffer for one in router.loop.handlers() if hasattr(one, "_parser")]
+        [kept] = [one._parser.buffer for one in router.loop.handlers() if hasattr(one, "_parser")]
         assert len(kept) < 256 << 10
 
 

@@ -7,6 +7,7 @@ import socket
 import subprocess
 
 import psutil
+import pytest
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ingress.http_router import HttpRouter
@@ -17,6 +18,8 @@ from tests.ingress.support import harness
 from tests.ingress.support.backend import backend
 from tests.ingress.support.environments import RealEnvironment, real_environment, workers
 from tests.ingress.support.tasks import free_port
+
+pytestmark = pytest.mark.slow
 
 
 async def serving(stage: RealEnvironment) -> None:

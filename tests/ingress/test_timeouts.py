@@ -17,6 +17,8 @@ from tests.ingress.support.backend import ReceivedRequest, backend, echo
 from tests.ingress.support.harness import LAST, TIMEOUT_S, read_all, run_worker, table
 from tests.ingress.support.http2 import Http2
 
+pytestmark = pytest.mark.slow
+
 DROPS = 20
 shortened = pytest.mark.interpreted
 """Compiled modules inline the timeouts, so tests cannot shorten them."""

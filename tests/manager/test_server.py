@@ -34,7 +34,7 @@ async def test_a_call_does_not_end_in_the_middle_of_a_message() -> None:
     context.released.set()
     with pytest.raises(asyncio.CancelledError):
         await sending
-    assert context.taken == [b"one"]
+    assert context.written == [b"one"]
 
 
 async def test_a_request_stream_that_is_cancelled_does_not_look_finished():

@@ -10,6 +10,8 @@ from structlog.testing import capture_logs
 from swarmpy.errors import StorageFull
 from tests.raft.cluster import DIRECTORY, NOTHING_AHEAD, SMALL, Cluster, Manager, simulate
 
+pytestmark = pytest.mark.slow
+
 
 async def start(cluster: Cluster, names: str) -> tuple[Manager, list[Manager]]:
     await cluster.start(names)

@@ -15,6 +15,8 @@ from swarmpy.raft.transport.frames import encode_append
 from tests.raft.cluster import DIRECTORY, Cluster, Manager, simulate
 from tests.raft.scripted_member import ScriptedMember, alone
 
+pytestmark = pytest.mark.slow
+
 LINGERING = RaftSettings(linger_s=0.03)
 
 

@@ -17,6 +17,8 @@ from swarmpy.security.backup_file import MAGIC, EncryptedBackup
 from swarmpy.security.node_identity import NodeIdentity
 from tests.security.make_golden import CONTENT, PASSPHRASE, write
 
+pytestmark = pytest.mark.slow
+
 GOLDEN = Path(__file__).parent / "golden"
 
 

@@ -11,6 +11,8 @@ from swarmpy.testing.builders import cron_job_spec
 from swarmpy.testing.seed import run_seed
 from swarmpy.testing.ticks import EVERY_MINUTE, Ticks, late
 
+pytestmark = pytest.mark.slow
+
 FAULT_PERIOD_S = 300.0
 MINUTE_MS = 60_000
 

@@ -12,6 +12,8 @@ from swarmpy.gossip.swim.table import Entry
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.testing.gossip_sim.seed import run_gossip_seed
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 40
 
 

@@ -6,6 +6,8 @@ import pytest
 
 from swarmpy.testing.gossip_sim.seed import run_gossip_seed
 
+pytestmark = pytest.mark.slow
+
 SEEDS = int(os.environ.get("SWARMPY_GOSSIP_SIM_SEEDS", "20"))
 
 

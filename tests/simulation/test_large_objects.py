@@ -18,6 +18,8 @@ from swarmpy.testing import builders
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("replicas", "size"), [(100, 20_000), (15, SPEC_MAX_BYTES - 1000)])
 def test_large_tasks_can_be_created_updated_at_once_and_removed(replicas: int, size: int) -> None:

@@ -16,6 +16,8 @@ from swarmpy.testing.simulation import Swarm
 from tests.kubernetes.decode.recorded import CASES
 from tests.simulation.test_scenarios import run_scenario
 
+pytestmark = pytest.mark.slow
+
 VALID_CASES = [case for case in CASES if not case.stem.startswith("bad-")]
 
 

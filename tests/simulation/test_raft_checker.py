@@ -10,6 +10,8 @@ from swarmpy.raft.storage.commands import Members
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.testing.raft_sim.seed import run_raft_seed
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 12
 
 

@@ -18,6 +18,8 @@ from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
 from swarmpy.testing.workload_specs import spec_of
 
+pytestmark = pytest.mark.slow
+
 PORT = 8001
 """The published port of svc-1; see swarmpy/testing/workload_specs.py."""
 

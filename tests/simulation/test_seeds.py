@@ -6,6 +6,8 @@ import pytest
 
 from swarmpy.testing.seed import run_seed
 
+pytestmark = pytest.mark.slow
+
 SEEDS = int(os.environ.get("SWARMPY_SIM_SEEDS", "5"))
 SHORT_S = 15.0
 

@@ -20,6 +20,8 @@ from swarmpy.testing.builders import service_spec, task_spec
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
 
+pytestmark = pytest.mark.slow
+
 D1, D2 = "sha256:" + "1" * 64, "sha256:" + "2" * 64
 
 
@@ -179,7 +181,7 @@ def test_a_changed_digest_is_rolled_out_and_rolled_back():
             response = await deploy(swarm, spec, image_digests=digests)
             assert [change.action for change in response.changes] == ["unchanged"]
         plan = await deploy(swarm, spec, image_digests={"web:latest": D2}, dry_run=True)
-        assert [(one.earlier, one.after) for one in plan.changes[0].fields] == [(D1, D2)]
+        assert [(one.before, one.after) for one in plan.changes[0].fields] == [(D1, D2)]
         assert plan.forecasts[0].replaced == 2
         assert await tasks(swarm) == first
 

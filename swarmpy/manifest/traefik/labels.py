@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from swarmpy.errors import InvalidInput
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.traefik.version_1 import translate_v1
 from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, SourcePosition
@@ -14,12 +13,14 @@ _TRUE = {"true", "t", "1"}
 _FALSE = {"false", "f", "0"}
 
 
-class UnusableLabel(InvalidInput):
+class UnusableLabel(Exception):
     """A label that makes a router or middleware unusable. It is reported as a warning."""
 
     def __init__(self, label: str, message: str, remedy: str) -> None:
-        super().__init__(message, remedy=remedy)
+        super().__init__(message)
         self.label = label
+        self.message = message
+        self.remedy = remedy
 
 
 class Labels:

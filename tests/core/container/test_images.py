@@ -73,7 +73,7 @@ def test_registry_names_are_normalized(typed: str, name: str) -> None:
         (LoginRegistryRequest(registry="a b", username="a", password=b"b"), "HOST or HOST:PORT"),
         (LoginRegistryRequest(registry="r", password=b"b"), "username: is empty"),
         (LoginRegistryRequest(registry="r", username="a"), "password: is empty"),
-        (LoginRegistryRequest(registry="r", username="a", password=b"\xff"), "is no text"),
+        (LoginRegistryRequest(registry="r", username="a", password=b"\xff"), "is not valid text"),
     ],
 )
 def test_an_invalid_login_is_rejected(request_: LoginRegistryRequest, message: str) -> None:

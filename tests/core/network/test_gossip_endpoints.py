@@ -69,7 +69,7 @@ FROM_MANAGERS = balancer(a="n1", b="n2")
         ),
         pytest.param(gossiped(endpoint("a", "n1")), ["a", "b"], id="one never gossiped"),
         pytest.param(gossiped(endpoint("a", "n1"), ever={"b"}), ["a"], id="one has ended"),
-        pytest.param(gossiped(endpoint("a", "n1"), away={"n2"}), ["a"], id="a node is down"),
+        pytest.param(gossiped(endpoint("a", "n1"), down_nodes={"n2"}), ["a"], id="a node is down"),
         pytest.param(gossiped(ever={"a", "b"}), ["a", "b"], id="all gone: keep managers' list"),
         pytest.param(gossiped(endpoint("c", "n3")), ["a", "b", "c"], id="one that is new"),
         pytest.param(
@@ -150,7 +150,9 @@ A, B = member("a", "n1", "10.5.0.1/24"), member("b", "n2", "10.5.0.2/24")
         pytest.param(
             gossiped(on_back("a", "n1", "10.5.0.1/24"), ever={"b"}), ["a"], id="one ended"
         ),
-        pytest.param(gossiped(on_back("a", "n1", "10.5.0.1/24"), away={"n2"}), ["a"], id="away"),
+        pytest.param(
+            gossiped(on_back("a", "n1", "10.5.0.1/24"), down_nodes={"n2"}), ["a"], id="away"
+        ),
         pytest.param(gossiped(ever={"a", "b"}), ["a", "b"], id="all gone: keep managers' list"),
         pytest.param(gossiped(on_back("c", "n3", "10.5.0.3/24")), ["a", "b", "c"], id="a new one"),
         pytest.param(

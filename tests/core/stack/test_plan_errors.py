@@ -111,7 +111,11 @@ def with_a_cycle_through_another_stack(cluster: StackFixture) -> StackSpec:
         (with_another_subnet, Clash, "network 'back' cannot change its subnet from ''"),
         (with_a_taken_subnet, Clash, "overlaps with 10.1.0.0/16 of network 'wan'"),
         (with_the_subnet_of_a_node, Clash, "10.1.2.0/24, but node host-a has 10.1.0.0/20 on eth0"),
-        (with_another_mode, InvalidInput, "mode: of service 'web' is replicated_job"),
+        (
+            with_another_mode,
+            InvalidInput,
+            "mode: of service 'web' cannot change from replicated to replicated_job",
+        ),
         (with_a_service_being_removed, InUse, "service 'web' is still being removed"),
         (with_a_network_in_use, InUse, "network 'back' is used by service 'guest'"),
         (with_an_unknown_dependency, NotFound, "'web' depends on 'db'"),

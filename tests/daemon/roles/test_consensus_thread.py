@@ -26,6 +26,8 @@ from swarmpy.store.store import Store
 from tests.raft.ports import free_addresses
 from tests.raft.transport.loopback import LoopbackPort
 
+pytestmark = pytest.mark.slow
+
 STALL_S = 1.5
 """Longer than an election takes."""
 SETTINGS = RaftSettings(snapshot_entries=50, snapshot_keep=10)

@@ -21,6 +21,8 @@ from swarmpy.dataplane.dns.responder import Responder
 from swarmpy.dataplane.dns.wire import SIZE_MAX_BYTES, Question, parse_query
 from tests.dataplane.dns.harness import CLIENT, GATEWAY, NETWORK, dns_harness, service, zone_of
 
+pytestmark = pytest.mark.slow
+
 QUERY = dns.message.make_query("tasks.web", "A", use_edns=0).to_wire()
 
 

@@ -22,6 +22,8 @@ from swarmpy.testing.conformance.data_plane import (
 from tests.dataplane.namespaces import NetnsHost, require_namespaces
 from tests.dataplane.stages import GATEWAY, NODE, KernelStage, kernel_stage, virtual_mesh
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def stage() -> AsyncIterator[KernelStage]:

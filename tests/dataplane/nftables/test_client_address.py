@@ -17,6 +17,8 @@ from swarmpy.testing.conformance.data_plane import NOBODY, published
 from tests.dataplane import stages
 from tests.dataplane.stages import CLIENT, GATEWAY, NODE, OTHER, KernelStage
 
+pytestmark = pytest.mark.slow
+
 NODES = frozenset({NODE, OTHER})
 
 

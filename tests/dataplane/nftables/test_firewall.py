@@ -9,6 +9,8 @@ from swarmpy.dataplane.nftables.desired import Hop, Rules
 from swarmpy.testing.conformance.data_plane import published
 from tests.dataplane.stages import CLIENT
 
+pytestmark = pytest.mark.slow
+
 OURS = " ".join(firewall.RULE)
 JUMP, DOCKER = "-j DOCKER-USER", "-j DOCKER-ISOLATION-STAGE-1"
 DELETE = f"-D FORWARD {OURS}"

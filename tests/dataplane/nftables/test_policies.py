@@ -17,6 +17,8 @@ from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, published, vir
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import TARGET, Client, KernelStage, kernel_stage, serve
 
+pytestmark = pytest.mark.slow
+
 A, B, C = "10.5.0.1", "10.5.0.2", "10.5.0.3"
 
 

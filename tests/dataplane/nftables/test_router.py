@@ -23,6 +23,8 @@ from tests.dataplane.stages import (
     KernelStage,
 )
 
+pytestmark = pytest.mark.slow
+
 
 def node(stage: KernelStage, *argv: str) -> str:
     return stage.hosts["node"].run(*argv)

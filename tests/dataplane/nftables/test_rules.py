@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from fractions import Fraction
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -14,6 +15,8 @@ from swarmpy.dataplane.nftables.balancing import DRAWS
 from swarmpy.dataplane.nftables.desired import Hop, Rules, RulesBuilder, changed_entries
 from swarmpy.dataplane.nftables.rules import changes, full_ruleset
 from swarmpy.dataplane.nftables.skeleton import Options, skeleton
+
+pytestmark = pytest.mark.slow
 
 Table = dict[str, dict[str, str]]
 """Set or map -> key -> value; and "chain NAME" -> position -> rule."""

@@ -21,7 +21,7 @@ from tests.dataplane.namespaces import NetnsHost
 from tests.manager.manual_clock import ManualClock
 from tests.netns_host import host_namespace, vxlan_overlay
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.hosts, pytest.mark.slow]
 
 FAMILIES = ("10.128.{}.{}", "fd00:{}::{}")
 CONTAINERS = {"web": (0, 1), "web2": (0, 2), "db": (1, 1), "vault": (2, 1), "vault2": (2, 2)}

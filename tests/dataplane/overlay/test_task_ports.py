@@ -16,7 +16,7 @@ from swarmpy.dataplane.overlay.wireguard import WIREGUARD_BACKENDS
 from tests.dataplane.wireguard.hosts import two_hosts
 from tests.netns_host import host_namespace, ip
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.hosts, pytest.mark.slow]
 PORT = 40000
 CANARY = b"secret canary payload." * 100  # larger than the tunnels' MTU
 

@@ -19,7 +19,7 @@ from swarmpy.testing.conformance.overlay import PEERS, network
 from tests.manager.manual_clock import ManualClock
 from tests.netns_host import ip, vxlan_overlay
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.hosts, pytest.mark.slow]
 
 
 class OverlayHost:

@@ -12,7 +12,7 @@ from swarmpy.interfaces import Bridge
 from tests.dataplane.wireguard.hosts import OverlayHost, two_hosts
 from tests.netns_host import ip
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.hosts, pytest.mark.slow]
 CANARY = b"secret canary payload."
 
 

@@ -15,6 +15,8 @@ from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_PAUSE
 from swarmpy.testing import builders
 from tests.kubernetes.apiserver.simulated import JSON, MERGE_PATCH, PROTOBUF, manifests, with_api
 
+pytestmark = pytest.mark.slow
+
 METHODS = {
     "create": "POST",
     "update": "PUT",

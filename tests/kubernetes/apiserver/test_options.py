@@ -20,6 +20,8 @@ from tests.kubernetes.apiserver.simulated import (
 )
 from tests.manifest.random_strings import random_strings
 
+pytestmark = pytest.mark.slow
+
 MAPS, MAP = f"{CORE}/configmaps", f"{CORE}/configmaps/old"
 DEPLOYMENT, POD = f"{APPS}/deployments/old", f"{CORE}/pods/old-pod"
 NEW_MAP = manifests("new")["ConfigMap"]

@@ -20,6 +20,8 @@ from swarmpy.task_group import TaskGroup
 from tests.cli.kubectl.sample import NOON_MS, populate
 from tests.client.fake_control import FakeControl, serving
 
+pytestmark = pytest.mark.slow
+
 PODS = "/api/v1/namespaces/default/pods"
 TABLE = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"}
 JSON = {"Content-Type": "application/json"}

@@ -66,7 +66,7 @@ async def test_a_supplied_key_is_used_and_an_invalid_one_is_rejected() -> None:
     first_key, second_key = (UNLOCK_KEY.format(letter * 32) for letter in (b"1", b"2"))
     await clusters.update_cluster(UpdateClusterRequest(autolock=True, unlock_key=first_key))
     assert ctx.store.view.cluster.unlock_key == b"1" * 32
-    with pytest.raises(InvalidInput, match="no unlock key"):
+    with pytest.raises(InvalidInput, match="invalid unlock key"):
         await clusters.rotate_unlock_key(RotateUnlockKeyRequest(key="hunter2"))
     assert ctx.store.view.cluster.unlock_key == b"1" * 32
     await clusters.rotate_unlock_key(RotateUnlockKeyRequest(key=second_key))

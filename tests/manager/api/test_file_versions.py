@@ -265,7 +265,11 @@ async def test_a_batch_is_created_in_one_commit() -> None:
         (["motd.2"], AlreadyExists, "named 'motd.2' already exists"),
         (["new"], InvalidInput, "has a duplicate 'new'"),
         (["no name"], InvalidInput, r"specs\[1\].name"),
-        ([f"n{number}" for number in range(1000)], InvalidInput, "are 1001, expected at most 1000"),
+        (
+            [f"n{number}" for number in range(1000)],
+            InvalidInput,
+            "has 1001 entries, expected at most 1000",
+        ),
     ],
 )
 async def test_a_batch_with_one_invalid_spec_creates_nothing(

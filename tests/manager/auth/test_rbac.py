@@ -134,7 +134,7 @@ NAMESPACE_BINDING = api.ApplyObjectsRequest(
         (DEPLOYER, "ApplyObjects", deployed("new"), "create namespaces 'new'"),
         (DEPLOYER, "ApplyObjects", CLUSTER_BINDING, "requires cluster-admin"),
         (DEPLOYER, "ApplyObjects", NAMESPACE_BINDING, "requires cluster-admin"),
-        (DEPLOYER, "CertifyAccount", api.CertifyAccountRequest(account="viewer"), "everything"),
+        (DEPLOYER, "CertifyAccount", api.CertifyAccountRequest(account="viewer"), "cluster-admin"),
         ("account:gone", "CheckAccess", api.CheckAccessRequest(), "no longer exists"),
     ],
 )

@@ -27,6 +27,8 @@ from tests.manager.one_manager import AUTHORITY, leader_context
 from tests.manager.stopped_clock import StoppedClock
 from tests.pebble import is_installed, pebble
 
+pytestmark = pytest.mark.slow
+
 HOST = "shop.example"
 
 

@@ -59,6 +59,6 @@ async def test_two_nodes_that_each_match_the_leader_must_also_match_each_other(s
     old = await connect(swarm, worker("w1"), gossip=(1, 1))
     refused = await connect(swarm, worker("w2"), gossip=(2, 2))
     assert "node w2 supports gossip version 2, node w1 supports version 1" in str(refused.error)
-    old.hang_up()
+    old.disconnect()
     await settle()
     assert (await connect(swarm, worker("w2"), gossip=(2, 2))).error is None

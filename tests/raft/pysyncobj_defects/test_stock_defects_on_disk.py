@@ -22,7 +22,7 @@ from tests.raft.cluster import DIRECTORY, Cluster, simulate
 from tests.raft.pysyncobj_defects.stock import SUCCESS, Stock
 from tests.raft.scripted_member import ScriptedMember, alone
 
-pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning")
+pytestmark = [pytest.mark.filterwarnings("ignore::ResourceWarning"), pytest.mark.slow]
 """Stock leaves files open."""
 
 
