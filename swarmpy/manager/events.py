@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from swarmpy.core.model.events import RecordEvent
-from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_NORMAL, EVENT_LEVEL_WARNING, Event, Node
 from swarmpy.store.transaction import Transaction
+
+if TYPE_CHECKING:
+    from swarmpy.manager.context import ManagerContext
 
 
 def record_node_event(

@@ -1,4 +1,4 @@
-"""Changes to tasks that together exceed the log entry size limit do not cost leadership."""
+"""Large tasks and large stacks are deployed without a loss of leadership."""
 
 from __future__ import annotations
 
@@ -10,10 +10,12 @@ import pytest
 from swarmpy.core.validation.service import SPEC_MAX_BYTES
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
+    DeployStackRequest,
     ListNodesRequest,
     RemoveServiceRequest,
     UpdateServiceRequest,
 )
+from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.testing import builders
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
@@ -57,5 +59,44 @@ def test_one_task_preempts_all_large_tasks_on_a_node() -> None:
                 await swarm.client().CreateService(CreateServiceRequest(spec=spec))
                 await asyncio.sleep(20)
                 assert sum(map(len, swarm.running_on().values())) == replicas
+
+    run(main, seed=1)
+
+
+@pytest.mark.slow
+def test_a_large_stack_survives_a_missed_deployment_a_rollback_and_a_power_cut() -> None:
+    def stack(fill: bytes) -> DeployStackRequest:
+        configs = [{"name": f"big_c{number}", "data": fill * (1 << 20)} for number in range(5)]
+        service = builders.service_spec("big_web", replicas=2)
+        for config in configs:
+            service.task.containers[0].configs.add(name=config["name"], target=f"/{config['name']}")
+        return DeployStackRequest(spec=StackSpec(name="big", configs=configs, services=[service]))
+
+    async def main(_rng: random.Random) -> None:
+        async with Swarm(1, workers=1) as swarm:
+
+            def running_with(fill: bytes) -> bool:
+                running = {task for tasks in swarm.running_on().values() for task in tasks}
+                found = [
+                    store.view.configs.get(task.spec.containers[0].configs[0].id).spec.data[:1]
+                    for store in swarm.stores().values()
+                    for task in store.view.tasks
+                    if task.id in running
+                ]
+                return found == [fill] * 6  # two tasks, in the stores of three managers
+
+            await swarm.client("m2").DeployStack(stack(b"a"))
+            await swarm.until(lambda: running_with(b"a"), 30, "the first version runs")
+            await swarm.stop("m3")
+            await swarm.client("m2").DeployStack(stack(b"b"))
+            swarm.restart("m3")
+            await swarm.until(lambda: running_with(b"b"), 60, "the second version runs")
+            assert swarm.leader() is swarm.hosts["m1"]
+            await swarm.client().DeployStack(DeployStackRequest(spec={"name": "big"}, revision=1))
+            for name in swarm.world.managers:
+                await swarm.crash(name)
+            for name in swarm.world.managers:
+                swarm.restart(name)
+            await swarm.until(lambda: running_with(b"a"), 120, "the first version runs again")
 
     run(main, seed=1)
