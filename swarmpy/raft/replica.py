@@ -160,7 +160,7 @@ class Replica:
         if self.core.commit():
             # Send before applying committed entries, because followers are waiting.
             self.replication.send_new(self.core.term, self.core.commit_index)
-            for peer in self.replication.receiving_large():
+            for peer in self.replication.excused():
                 self.core.record_response(peer)
         with self.full_disk:
             self.core.tick()
@@ -266,8 +266,10 @@ class Replica:
         return commit_up_to(self.log, self.core.term, durable, wanted, committed)
 
     def apply(self, entries: list[Entry]) -> None:
-        apply = self._state_machine.apply
+        apply, large_bytes = self._state_machine.apply, self._settings.large_entry_bytes
         for command, index, _ in entries:
+            if len(command) > large_bytes:
+                self.replication.record_large(len(command))
             if command[0] == TRANSACTION:
                 apply(index, command[1:])
         self.proposals.applied(entries[0][1], entries[-1][1])

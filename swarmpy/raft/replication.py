@@ -42,6 +42,7 @@ class Progress:
     stall_reported: bool = False
     rank: tuple[int, float] = (0, 0.0)
     """Sort key: lower for the follower that has more entries, or that got them earlier."""
+    replied_at: float = -math.inf
     large_index: int = 0
     """The newest large entry that was sent."""
     large_due_at: float = -math.inf
@@ -114,6 +115,8 @@ class Replication:
         self._now = now
         self._progress: dict[str, Progress] = {}
         self._linked: set[str] = set()
+        self._busy_pause_s = 0.0
+        self._busy_until = -math.inf
         self._cache_key: tuple[int, ...] = ()
         self._cached_append: tuple[bytes, int] = (b"", 0)
         """The last encoded append and its last index, reused for followers at the same position."""
@@ -130,10 +133,25 @@ class Replication:
         """Return whether all connected followers have been sent at least this commit index."""
         return all(progress.sent_commit >= commit_index for _, progress in self._connected())
 
-    def receiving_large(self) -> list[str]:
-        """Return the followers that cannot be expected to reply until a large entry has arrived."""
+    def excused(self) -> list[str]:
+        """Return the followers whose replies may be late because of a large entry."""
         now = self._now()
-        return [peer for peer, p in self._progress.items() if p.is_receiving_large(now)]
+        if now >= self._busy_until:
+            return []
+        return [
+            peer
+            for peer, progress in self._connected()
+            if progress.is_receiving_large(now) or now < progress.replied_at + self._busy_pause_s
+        ]
+
+    def record_large(self, size_bytes: int) -> None:
+        """Start or prolong the busy period. Followers call this too, in case they become leader."""
+        pause_s = min(self._pause_s(size_bytes), self._settings.busy_pause_s)
+        self._busy_pause_s = max(pause_s, self._heartbeat_pause_s())
+        self._busy_until = self._now() + self._settings.busy_period_s
+
+    def _heartbeat_pause_s(self) -> float:
+        return self._busy_pause_s if self._now() < self._busy_until else 0.0
 
     def most_advanced(self, voters: Iterable[str]) -> str | None:
         """Return the voting follower with the highest match index."""
@@ -209,6 +227,7 @@ class Replication:
     def announce_pause(self, size_bytes: int, term: int, commit_index: int) -> None:
         """Extend the followers' election timeouts before a step that handles this much data."""
         if pause_s := self._pause_s(size_bytes):
+            self.record_large(size_bytes)
             for peer, progress in self._connected():
                 self._send_empty_append(peer, progress, term, commit_index, pause_s)
 
@@ -244,6 +263,7 @@ class Replication:
             return False
         progress.sent(last_index, self._now())
         if pause_s:
+            self.record_large(first_bytes)
             is_behind_another = progress.is_receiving_large(self._now())
             starts_at = progress.large_due_at if is_behind_another else self._now()
             progress.large_index, progress.large_due_at = last_index, starts_at + pause_s
@@ -262,7 +282,7 @@ class Replication:
         assert prev_term is not None, (prev_index, self._log.last_index)
         progress.sent_commit = commit_index
         append = Append(prev_index, prev_term, [], commit_index)
-        return self._send(peer, encode_append(term, append, pause_s))
+        return self._send(peer, encode_append(term, append, pause_s or self._heartbeat_pause_s()))
 
     # --- replies
 
@@ -271,6 +291,7 @@ class Replication:
         progress = self._progress.get(peer)
         if progress is None:
             return False
+        progress.replied_at = self._now()
         if reply.success:
             progress.matched(reply.match_index, self._now())
             if progress.in_flight and not progress.is_receiving_large(self._now()):

@@ -49,6 +49,12 @@ class RaftSettings:
     """The lowest rate at which a large entry is expected to reach a follower's disk. Higher: a slow
     link causes a leader change. Lower: a host that fails during the transfer is detected later.
     """
+    busy_pause_s: float = 5.0
+    """The most that is added to election timeouts for `busy_period_s` after a large entry, because
+    copying its data to agents and clients can stall a process. Higher: slower failover meanwhile.
+    """
+    busy_period_s: float = 300.0
+    """How long that lasts. Plans, rollbacks and new agent sessions tend to follow a deployment."""
     proposals_waiting: int = 4096
     """Maximum pending proposals; further callers wait. Higher: more memory, and longer waits on
     slow disks.

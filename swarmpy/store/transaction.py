@@ -191,8 +191,8 @@ class Transaction:
                 for (table, row_id), version in self._draft.checks.items()
             ],
         )
-        changes = b"".join(chain.from_iterable(writer.changes() for writer in self._changed()))
-        return changes and transaction.SerializeToString() + changes
+        changes = list(chain.from_iterable(writer.changes() for writer in self._changed()))
+        return b"".join([transaction.SerializeToString(), *changes]) if changes else b""
 
     def write_sets(self) -> list[WriteSet]:
         """Return the write set of each changed table."""

@@ -69,6 +69,25 @@ def test_a_leader_that_fails_during_the_transfer_is_replaced(fault: str, within_
     simulate(scenario, settings=SETTINGS)
 
 
+@pytest.mark.parametrize(("idle_s", "keeps_term"), [(10.0, True), (25.0, False)])
+def test_a_stall_is_tolerated_only_for_a_while_after_a_large_entry(
+    idle_s: float, keeps_term: bool
+) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await cluster.start("abc")
+        leader = await cluster.leader()
+        await leader.node.propose(LARGE)
+        term = leader.node.leadership.term
+        await asyncio.sleep(idle_s)
+        cluster.cut_off(leader.name)
+        await asyncio.sleep(4.0)
+        cluster.network.heal()
+        await asyncio.sleep(3.0)
+        assert ((await cluster.leader()).node.leadership.term == term) is keeps_term
+
+    simulate(scenario, settings=replace(SETTINGS, busy_period_s=20.0))
+
+
 def test_an_isolated_leader_steps_down_when_the_transfer_is_overdue() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")

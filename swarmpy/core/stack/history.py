@@ -7,6 +7,9 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any
+
+from google.protobuf.message import Message
 
 from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import (
@@ -28,17 +31,21 @@ def new_stack_revision(
     spec: StackSpec, config_ids: Mapping[str, str], secret_ids: Mapping[str, str]
 ) -> StackRevision:
     """Return the revision for a spec. The mappings give the id of each file by name."""
-    revision = StackRevision(spec=spec)
-    kept = revision.spec
-    for files, ids, stored_ids in (
-        (kept.configs, config_ids, revision.config_ids),
-        (kept.secrets, secret_ids, revision.secret_ids),
+    # Contents are never copied: protobuf would not free them when the fields are cleared.
+    revision = StackRevision(spec=_fields_except(spec, "configs", "secrets"))
+    for files, kept, ids, stored_ids in (
+        (spec.configs, revision.spec.configs, config_ids, revision.config_ids),
+        (spec.secrets, revision.spec.secrets, secret_ids, revision.secret_ids),
     ):
         for file_spec in files:
-            file_spec.ClearField("data")
-            file_spec.ClearField("entries")
+            kept.add(**_fields_except(file_spec, "data", "entries"))
             stored_ids.append(ids[file_spec.name])
     return revision
+
+
+def _fields_except(message: Message, *names: str) -> Any:
+    """Return the fields that are set, as keyword arguments for the message's constructor."""
+    return {field.name: value for field, value in message.ListFields() if field.name not in names}
 
 
 def restore_stack_spec(

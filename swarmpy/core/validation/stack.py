@@ -42,6 +42,7 @@ SOURCE_MAX_BYTES = 2 << 20
 """The manifest text that is stored with a stack. A deployment writes up to three copies."""
 OBJECTS_MAX = 20_000
 """Objects in a stack. With the limits above, its deployment fits into one Raft entry."""
+_NOT_OBJECTS = frozenset({"name", "source", "labels"})
 BATCH_MAX = 1000
 """Maximum configs or secrets in one call. A larger batch blocks the leader for longer."""
 
@@ -182,15 +183,17 @@ def _check_size(spec: StackSpec, errors: ErrorList) -> None:
     files: list[ConfigSpec | SecretSpec] = [*spec.configs, *spec.secrets]
     data_bytes = sum(map(data_size, files))
     source_bytes = len(spec.source.encode())
-    specs_bytes = spec.ByteSize() - data_bytes - source_bytes
-    objects = sum(len(value) for field, value in spec.ListFields() if field.message_type)
+    lists = [items for field, items in spec.ListFields() if field.name not in _NOT_OBJECTS]
+    # Object by object, because measuring serializes, and one long call would stall other threads.
+    specs_bytes = sum(item.ByteSize() for items in lists for item in items) - data_bytes
+    specs_bytes += StackSpec(labels=spec.labels).ByteSize()
     for amount, unit, limit in (
         (data_bytes, "bytes in configs and secrets", STACK_MAX_BYTES),
         (specs_bytes, "bytes of specs", SPECS_MAX_BYTES),
-        (objects - len(spec.labels), "objects", OBJECTS_MAX),
+        (sum(map(len, lists)), "objects", OBJECTS_MAX),
     ):
         if amount > limit:
-            errors.add("", f"has {amount} {unit}", f"at most {limit}", "split the stack")
+            errors.add("stack", f"has {amount} {unit}", f"at most {limit}", "split the stack")
     if source_bytes > SOURCE_MAX_BYTES:
         errors.add("source", f"has {source_bytes} bytes", f"at most {SOURCE_MAX_BYTES}", "omit it")
 

@@ -15,6 +15,7 @@ from swarmpy.manager.auth.credential_check import require_valid
 from swarmpy.manager.auth.permission import require_node
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.assignments import file_bytes
 from swarmpy.manager.dispatcher.liveness import set_node_state
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.dispatcher.version_check import VersionCheck
@@ -63,7 +64,12 @@ class SessionHandler:
         messages: AsyncIterator[AgentMessage],
         send: Send,
     ) -> None:
-        store = self._ctx.store
+        view, balancers = self._ctx.store.view, leader_state.sessions.balancers
+
+        async def send_update(message: ManagerMessage) -> None:
+            leader_state.liveness.record_transfer(peer.node_id, file_bytes(message))
+            await send(message)
+
         with leader_state.sessions.opened(peer) as session:
             async with session.scope.enter():
                 await self._register(peer, hello)
@@ -71,9 +77,7 @@ class SessionHandler:
                 log.info("session_opened", node=peer.node_id)
                 await send(self._welcome(peer))
                 await run_until_first_done(
-                    session.write(
-                        store.view, leader_state.sessions.balancers, self._ctx.api_addresses, send
-                    ),
+                    session.write(view, balancers, self._ctx.api_addresses, send_update),
                     self._receive(leader_state, session, messages),
                 )
 

@@ -214,18 +214,25 @@ def config_assignment_keys(ids: Iterable[str], families: Iterable[str]) -> list[
     return by_id + [("newest", f"configs/{family}") for family in families]
 
 
-def full_set(assignments: Assignments, version: int) -> AssignmentSet:
-    """Return a full assignment set, which replaces everything that the agent has."""
-    full = AssignmentSet(version=version)
+def full_set(
+    assignments: Assignments, version: int, into: ManagerMessage | None = None
+) -> AssignmentSet:
+    """Return a full assignment set, which replaces everything that the agent has.
+
+    Building it `into` the message that carries it saves a copy of every config and secret.
+    """
+    full = AssignmentSet() if into is None else into.assignments
+    full.version = version
     _put(full.items.add, assignments.items())
     return full
 
 
 def diff_assignments(
-    before: Assignments, after: Assignments, version: int
+    before: Assignments, after: Assignments, version: int, into: ManagerMessage | None = None
 ) -> AssignmentDiff | None:
-    """Return the diff from `before` to `after`, or None if it is empty."""
-    diff = AssignmentDiff(applies_to=version, results_in=version + 1)
+    """Return the diff from `before` to `after`, or None if it is empty. `into`: as `full_set`."""
+    diff = AssignmentDiff() if into is None else into.diff
+    diff.applies_to, diff.results_in = version, version + 1
     _put(diff.changed.add, _changed_items(before, after))
     diff.removed.extend(
         AssignmentRemoval(table=table, id=row_id)
@@ -233,6 +240,16 @@ def diff_assignments(
         if (table, row_id) not in after
     )
     return diff if diff.changed or diff.removed else None
+
+
+def file_bytes(message: ManagerMessage) -> int:
+    """Return the size of the configs and secrets that a message carries."""
+    items = message.diff.changed or message.assignments.items
+    return sum(item.ByteSize() for item in items if _is_file(item))
+
+
+def _is_file(item: Assignment) -> bool:
+    return item.HasField("config") or item.HasField("secret")
 
 
 def _changed_items(

@@ -32,6 +32,9 @@ from swarmpy.store.transaction import Transaction
 log = structlog.get_logger()
 
 GONE = frozenset({GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT})
+TRANSFER_BYTES_PER_S = 2 << 20
+"""The lowest rate at which an agent is expected to take in its assignments."""
+TRANSFER_MAX_S = 30.0
 
 
 class LivenessMonitor:
@@ -44,11 +47,18 @@ class LivenessMonitor:
         self.table_hashes: dict[str, int] = {}
         """Node id -> the hash of its endpoint table, from its last heartbeat."""
         self._checked_at = ctx.clock.monotonic()
+        self._receiving_until: dict[str, float] = {}
         self._skewed: set[str] = set()
 
     def record_message(self, node_id: str) -> None:
         """Record that a message from a node has just arrived."""
         self._last_seen_at[node_id] = self._ctx.clock.monotonic()
+
+    def record_transfer(self, node_id: str, size_bytes: int) -> None:
+        """Allow for late heartbeats while a node receives and stores large configs or secrets."""
+        if size_bytes > TRANSFER_BYTES_PER_S:
+            pause_s = min(size_bytes / TRANSFER_BYTES_PER_S, TRANSFER_MAX_S)
+            self._receiving_until[node_id] = self._ctx.clock.monotonic() + pause_s
 
     async def check_clock_skew(self, node_id: str, sent_at_ms: int) -> None:
         """Record one warning event if a node's clock differs too much from this manager's."""
@@ -93,6 +103,11 @@ class LivenessMonitor:
             else now + self._extra_grace_s(node, timeout_s)
             for node in nodes
         }
+        self._receiving_until = {
+            node_id: until
+            for node_id, until in self._receiving_until.items()
+            if now < until and node_id in self._sessions
+        }
         changes = state_changes(
             nodes,
             {node.id: self._idle_s(node, now) for node in nodes},
@@ -117,7 +132,7 @@ class LivenessMonitor:
             unresponsive_s = (self._ctx.now_ms - node.status.engine_silent_since_ms) / 1000
             if unresponsive_s >= self._ctx.settings.engine_grace_s:
                 return math.inf
-        return now - self._last_seen_at[node.id]
+        return 0.0 if node.id in self._receiving_until else now - self._last_seen_at[node.id]
 
     def _dead_by_gossip(self, nodes: Sequence[Node]) -> frozenset[str]:
         """Return the nodes that gossip is certain are gone, or none if there are too many."""

@@ -26,7 +26,6 @@ from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.gossip_access import gossip_access_of, seed_addresses
 from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import (
-    AssignmentDiff,
     CaUpdate,
     GossipAccess,
     LeftTasks,
@@ -161,19 +160,18 @@ class Session:
         self._sent = current
         index = balancers.index if self._awaited else 0
         self._awaited = False
-        diff = None if before is None else diff_assignments(before, current, self._version)
+        message = ManagerMessage()
+        diff = None if before is None else diff_assignments(before, current, self._version, message)
         if before is not None and diff is None:
             if not index:
                 return
-            diff = AssignmentDiff(applies_to=self._version, results_in=self._version + 1)
+            diff = message.diff
         self._version += 1
         if diff is None or len(diff.changed) + len(diff.removed) > max(len(current), DIFF_ENTRIES):
-            full = full_set(current, self._version)
-            full.routes_index = index
-            yield ManagerMessage(assignments=full)
+            full_set(current, self._version, message).routes_index = index
         else:
             diff.routes_index = index
-            yield ManagerMessage(diff=diff)
+        yield message
 
     def _additions(self, view: View, balancers: Balancers) -> Iterator[ManagerMessage]:
         """Yield a diff for new or changed tasks. Any other change triggers a full recomputation."""

@@ -7,10 +7,12 @@ import pytest
 from swarmpy.manager.dispatcher.liveness import state_changes
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT, GossipState
+from swarmpy.pb.objects_pb2 import Config, Task
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,
     NODE_STATE_READY,
     NODE_STATE_UNKNOWN,
+    TASK_STATE_ASSIGNED,
     GossipKey,
     GossipKeyRing,
     NodeState,
@@ -39,6 +41,19 @@ async def test_a_silent_node_is_down_after_three_periods_and_not_earlier(swarm: 
     await swarm.clock.advance(PERIOD_S / 2 + 0.1)
     assert state_of(swarm, "w1") == NODE_STATE_DOWN
     assert event_reasons(swarm, "w1")[-1] == "NodeDown"
+
+
+async def test_a_node_that_is_sent_large_configs_has_longer_for_its_heartbeat(swarm: Swarm) -> None:
+    configs = [Config(id=f"c{n}", spec={"name": f"c{n}", "data": bytes(8 << 20)}) for n in range(3)]
+    task = Task(id="t1", node_id="w1", status={"state": TASK_STATE_ASSIGNED})
+    task.spec.containers.add(configs=[{"id": row.id, "name": row.id} for row in configs])
+    await put(swarm.ctx.store, configs=configs, tasks=[task])
+    await swarm.connect("w1")
+    for elapsed_s in range(1, 15):
+        await swarm.clock.advance(1.0)
+        if elapsed_s <= 11:  # 24 MiB may take 12 s
+            assert state_of(swarm, "w1") == NODE_STATE_READY
+    assert state_of(swarm, "w1") == NODE_STATE_DOWN
 
 
 async def test_heartbeats_keep_a_node_up_and_are_never_stored(swarm: Swarm) -> None:
