@@ -1,6 +1,6 @@
 """Measures how loading a Compose file scales, and how fast input past a limit is rejected.
 
-    .venv/bin/python bench/compose_load.py
+    python -m bench.compose_load
 
 Each case runs in its own process, and prints its CPU seconds and the process's peak memory.
 """

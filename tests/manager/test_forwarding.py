@@ -134,7 +134,8 @@ async def test_a_pending_write_is_not_retried_when_leadership_is_lost() -> None:
         managers.quorum.proposing = asyncio.Event()
         async with asyncio.TaskGroup() as group:
             call = group.create_task(_create_with_unknown_outcome(channel))
-            await asyncio.sleep(0.1)
+            while not managers.stores["m1"].is_writing:
+                await asyncio.sleep(0.01)
             managers.quorum.set_leader("m2")
             await asyncio.sleep(0.1)
             assert not call.done(), "only the Raft log can tell the outcome"
