@@ -150,7 +150,7 @@ def publishing(name: str, *ports: PortConfig) -> ServiceSpec:
             StackSpec(name="shop", services=[depending("a", "b"), depending("b", "a")]),
             "has a dependency cycle",
         ),
-        (StackSpec(name="shop", source="x" * 6_000_001), "expected at most 4000000"),
+        (StackSpec(name="shop", source="x" * 6_000_001), "expected at most 2097152"),
     ],
 )
 def test_stacks(spec: StackSpec, fault: str) -> None:
