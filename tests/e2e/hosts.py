@@ -154,7 +154,8 @@ class Host:
     def kill_engine(self) -> None:
         """Kill this host's dockerd and containerd. The containers keep running."""
         for file in self._pid_files:
-            os.kill(int(file.read_text()), signal.SIGKILL)
+            with contextlib.suppress(ProcessLookupError):  # containerd may exit with dockerd
+                os.kill(int(file.read_text()), signal.SIGKILL)
 
     def stop_engine(self, timeout_s: float = 120) -> None:
         """Stop this host's dockerd as systemd does, and wait for its pid file to disappear."""

@@ -164,7 +164,7 @@ def test_every_node_routes_by_host_and_path_with_and_without_tls(
         assert http_get(routed, node, "/api/x", tls=True)[1].startswith("api")
         assert http_get(routed, node, host="other.example")[0] == 404
     output = routed.swarmpy(1, "ingress", "explain", f"https://{SHOP}/api").stdout
-    assert "route shop_api takes it" in output
+    assert "route shop_api matches" in output
     assert "certificate for shop.example" in output
     assert "shop_api.1" in output
 

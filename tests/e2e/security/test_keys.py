@@ -114,7 +114,7 @@ def test_a_locked_manager_reports_it_and_only_unlocks_with_the_right_key(
     assert "wrong unlock key for this manager" in wrong.stderr
     typo = key[:-4] + ("aaaa" if key[-4:] != "aaaa" else "bbbb")
     swarm.swarmpy(1, "unlock", stdin=typo + "\n", code=2)
-    assert "no unlock key" in swarm.swarmpy(1, "unlock", stdin="", code=2).stderr
+    assert "no swarm unlock key" in swarm.swarmpy(1, "unlock", stdin="", code=2).stderr
     swarm.swarmpy(1, "secret", "ls", code=1)
     assert swarm.task_pids(1) == pids, "running tasks are not affected"
     swarm.swarmpy(1, "unlock", stdin=key + "\n")
