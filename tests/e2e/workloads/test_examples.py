@@ -172,6 +172,7 @@ def test_job_runs_five_tasks_to_completion(swarm: LocalSwarm, stack: str) -> Non
     assert [output.count(f"sum is {number * 1000}\n") for number in range(5)] == [1] * 5
 
 
+@pytest.mark.long
 def test_cron_runs_on_schedule_and_on_demand(swarm: LocalSwarm, stack: str) -> None:
     deploy_example(swarm, stack, "cron.yaml")
     swarm.must("cronjob", "run", "cron_date")

@@ -94,7 +94,9 @@ def load(address: str) -> subprocess.Popen[str]:
 # --- updates
 
 
-@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+@pytest.mark.parametrize(
+    "order", ["start-first", pytest.param("stop-first", marks=pytest.mark.long)]
+)
 def test_an_update_under_load_fails_none_of_20000_requests(swarm: LocalSwarm, order: str) -> None:
     serve(swarm, order)
     addresses = [node.address for node in swarm.nodes]
@@ -195,6 +197,7 @@ def test_the_only_task_of_a_service_is_never_missing_while_its_node_drains(
     assert min(counts) == 1
 
 
+@pytest.mark.long
 def test_a_maintenance_window_drains_a_node_and_ends(swarm: LocalSwarm) -> None:
     create(swarm, "app", "--replicas", "3")
     node = swarm.nodes[2]
