@@ -9,6 +9,7 @@ from typing import Annotated, Generic, Protocol, TypeVar
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import Format, InspectFlags, ListFlags, with_flags
 from swarmpy.cli.flags.files import (
     DriverOption,
@@ -20,7 +21,7 @@ from swarmpy.cli.flags.files import (
     TemplateOption,
     read_content,
 )
-from swarmpy.cli.flags.parse import pairs
+from swarmpy.cli.flags.parse import labels
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
@@ -65,6 +66,8 @@ class FileResource(Generic[T]):
     """Returns the size in bytes of each key. A single file has the key ""."""
     inspect_note: str
     """The second paragraph of the help of `inspect`."""
+    unsupported_flags: tuple[unsupported.UnsupportedFlag, ...] = ()
+    """Flags of Docker's `create` that have no equivalent."""
 
 
 def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
@@ -80,9 +83,9 @@ def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
     }
 
     create_help = f"Create a {kind} from a file, stdin or keys."
-    app.command("create", help=create_help)(
-        _write_command(resource.create, lambda _, created: created.id)
-    )
+    app.command(
+        "create", help=create_help, cls=unsupported.command_with(*resource.unsupported_flags)
+    )(_write_command(resource.create, lambda _, created: created.id))
     update_help = (
         f"Create a new version of a {kind}.\n\n"
         "Services that track the latest version get a rolling update, or their files change "
@@ -138,6 +141,11 @@ def _write_command(
         template_driver: DriverOption = "",
         label: LabelOption = None,
     ) -> None:
+        if template_driver not in {"", "golang"}:
+            raise typer.BadParameter(
+                f"unknown driver {template_driver!r}: expected golang",
+                param_hint="--template-driver",
+            )
         content = read_content(file, from_file, from_literal, from_env_file)
         with SyncClient.connect() as client:
             result = write(
@@ -146,7 +154,7 @@ def _write_command(
                 content.data,
                 entries=content.entries,
                 template=template or template_driver == "golang",
-                labels=pairs(label or []),
+                labels=labels(label or []),
             )
         render.echo(format_result(name, result))
 

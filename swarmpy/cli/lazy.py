@@ -6,19 +6,31 @@ Lazy imports keep `--help` and mistyped commands fast.
 from __future__ import annotations
 
 import importlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from difflib import get_close_matches
 from importlib.util import find_spec
-from typing import Any, ClassVar
+from typing import Any, ClassVar, TypeVar
 
 import typer
 import typer.main
 from typer.core import TyperGroup
 
+from swarmpy.cli.go_flags import DockerCommand
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class _App(typer.Typer):
+    """An app whose commands accept Docker's flag syntax unless they name another class."""
+
+    def command(self, name: str | None = None, **settings: Any) -> Callable[[F], F]:
+        settings.setdefault("cls", DockerCommand)
+        return super().command(name, **settings)
+
 
 def group_app(help_text: str) -> typer.Typer:
     """Return a Typer app for a command that has subcommands."""
-    app = typer.Typer(
+    app = _App(
         help=help_text,
         no_args_is_help=True,
         rich_markup_mode=None,
@@ -35,7 +47,7 @@ def group_app(help_text: str) -> typer.Typer:
 
 def command_app() -> typer.Typer:
     """Return a Typer app for a single command."""
-    return typer.Typer(rich_markup_mode=None, pretty_exceptions_enable=False, add_completion=False)
+    return _App(rich_markup_mode=None, pretty_exceptions_enable=False, add_completion=False)
 
 
 COMMAND_PACKAGES = ("swarmpy.cli.commands", "swarmpy.cli.local", "swarmpy.cli")

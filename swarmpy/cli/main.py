@@ -11,6 +11,7 @@ import typer
 from swarmpy import __version__
 from swarmpy.cli.kubectl import VERBS, KubectlGroup
 from swarmpy.cli.lazy import LazyGroup, load_command
+from swarmpy.cli.output.messages import escaped_lines, warn
 from swarmpy.errors import SwarmPyError
 from swarmpy.rpc import call_warnings
 
@@ -99,7 +100,7 @@ class RootGroup(LazyGroup):
     def invoke(self, ctx: Any) -> Any:
         """Run the command. Report a SwarmPyError as a message and exit code, not a traceback."""
         try:
-            with call_warnings.handled_by(_warn):
+            with call_warnings.handled_by(warn):
                 return super().invoke(ctx)
         except SwarmPyError as error:
             if os.environ.get("SWARMPY_DEBUG"):
@@ -107,12 +108,11 @@ class RootGroup(LazyGroup):
             render = importlib.import_module("swarmpy.cli.output.render")
             render.fail(error.message, error.remedy)
             raise typer.Exit(error.exit_code) from error
+        except typer.BadParameter as error:
+            error.message = "\n".join(escaped_lines(error.message))
+            raise
         except KeyboardInterrupt:
             raise typer.Exit(130) from None
-
-
-def _warn(text: str) -> None:
-    typer.echo(f"warning: {text}", err=True)
 
 
 app = typer.Typer(

@@ -7,6 +7,8 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags import unsupported
+from swarmpy.cli.flags.cluster import ClusterFlags
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.lazy import command_app
 from swarmpy.core.auth.ca_rotation import pending_nodes, trusted_roots
@@ -33,7 +35,7 @@ _PHASES = {
 }
 
 
-@app.command()
+@app.command(cls=unsupported.command_with(unsupported.EXTERNAL_CA, *unsupported.OWN_ROOT))
 def ca(
     rotate: Annotated[
         bool,
@@ -60,14 +62,21 @@ def ca(
             parser=duration_s, metavar="DURATION", help="Maximum time to wait for the rotation."
         ),
     ] = None,
+    *,
+    cert_expiry: Annotated[
+        str, typer.Option(metavar="DURATION", help="Validity period of the new node certificates.")
+    ] = "",
 ) -> None:
     """Display or rotate the root CA certificate.
 
     During a rotation, both trusted roots are printed. Progress goes to stderr.
     """
-    if not rotate and (pause or detach or timeout is not None):
-        raise typer.BadParameter("--pause, --detach and --timeout require --rotate")
+    if not rotate and (pause or detach or cert_expiry or timeout is not None):
+        raise typer.BadParameter("--pause, --detach, --cert-expiry and --timeout require --rotate")
+    settings = ClusterFlags(cert_expiry=cert_expiry).cluster_settings()
     with SyncClient.connect() as client:
+        if cert_expiry:
+            client.update_cluster(settings)
         cluster = client.rotate_ca(pause=pause) if rotate else client.cluster()
         if rotate and not detach:
             cluster = _wait(client, timeout, quiet=quiet)

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import InspectFlags, StringList, empty_list, repeatable, with_flags
 from swarmpy.cli.flags.cluster import ClusterFlags
 from swarmpy.cli.lazy import group_app
@@ -74,7 +75,9 @@ class UpdateFlags(ClusterFlags):
     ] = ""
 
 
-@app.command("update")
+@app.command(
+    "update", cls=unsupported.command_with(unsupported.EXTERNAL_CA, *unsupported.SNAPSHOTS)
+)
 @with_flags
 def update(flags: UpdateFlags) -> None:
     """Update the swarm."""

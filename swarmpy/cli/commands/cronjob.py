@@ -12,6 +12,7 @@ from swarmpy.cli.commands.service import default_service_name
 from swarmpy.cli.flags.base import ACCEPT_ADD_SUFFIX, InspectFlags, ListFlags, WaitFlags, with_flags
 from swarmpy.cli.flags.cron import CreateFlags, UpdateFlags, apply_cron_flags
 from swarmpy.cli.flags.service_spec import apply_change, apply_flags
+from swarmpy.cli.go_flags import COMMAND_METAVAR
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.progress import wait
@@ -41,7 +42,7 @@ def create(
     ],
     image: Annotated[str, typer.Argument(metavar="IMAGE")],
     argv: Annotated[
-        list[str] | None, typer.Argument(metavar="[-- COMMAND...]", show_default=False)
+        list[str] | None, typer.Argument(metavar=COMMAND_METAVAR, show_default=False)
     ] = None,
     name: Annotated[
         str, typer.Option(help="Cron job name. Default: the image name.", show_default=False)

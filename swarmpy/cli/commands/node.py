@@ -19,9 +19,9 @@ from swarmpy.cli.flags.base import (
     repeatable,
     with_flags,
 )
-from swarmpy.cli.flags.parse import duration_s, pairs, taint
+from swarmpy.cli.flags.parse import duration_s, labels, taint
 from swarmpy.cli.lazy import group_app
-from swarmpy.cli.local.locate import local_node_id
+from swarmpy.cli.local.locate import local_node_id, resolve_self
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.prompts import confirm_drain
 from swarmpy.cli.output.serialize import enum_value_name, plain
@@ -45,7 +45,10 @@ from swarmpy.pb.types_pb2 import (
     NodeState,
 )
 
-app = group_app("Manage nodes.\n\nNODE is an ID, a unique ID prefix or a hostname.")
+app = group_app(
+    "Manage nodes.\n\nNODE is an ID, a unique ID prefix or a hostname. "
+    "In inspect, ps and update, self is the local node."
+)
 
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE")]
 NodesArgument = Annotated[list[str], typer.Argument(metavar="NODE...")]
@@ -140,21 +143,30 @@ def _to_dict(row: _Row) -> dict[str, object]:
 
 @app.command("ps")
 @with_flags
-def ps(node: NodeArgument, flags: ListFlags) -> None:
-    """List the tasks on a node."""
+def ps(
+    nodes: Annotated[list[str] | None, typer.Argument(metavar="[NODE...]")] = None,
+    *,
+    flags: ListFlags,
+) -> None:
+    """List the tasks on one or more nodes. The default is the local node."""
     with SyncClient.connect() as client:
-        show_tasks(client, client.tasks(node=node), flags)
+        tasks = {
+            task.id: task
+            for node in nodes or ["self"]
+            for task in client.tasks(node=resolve_self(client, node))
+        }
+        show_tasks(client, tasks.values(), flags)
 
 
 @app.command("inspect")
 @with_flags
-def inspect(node: NodeArgument, flags: InspectFlags) -> None:
-    """Display detailed information on a node, including its gossip state."""
+def inspect(nodes: NodesArgument, flags: InspectFlags) -> None:
+    """Display detailed information on one or more nodes, including their gossip state."""
     with SyncClient.connect() as client:
-        found, response = client.node(node), client.nodes()
-    gossip = next((entry for entry in response.gossip if entry.node_id == found.id), None)
-    details = {**plain(found), "gossip": _gossip_to_dict(gossip)}
-    render.inspect(details, flags.output)
+        found = [client.node(resolve_self(client, node)) for node in nodes]
+        gossip = {entry.node_id: entry for entry in client.nodes().gossip}
+    details = [{**plain(node), "gossip": _gossip_to_dict(gossip.get(node.id))} for node in found]
+    render.inspect_all(details, flags.output)
 
 
 def _gossip_to_dict(gossip: NodeGossip | None) -> dict[str, object] | None:
@@ -202,6 +214,7 @@ def update(node: NodeArgument, flags: UpdateFlags) -> None:
         availability = parse_choice(AVAILABILITIES, flags.availability, "--availability")
     taints = [taint(text) for text in flags.taint]
     with SyncClient.connect() as client:
+        node = resolve_self(client, node)
         if availability == AVAILABILITY_DRAIN:
             confirm_drain(client, [node])
         if availability or flags.role or flags.label or flags.label_rm:
@@ -211,7 +224,7 @@ def update(node: NodeArgument, flags: UpdateFlags) -> None:
                 role=parse_choice(ROLES, flags.role, "--role")
                 if flags.role
                 else NODE_ROLE_UNSPECIFIED,
-                labels_add=pairs(flags.label),
+                labels_add=labels(flags.label),
                 labels_remove=flags.label_rm,
             )
         if taints or flags.taint_rm:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from swarmpy import SyncClient
 from swarmpy.cli.config_secret import FileResource, add_commands
+from swarmpy.cli.flags import unsupported
 from swarmpy.cli.lazy import group_app
 from swarmpy.pb.objects_pb2 import Secret
 
@@ -22,6 +23,7 @@ add_commands(
         list_all=SyncClient.secrets,
         remove=SyncClient.remove_secret,
         key_sizes=lambda secret: dict(secret.sizes),
+        unsupported_flags=(unsupported.SECRET_DRIVER,),
         inspect_note="The data is never displayed.",
     ),
 )

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import (
     ACCEPT_ADD_SUFFIX,
     InspectFlags,
@@ -20,6 +21,7 @@ from swarmpy.cli.flags.ports import format_ports
 from swarmpy.cli.flags.resolve_image import digests_of
 from swarmpy.cli.flags.service import ServiceFlags, UpdateFlags
 from swarmpy.cli.flags.service_spec import apply_change, apply_flags
+from swarmpy.cli.go_flags import COMMAND_METAVAR
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.logs import LogFlags, print_logs
@@ -53,12 +55,12 @@ MONITOR_S = 5.0
 """Default of --update-monitor."""
 
 
-@app.command("create")
+@app.command("create", cls=unsupported.command_with(*unsupported.WINDOWS))
 @with_flags
 def create(
     image: Annotated[str, typer.Argument(metavar="IMAGE")],
     argv: Annotated[
-        list[str] | None, typer.Argument(metavar="[-- COMMAND...]", show_default=False)
+        list[str] | None, typer.Argument(metavar=COMMAND_METAVAR, show_default=False)
     ] = None,
     name: Annotated[
         str, typer.Option(help="Service name. Default: the image name.", show_default=False)
@@ -86,7 +88,9 @@ def create(
         _print_and_wait(client, client.create_service(spec), flags)
 
 
-@app.command("update", context_settings=ACCEPT_ADD_SUFFIX)
+@app.command(
+    "update", cls=unsupported.command_with(*unsupported.WINDOWS), context_settings=ACCEPT_ADD_SUFFIX
+)
 @with_flags
 def update(
     service: ServiceArgument,
@@ -243,10 +247,12 @@ def ps(
 
 @app.command("inspect")
 @with_flags
-def inspect(service: ServiceArgument, flags: InspectFlags) -> None:
-    """Display detailed information on a service."""
+def inspect(
+    services: Annotated[list[str], typer.Argument(metavar="SERVICE...")], flags: InspectFlags
+) -> None:
+    """Display detailed information on one or more services."""
     with SyncClient.connect() as client:
-        render.inspect(client.service(service), flags.output)
+        render.inspect_all([client.service(service) for service in services], flags.output)
 
 
 @app.command("logs")

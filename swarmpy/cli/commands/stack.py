@@ -15,6 +15,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.service import show_services
+from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import ListFlags, WaitFlags, with_flags
 from swarmpy.cli.flags.resolve_image import ResolveImageOption, apply_mode, stack_digests
 from swarmpy.cli.flags.stack import (
@@ -33,7 +34,7 @@ from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.core.container.images import has_registry, replace_image
-from swarmpy.errors import NotFound, SwarmPyError
+from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.manifest.export.stack import export_stack_file
 from swarmpy.manifest.load import LoadedStack
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
@@ -65,8 +66,8 @@ class DeployFlags(WaitFlags):
         typer.Option("--dry-run", help="Show the plan without deploying, like swarmpy stack plan."),
     ] = False
     resolve_image: ResolveImageOption = "always"
-    prune: Annotated[bool, typer.Option("--prune", hidden=True)] = False
-    """Accepted for Docker compatibility: objects missing from the manifest are always removed."""
+    prune: Annotated[bool, typer.Option("--prune/--no-prune", hidden=True)] = True
+    """Objects missing from the manifest are always removed; false refuses to remove workloads."""
     with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
     """Accepted for Docker compatibility: nodes use the logins from `swarmpy registry login`."""
     no_build: Annotated[
@@ -82,6 +83,19 @@ def _build(loaded: LoadedStack) -> None:
             render.warn(f"{build.image} names no registry, so it exists only on this host's engine")
 
 
+def _refuse_to_prune(planned: DeployStackResponse) -> None:
+    """Raise InvalidInput if the plan removes a service or cron job; warn of other removals."""
+    removed = [change for change in planned.changes if change.action == "removed"]
+    if names := [change.name for change in removed if change.kind in {"service", "cron job"}]:
+        raise InvalidInput(
+            "--prune=false is not supported: a stack always matches its file, so this deployment "
+            f"would remove {', '.join(names)}",
+            remedy="add them to the file to keep them, or deploy without the flag to remove them",
+        )
+    for change in removed:
+        render.warn(f"--prune=false does not keep {change.kind} {change.name}")
+
+
 @app.command("deploy")
 @with_flags
 def deploy(
@@ -95,6 +109,8 @@ def deploy(
 
     All changes are applied atomically. The command then waits for the services to converge.
     """
+    if flags.with_registry_auth:
+        render.warn(unsupported.REGISTRY_AUTH_WARNING)
     if flags.dry_run:
         plan(name, files, profiles, flags.resolve_image)
         return
@@ -104,6 +120,8 @@ def deploy(
         _build(loaded)
     with SyncClient.connect() as client:
         digests = stack_digests(client, loaded.spec, flags.resolve_image)
+        if not flags.prune:
+            _refuse_to_prune(client.plan_stack(loaded.spec, image_digests=digests))
         response = client.deploy(
             loaded.spec, reason=flags.reason, check_index=flags.check_index, image_digests=digests
         )
@@ -270,7 +288,7 @@ def export(
     _print_compose(found.spec)
 
 
-@app.command("config")
+@app.command("config", cls=unsupported.command_with(unsupported.SKIP_INTERPOLATION))
 def config(
     name: NameArgument = None, files: FilesOption = None, profiles: ProfilesOption = None
 ) -> None:

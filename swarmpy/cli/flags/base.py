@@ -14,6 +14,7 @@ from typing import Annotated, Any, ClassVar, TypeAlias, TypeVar, get_type_hints
 import typer
 
 from swarmpy.cli.flags.parse import duration_s
+from swarmpy.cli.output.messages import warn
 from swarmpy.cli.output.table import Template
 
 T = TypeVar("T")
@@ -150,9 +151,9 @@ class ListFlags:
         ),
     ] = empty_list()
     no_trunc: Annotated[bool, typer.Option("--no-trunc", hidden=True)] = False
-    """Accepted for Docker compatibility: IDs and messages are never truncated."""
+    """Do not truncate columns to fit the terminal."""
     no_resolve: Annotated[bool, typer.Option("--no-resolve", hidden=True)] = False
-    """Accepted for Docker compatibility: rows show the ID as well as the name."""
+    """In lists of tasks, show the IDs of services and nodes instead of their names."""
 
 
 @dataclass(frozen=True)
@@ -165,6 +166,10 @@ class InspectFlags:
     ] = Format.TABLE
     pretty: Annotated[bool, typer.Option("--pretty", hidden=True)] = False
     """Accepted for Docker compatibility: the default output is already human-readable."""
+
+    def __post_init__(self) -> None:
+        if self.pretty and self.output is not Format.TABLE:
+            warn("--pretty has no effect with --format")
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ import typer
 from swarmpy.cli.flags.base import StringList, empty_list, parse_choice, repeatable
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.core.cluster.gossip_profile import PROFILES
+from swarmpy.core.cluster.settings import HISTORY_MAX
 from swarmpy.core.scheduler.score import STRATEGIES
 from swarmpy.pb.specs_pb2 import ClusterSpec
 
@@ -37,7 +38,7 @@ class ClusterFlags:
         StringList, repeatable("CIDR", "Address pool from which new networks get their subnets.")
     ] = empty_list()
     task_history_limit: Annotated[
-        int | None, typer.Option(min=1, help="Number of terminated tasks to keep per slot.")
+        int | None, typer.Option(help="Number of terminated tasks to keep per slot.")
     ] = None
     dispatcher_heartbeat: Annotated[
         str, typer.Option(metavar="DURATION", help="Interval between agent heartbeats.")
@@ -56,17 +57,35 @@ class ClusterFlags:
 
     def cluster_settings(self) -> ClusterSpec:
         """Return a spec with only the given settings. Raises typer.BadParameter."""
+        if self.task_history_limit is not None and not 1 <= self.task_history_limit <= HISTORY_MAX:
+            raise typer.BadParameter(
+                f"the task history cannot be disabled or unlimited; use 1 to {HISTORY_MAX}",
+                param_hint="--task-history-limit",
+            )
         settings = ClusterSpec(
             gossip_profile=self.gossip_profile,
-            address_pools=self.default_addr_pool,
+            address_pools=[
+                pool.strip() for text in self.default_addr_pool for pool in text.split(",")
+            ],
             task_history=self.task_history_limit or 0,
         )
         if self.strategy:
             settings.strategy = parse_choice(STRATEGIES, self.strategy, "--strategy")
         if self.dispatcher_heartbeat:
-            settings.heartbeat_s = duration_s(self.dispatcher_heartbeat)
+            settings.heartbeat_s = _positive_duration_s(
+                self.dispatcher_heartbeat, "--dispatcher-heartbeat"
+            )
         if self.cert_expiry:
-            settings.node_certificate_ttl_s = duration_s(self.cert_expiry)
+            settings.node_certificate_ttl_s = _positive_duration_s(
+                self.cert_expiry, "--cert-expiry"
+            )
         if self.cert_grace:
             settings.node_certificate_grace_s = duration_s(self.cert_grace)
         return settings
+
+
+def _positive_duration_s(text: str, option: str) -> float:
+    """Parse a setting for which the spec cannot distinguish zero from unset."""
+    if seconds := duration_s(text):
+        return seconds
+    raise typer.BadParameter("the duration cannot be zero; use a longer one", param_hint=option)

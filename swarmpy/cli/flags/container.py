@@ -16,7 +16,15 @@ from swarmpy.cli.flags.files import (
     secret_reference,
 )
 from swarmpy.cli.flags.mounts import mount
-from swarmpy.cli.flags.parse import duration_s, gpus, pairs, split_command, ulimit, variables
+from swarmpy.cli.flags.parse import (
+    duration_s,
+    gpus,
+    labels,
+    pairs,
+    split_command,
+    ulimit,
+    variables,
+)
 from swarmpy.cli.flags.probes import hook, probe
 from swarmpy.pb.specs_pb2 import ContainerSpec, EnvironmentSource
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_IF_NOT_PRESENT, PULL_POLICY_NEVER
@@ -61,30 +69,32 @@ class ContainerFlags:
         repeatable(FILE_REFERENCE_SYNTAX, "Mount a secret as a file, or its keys as a directory."),
     ] = empty_list()
     entrypoint: Annotated[
-        str,
+        str | None,
         typer.Option(
-            metavar="COMMAND", help="Override the image's ENTRYPOINT.", show_default=False
+            metavar="COMMAND",
+            help="Override the image's ENTRYPOINT; an empty value clears it.",
+            show_default=False,
         ),
-    ] = ""
+    ] = None
     user: Annotated[
-        str,
+        str | None,
         typer.Option(
             "--user",
             "-u",
             metavar="NAME|UID[:GROUP|GID]",
             help="User, and optionally group, to run as.",
         ),
-    ] = ""
+    ] = None
     group: Annotated[StringList, repeatable("NAME|GID", "Add a supplementary user group.")] = (
         empty_list()
     )
     workdir: Annotated[
-        str,
+        str | None,
         typer.Option(
             "--workdir", "-w", metavar="PATH", help="Working directory inside the container."
         ),
-    ] = ""
-    hostname: Annotated[str, typer.Option(metavar="NAME", help="Container hostname.")] = ""
+    ] = None
+    hostname: Annotated[str | None, typer.Option(metavar="NAME", help="Container hostname.")] = None
     init: Annotated[
         bool | None,
         typer.Option(help="Run an init process that forwards signals and reaps processes."),
@@ -96,8 +106,8 @@ class ContainerFlags:
         bool | None, typer.Option("--tty/--no-tty", "-t", help="Allocate a pseudo-TTY.")
     ] = None
     stop_signal: Annotated[
-        str, typer.Option(metavar="SIGNAL", help="Signal to stop the container.")
-    ] = ""
+        str | None, typer.Option(metavar="SIGNAL", help="Signal to stop the container.")
+    ] = None
     stop_grace_period: Annotated[
         str,
         typer.Option(
@@ -143,8 +153,8 @@ class ContainerFlags:
         ),
     ] = ""
     log_driver: Annotated[
-        str, typer.Option(metavar="NAME", help="Logging driver of the container engine.")
-    ] = ""
+        str | None, typer.Option(metavar="NAME", help="Logging driver of the container engine.")
+    ] = None
     log_opt: Annotated[StringList, repeatable("KEY=VALUE", "Set a logging driver option.")] = (
         empty_list()
     )
@@ -152,8 +162,8 @@ class ContainerFlags:
         str, typer.Option(metavar="missing|always|never", help="Image pull policy.")
     ] = ""
     health_cmd: Annotated[
-        str, typer.Option(metavar="COMMAND", help="Shell command to run to check health.")
-    ] = ""
+        str | None, typer.Option(metavar="COMMAND", help="Shell command to run to check health.")
+    ] = None
     health_interval: Annotated[
         str, typer.Option(metavar="DURATION", help="Time between health checks.")
     ] = ""
@@ -161,7 +171,7 @@ class ContainerFlags:
         str, typer.Option(metavar="DURATION", help="Maximum time for one health check.")
     ] = ""
     health_retries: Annotated[
-        int | None, typer.Option(min=1, help="Consecutive failures needed to report unhealthy.")
+        int | None, typer.Option(min=0, help="Consecutive failures needed to report unhealthy.")
     ] = None
     health_start_period: Annotated[
         str,
@@ -177,11 +187,12 @@ class ContainerFlags:
         ),
     ] = ""
     no_healthcheck: Annotated[
-        bool,
+        bool | None,
         typer.Option(
-            "--no-healthcheck", help="Disable health checks, including the image's HEALTHCHECK."
+            "--no-healthcheck/--healthcheck",
+            help="Disable health checks, including the image's HEALTHCHECK.",
         ),
-    ] = False
+    ] = None
     startup_probe: Annotated[
         str,
         typer.Option(
@@ -222,14 +233,17 @@ PULL_POLICIES = {
 def apply_to_container(container: ContainerSpec, flags: ContainerFlags) -> None:
     """Apply the flags to `container`. Raises typer.BadParameter."""
     container.environment.update(variables(flags.env, flags.env_file))
-    container.labels.update(pairs(flags.container_label))
-    if flags.entrypoint:
+    container.labels.update(labels(flags.container_label))
+    if flags.entrypoint is not None:
         container.command[:] = split_command(flags.entrypoint)
+        container.no_entrypoint = not container.command
     _apply_files(container, flags)
     _apply_process(container, flags)
     _apply_host(container, flags)
     _apply_devices(container, flags)
-    container.log_driver = flags.log_driver or container.log_driver
+    if flags.log_driver is not None and flags.log_driver != container.log_driver:
+        container.log_driver = flags.log_driver
+        container.log_options.clear()  # they belong to the previous driver
     container.log_options.update(pairs(flags.log_opt))
     if flags.pull:
         container.pull_policy = parse_choice(PULL_POLICIES, flags.pull, "--pull")
@@ -250,13 +264,12 @@ def _source_key(source: EnvironmentSource) -> tuple[str, str, str]:
 
 
 def _apply_process(container: ContainerSpec, flags: ContainerFlags) -> None:
-    container.user = flags.user or container.user
-    container.working_dir = flags.workdir or container.working_dir
-    container.hostname = flags.hostname or container.hostname
-    container.stop_signal = flags.stop_signal or container.stop_signal
+    if flags.workdir is not None:
+        container.working_dir = flags.workdir
     if flags.stop_grace_period:
         container.stop_grace_s = duration_s(flags.stop_grace_period)
-    for field in ("init", "read_only", "tty"):
+        container.no_stop_grace = not container.stop_grace_s
+    for field in ("user", "hostname", "stop_signal", "init", "read_only", "tty"):
         if (value := getattr(flags, field)) is not None:
             setattr(container, field, value)
     for given, other in (("cap_add", "cap_drop"), ("cap_drop", "cap_add")):
@@ -273,7 +286,7 @@ def _apply_host(container: ContainerSpec, flags: ContainerFlags) -> None:
     merge(host.ulimits, [ulimit(text) for text in flags.ulimit], lambda limit: limit.name)
     if flags.oom_score_adj is not None:
         host.oom_score = flags.oom_score_adj
-    merge(container.extra_hosts, flags.host, str)
+    merge(container.extra_hosts, [text.replace("=", ":", 1) for text in flags.host], str)
     merge(container.dns.servers, flags.dns, str)
     merge(container.dns.search, flags.dns_search, str)
     merge(container.dns.options, flags.dns_option, str)
@@ -288,9 +301,24 @@ def _apply_devices(container: ContainerSpec, flags: ContainerFlags) -> None:
 
 def _apply_health(container: ContainerSpec, flags: ContainerFlags) -> None:
     check = container.health_check
-    if flags.health_cmd or flags.no_healthcheck:
-        check.test[:] = ["CMD-SHELL", flags.health_cmd] if flags.health_cmd else ["NONE"]
-    for field in ("interval", "timeout", "start_period", "start_interval"):
+    durations = ("interval", "timeout", "start_period", "start_interval")
+    has_settings = any(
+        getattr(flags, f"health_{field}") for field in ("cmd", "retries", *durations)
+    )
+    if flags.no_healthcheck:
+        if has_settings:
+            raise typer.BadParameter(
+                "--no-healthcheck conflicts with --health-*; remove one of them"
+            )
+        check.test[:] = ["NONE"]
+    elif flags.health_cmd:
+        check.test[:] = ["CMD-SHELL", flags.health_cmd]
+    elif check.test and (
+        flags.health_cmd is not None
+        or (check.test[0] == "NONE" and (has_settings or flags.no_healthcheck is False))
+    ):
+        del check.test[:]  # the image's HEALTHCHECK applies again
+    for field in durations:
         if text := getattr(flags, f"health_{field}"):
             setattr(check, f"{field}_s", duration_s(text))
     if flags.health_retries is not None:

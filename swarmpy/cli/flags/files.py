@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
@@ -9,9 +10,9 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.parse import long_form, pairs, read_input_file
+from swarmpy.cli.flags.parse import env_file, long_form, pairs, read_input_file
+from swarmpy.cli.output.messages import warn
 from swarmpy.errors import InvalidInput
-from swarmpy.manifest.dotenv import read_dotenv
 from swarmpy.pb.specs_pb2 import EnvironmentSource
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
 
@@ -96,9 +97,12 @@ def read_content(
     for key, value in pairs(list(from_literal or [])).items():
         entries[key] = value.encode()
     for path in from_env_file or ():
-        text = read_input_file(path).decode(errors="replace")
-        for key, line in read_dotenv(text, path).items():
-            entries[key] = (line or "").encode()
+        for key, given in env_file(path):
+            if key in entries:
+                warn(f"{path}: {key} replaces an earlier value")
+            if given and given[0] in "'\"":
+                warn(f"{path}: the quotes in the value of {key} are part of the value")
+            entries[key] = os.fsencode(os.environ.get(key, "")) if given is None else given.encode()
     if bool(file) == bool(entries):
         raise typer.BadParameter(
             "specify either FILE or keys (--from-file, --from-literal, --from-env-file)"
@@ -133,12 +137,14 @@ def file_reference(text: str, directory: str) -> FileReference:
     """
     first, *options = long_form(text)
     reference = FileReference()
-    if first[0] in {"source", "src"}:
-        reference.name = first[1]
+    if "=" in text.partition(",")[0]:
+        options.insert(0, first)
     else:
         reference.name, _, reference.target = first[0].partition(":")
     for key, value in options:
         match key:
+            case "source" | "src":
+                reference.name = value
             case "target":
                 reference.target = value
             case "key":
@@ -147,6 +153,7 @@ def file_reference(text: str, directory: str) -> FileReference:
                 setattr(reference, key, min(int(value), 2**32 - 1))
             case "mode" if value and not set(value) - set("01234567") and len(value) <= 5:
                 reference.mode = int(value, 8)
+                reference.no_permissions = not reference.mode
             case "live" if not value:
                 reference.on_change = FILE_CHANGE_LIVE
             case _:

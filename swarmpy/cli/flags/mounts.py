@@ -7,6 +7,7 @@ from pathlib import PurePosixPath
 import typer
 
 from swarmpy.cli.flags.parse import long_form, size_bytes
+from swarmpy.cli.go_flags import BOOLEANS
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_TMPFS, MOUNT_TYPE_VOLUME, Mount
 
 _MOUNT_TYPES = {
@@ -44,12 +45,12 @@ def _long_mount(text: str) -> Mount:
                 result.source = value
             case "target" | "destination" | "dst":
                 result.target = value
-            case "readonly" | "ro" if value in {"", "true", "false"}:
-                result.read_only = value != "false"
+            case "readonly" | "ro" if not value or value in BOOLEANS:
+                result.read_only = BOOLEANS.get(value, True)
             case "bind-propagation":
                 result.propagation = value
-            case "volume-nocopy" if value in {"", "true", "false"}:
-                result.no_copy = value != "false"
+            case "volume-nocopy" if not value or value in BOOLEANS:
+                result.no_copy = BOOLEANS.get(value, True)
             case "tmpfs-size":
                 result.tmpfs_bytes = size_bytes(value)
             case "tmpfs-mode" if value and not set(value) - set("01234567"):

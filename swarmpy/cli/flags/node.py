@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
+import re
+import socket
+import struct
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated
@@ -22,7 +26,11 @@ from swarmpy.daemon.settings import (
     default_state_dir,
     socket_path_of,
 )
+from swarmpy.errors import InvalidInput
 from swarmpy.security.node_key import read_passphrase_file
+
+ALL_ADDRESSES = "0.0.0.0"  # noqa: S104  # every listener requires a certificate
+SIOCGIFADDR = 0x8915
 
 StateDirOption = Annotated[
     Path | None, typer.Option(help="State directory of the node.", show_default=False)
@@ -44,11 +52,19 @@ class NodeFlags:
     """Node settings. Omitted values are detected or take their defaults."""
 
     advertise_addr: Annotated[
-        str, typer.Option(help="Address advertised to other nodes.", show_default=False)
+        str,
+        typer.Option(
+            help="Address or interface advertised to other nodes, with an optional :PORT.",
+            show_default=False,
+        ),
     ] = ""
     listen_addr: Annotated[
-        str, typer.Option(help="Address on which all of the node's ports listen.")
-    ] = "0.0.0.0"  # noqa: S104  # every listener requires a certificate
+        str,
+        typer.Option(
+            help="Address or interface on which all of the node's ports listen. "
+            "An optional :PORT sets the cluster port."
+        ),
+    ] = ALL_ADDRESSES
     data_path_addr: Annotated[
         str,
         typer.Option(
@@ -145,12 +161,21 @@ class NodeFlags:
     def settings(self) -> Settings:
         """Return the node's settings. Raises InvalidInput."""
         state_dir = self.state_dir or default_state_dir()
+        advertised, advertised_port = split_node_address(self.advertise_addr)
+        listen, listen_port = split_node_address(self.listen_addr)
+        explicit_port = None if self.cluster_port == CLUSTER_PORT else self.cluster_port
+        ports = {port for port in (advertised_port, listen_port, explicit_port) if port is not None}
+        if len(ports) > 1:
+            raise InvalidInput(
+                "--advertise-addr, --listen-addr and --cluster-port name different ports",
+                remedy="a node advertises the port that it listens on; give the port once",
+            )
         return Settings(
             state_dir=state_dir,
-            advertise_address=self.advertise_addr or default_address(),
-            listen_address=self.listen_addr,
-            data_address=self.data_path_addr,
-            cluster_port=self.cluster_port,
+            advertise_address=advertised or default_address(),
+            listen_address=listen or ALL_ADDRESSES,
+            data_address=_interface_address(self.data_path_addr),
+            cluster_port=min(ports, default=CLUSTER_PORT),
             api_port=self.api_port,
             gossip_port=self.gossip_port,
             runtime=self.runtime,
@@ -175,6 +200,28 @@ class NodeFlags:
         if self.key_source == "passphrase" and read_passphrase_file() is None:
             passphrase = prompt_new_passphrase("node passphrase")
         return KeyOptions(self.key_source, self.key_beside_data, passphrase)
+
+
+def split_node_address(text: str) -> tuple[str, int | None]:
+    """Parse Docker's `ADDRESS|INTERFACE[:PORT]` into an address and a port. Raises InvalidInput."""
+    match = re.fullmatch(r"(\[.*\]|[^:]*):([0-9]{1,5})", text)
+    if match is None:
+        return _interface_address(text), None
+    return _interface_address(match[1].strip("[]")), int(match[2])
+
+
+def _interface_address(text: str) -> str:
+    """Return the IPv4 address of the interface named `text`, or `text` if there is none."""
+    if not text[:1].isalpha() or text not in (name for _, name in socket.if_nameindex()):
+        return text
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            request = fcntl.ioctl(probe, SIOCGIFADDR, struct.pack("40s", os.fsencode(text)))
+    except OSError:
+        raise InvalidInput(
+            f"interface {text} has no IPv4 address", remedy="give an IP address instead"
+        ) from None
+    return socket.inet_ntoa(request[20:24])
 
 
 def settings_of(state_dir: Path | None) -> Settings:

@@ -9,15 +9,16 @@ import os
 import re
 import shlex
 import sys
+from codecs import BOM_UTF8
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import typer
 
+from swarmpy.cli.output.messages import warn
 from swarmpy.core.scheduler.taint import EFFECTS
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest import units
-from swarmpy.manifest.dotenv import read_raw
 from swarmpy.pb.specs_pb2 import (
     DEPENDENCY_CONDITION_COMPLETED,
     DEPENDENCY_CONDITION_HEALTHY,
@@ -63,8 +64,6 @@ CONDITIONS = {
     "completed": DEPENDENCY_CONDITION_COMPLETED,
 }
 
-_DURATION = re.compile(r"(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m(?!s))?(?:(\d+(?:\.\d+)?)s)?(?:(\d+)ms)?")
-_DURATION_UNITS_S = (86400.0, 3600.0, 60.0, 1.0, 0.001)
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*(?:([kmgt])(?:i?b)?|b)?", re.IGNORECASE)
 _SIZE_UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
 
@@ -73,16 +72,12 @@ def duration_s(text: str) -> float:
     """Parse a duration into seconds. A bare number means seconds."""
     if re.fullmatch(r"\d+(\.\d+)?", text):
         return float(text)
-    match = _DURATION.fullmatch(text)
-    if not text or match is None:
+    seconds = units.duration_s(text)
+    if seconds is None:
         raise typer.BadParameter(
             f"invalid duration {text!r}: expected a value such as 90s, 1h30m or 500ms"
         )
-    return sum(
-        float(number) * unit_s
-        for number, unit_s in zip(match.groups(), _DURATION_UNITS_S, strict=True)
-        if number
-    )
+    return seconds
 
 
 def budget(text: str) -> Budget:
@@ -113,7 +108,7 @@ def size_bytes(text: str) -> int:
 
 def nano_cpus(text: str) -> int:
     """Parse a number of cores into billionths of a core."""
-    if not re.fullmatch(r"\d+(\.\d+)?", text):
+    if not re.fullmatch(r"\d+\.?\d*|\.\d+", text):
         raise typer.BadParameter(f"invalid CPU count {text!r}: expected a value such as 0.5 or 2")
     return round(float(text) * 1_000_000_000)
 
@@ -131,6 +126,40 @@ def pairs(texts: list[str]) -> dict[str, str]:
     return dict(pair(text) for text in texts)
 
 
+def labels(texts: Sequence[str]) -> dict[str, str]:
+    """Parse `KEY[=VALUE]` arguments into a dict. A key alone has an empty value."""
+    return pairs([text if "=" in text else f"{text}=" for text in texts])
+
+
+def env_file(path: str) -> Iterator[tuple[str, str | None]]:
+    """Yield the names and values of an env file; None for a name without a value.
+
+    As in the docker CLI and kubectl, and unlike in Compose, a value is the rest of its line,
+    including quotes, `$` and `#`. Errors do not quote the line, which may hold a secret.
+
+    Raises:
+        InvalidInput: the file cannot be read, or a line is invalid.
+    """
+    for number, data in enumerate(read_input_file(path).removeprefix(BOM_UTF8).split(b"\n"), 1):
+        try:
+            line = data.decode().removesuffix("\r").lstrip()
+        except UnicodeDecodeError:
+            raise InvalidInput(
+                f"{path}:{number}: the line is not valid UTF-8", remedy="save the file as UTF-8"
+            ) from None
+        if not line or line.startswith("#"):
+            continue
+        name, equals, value = line.partition("=")
+        if len(name.split()) != 1:
+            raise InvalidInput(
+                f"{path}:{number}: the variable name is empty or contains whitespace",
+                remedy="write one NAME=value per line, without 'export'",
+            )
+        if name != name.rstrip():
+            warn(f"{path}:{number}: the whitespace after the variable name is ignored")
+        yield name.rstrip(), value if equals else None
+
+
 def variables(texts: Sequence[str], files: Sequence[str] = ()) -> dict[str, str]:
     """Return the environment variables from `files`, overridden by `KEY[=VALUE]` arguments.
 
@@ -138,18 +167,16 @@ def variables(texts: Sequence[str], files: Sequence[str] = ()) -> dict[str, str]
     """
     found: dict[str, str | None] = {}
     for path in files:
-        found.update(read_raw(read_input_file(path).decode(errors="replace"), path))
+        for name, given in env_file(path):
+            found[name] = os.environ.get(name, found.get(name)) if given is None else given
     for text in texts:
         key, equals, value = text.partition("=")
         if not key.strip():
             raise typer.BadParameter(
                 f"invalid environment variable {text!r}: expected KEY=VALUE or KEY"
             )
-        found[key] = value if equals else None
-    resolved = {
-        key: os.environ.get(key) if value is None else value for key, value in found.items()
-    }
-    return {key: value for key, value in resolved.items() if value is not None}
+        found[key] = value if equals else os.environ.get(key)
+    return {key: value for key, value in found.items() if value is not None}
 
 
 def split_command(text: str) -> list[str]:

@@ -73,7 +73,7 @@ def _short_form(text: str) -> str:
         raise typer.BadParameter(
             f"unknown option {min(given)!r} in {text!r}: expected one of {', '.join(known)}"
         )
-    published = known["published"] and f"{known['published']}:"
+    published = "" if known["published"] in {"", "0"} else f"{known['published']}:"
     return f"{published}{known['target']}/{known['protocol'] or TCP}@{known['mode'] or 'mesh'}"
 
 

@@ -111,7 +111,8 @@ class SpecFlags(ContainerFlags):
         int | None, typer.Option(min=0, max=100, help="Tune the container's memory swappiness.")
     ] = None
     limit_pids: Annotated[
-        int | None, typer.Option(min=0, help="Limit the number of processes; 0 is unlimited.")
+        int | None,
+        typer.Option(min=-1, help="Limit the number of processes; 0 or -1 is unlimited."),
     ] = None
     container_restart: Annotated[
         str,
@@ -278,8 +279,17 @@ class ChangeFlags(SpecFlags):
 
     image: Annotated[str, typer.Option(help="New container image.", show_default=False)] = ""
     args: Annotated[
-        str, typer.Option(metavar="ARGUMENTS", help="New command arguments.", show_default=False)
-    ] = ""
+        str | None,
+        typer.Option(
+            metavar="ARGUMENTS",
+            help="New command arguments; an empty value clears the image's CMD.",
+            show_default=False,
+        ),
+    ] = None
+    args_rm: Annotated[bool, typer.Option("--args-rm", help="Use the image's CMD again.")] = False
+    entrypoint_rm: Annotated[
+        bool, typer.Option("--entrypoint-rm", help="Use the image's ENTRYPOINT again.")
+    ] = False
     env_rm: Annotated[StringList, repeatable("KEY", "Remove an environment variable.")] = (
         empty_list()
     )
@@ -310,7 +320,7 @@ class ChangeFlags(SpecFlags):
     ] = empty_list()
     sysctl_rm: Annotated[StringList, repeatable("KEY", "Remove a kernel parameter.")] = empty_list()
     ulimit_rm: Annotated[StringList, repeatable("NAME", "Remove a ulimit.")] = empty_list()
-    host_rm: Annotated[StringList, repeatable("NAME", "Remove a host-to-IP mapping.")] = (
+    host_rm: Annotated[StringList, repeatable("NAME[:ADDRESS]", "Remove a host-to-IP mapping.")] = (
         empty_list()
     )
     dns_rm: Annotated[StringList, repeatable("ADDRESS", "Remove a DNS server.")] = empty_list()

@@ -15,8 +15,8 @@ from swarmpy.cli.flags.parse import (
     counts,
     dependency,
     duration_s,
+    labels,
     nano_cpus,
-    pairs,
     ratio,
     size_bytes,
     split_command,
@@ -25,6 +25,8 @@ from swarmpy.cli.flags.parse import (
 )
 from swarmpy.cli.flags.ports import ports
 from swarmpy.cli.flags.service import ChangeFlags, SpecFlags
+from swarmpy.cli.flags.unsupported import REGISTRY_AUTH_WARNING
+from swarmpy.cli.output.messages import warn
 from swarmpy.core.model.service import SCALABLE_MODES, resize
 from swarmpy.core.update.strategies import clear_batch_settings, set_update_all_at_once
 from swarmpy.pb.specs_pb2 import (
@@ -73,7 +75,9 @@ def apply_flags(spec: ServiceSpec, flags: SpecFlags) -> None:
     """Apply the flags to `spec`. Raises typer.BadParameter."""
     if not spec.task.containers:
         spec.task.containers.add(name="main")
-    spec.labels.update(pairs(flags.label))
+    if flags.with_registry_auth:
+        warn(REGISTRY_AUTH_WARNING)
+    spec.labels.update(labels(flags.label))
     if flags.no_resolve_image is not None:
         spec.no_resolve_image = flags.no_resolve_image
     if flags.revisions_kept is not None:
@@ -86,8 +90,7 @@ def apply_flags(spec: ServiceSpec, flags: SpecFlags) -> None:
     _apply_placement(spec, flags)
     _apply_restart(spec, flags)
     _apply_update(spec, flags)
-    published = [item for text in flags.publish for item in ports(text)]
-    merge(spec.endpoint.ports, published, lambda port: (port.target, port.protocol))
+    _apply_ports(spec, flags)
     if flags.endpoint_mode:
         spec.endpoint.mode = parse_choice(ENDPOINT_MODES, flags.endpoint_mode, "--endpoint-mode")
     merge(spec.task.networks, [attachment(item) for item in flags.network], lambda n: n.network)
@@ -95,6 +98,14 @@ def apply_flags(spec: ServiceSpec, flags: SpecFlags) -> None:
     _apply_autoscale(spec, flags)
     _apply_job(spec, flags)
     _apply_priority_and_disruption(spec, flags)
+
+
+def _apply_ports(spec: ServiceSpec, flags: SpecFlags) -> None:
+    """Replace the ports that have the same target. The flags may publish one target twice."""
+    given = [item for text in flags.publish for item in ports(text)]
+    targets = [(port.target, port.protocol) for port in given]
+    drop(spec.endpoint.ports, targets, lambda port: (port.target, port.protocol))
+    spec.endpoint.ports.extend({port.SerializeToString(): port for port in given}.values())
 
 
 def _apply_priority_and_disruption(spec: ServiceSpec, flags: SpecFlags) -> None:
@@ -177,7 +188,7 @@ def _apply_resources(spec: ServiceSpec, flags: SpecFlags) -> None:
         spec.task.limits.nano_cpus = nano_cpus(flags.limit_cpu)
     _apply_memory(spec, flags)
     if flags.limit_pids is not None:
-        spec.task.limits.pids = flags.limit_pids
+        spec.task.limits.pids = max(flags.limit_pids, 0)
 
 
 def _apply_memory(spec: ServiceSpec, flags: SpecFlags) -> None:
@@ -193,7 +204,7 @@ def _apply_memory(spec: ServiceSpec, flags: SpecFlags) -> None:
         if not limits.memory_bytes:
             raise typer.BadParameter("--memory-swap requires --limit-memory")
     if swap_bytes is not None:
-        host.swap_bytes = limits.memory_bytes + swap_bytes
+        host.swap_bytes = limits.memory_bytes + swap_bytes if limits.memory_bytes else 0
     if flags.memory_swappiness is not None:
         host.swappiness = flags.memory_swappiness
 
@@ -275,8 +286,9 @@ def apply_change(spec: ServiceSpec, flags: ChangeFlags) -> None:
     apply_flags(spec, flags)
     container = spec.task.containers[0]
     container.image = flags.image or container.image
-    if flags.args:
+    if flags.args is not None:
         container.args[:] = split_command(flags.args)
+        container.no_args = not container.args
 
 
 def _remove(spec: ServiceSpec, flags: ChangeFlags) -> None:
@@ -295,6 +307,12 @@ def _remove(spec: ServiceSpec, flags: ChangeFlags) -> None:
 
 
 def _remove_from_container(container: ContainerSpec, flags: ChangeFlags) -> None:
+    if flags.entrypoint_rm:
+        del container.command[:]
+        container.no_entrypoint = False
+    if flags.args_rm:
+        del container.args[:]
+        container.no_args = False
     _remove_keys(container.environment, flags.env_rm)
     _remove_keys(container.labels, flags.container_label_rm)
     drop(container.mounts, flags.mount_rm, lambda mount: mount.target)
@@ -304,6 +322,7 @@ def _remove_from_container(container: ContainerSpec, flags: ChangeFlags) -> None
     _remove_keys(container.host.sysctls, flags.sysctl_rm)
     drop(container.host.ulimits, flags.ulimit_rm, lambda limit: limit.name)
     drop(container.extra_hosts, flags.host_rm, lambda line: line.partition(":")[0])
+    drop(container.extra_hosts, [text.replace("=", ":", 1) for text in flags.host_rm], str)
     drop(container.dns.servers, flags.dns_rm, str)
     drop(container.dns.search, flags.dns_search_rm, str)
     drop(container.dns.options, flags.dns_option_rm, str)

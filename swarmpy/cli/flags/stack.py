@@ -58,11 +58,19 @@ def _labels_of_services() -> list[dict[str, str]]:
     ]
 
 
+def _split_paths(given: Path) -> list[Path]:
+    """Split Docker's `-c a.yaml,b.yaml`, unless a file has that name."""
+    if os.path.lexists(given):
+        return [given]
+    return [Path(part) for part in str(given).split(",")]
+
+
 def load_compose_files(
     files: list[Path] | None, name: str | None, profiles: list[str] | None
 ) -> LoadedStack:
     """Load the Compose files and print their warnings."""
-    paths = files or [path for path in map(Path, DEFAULT_FILES) if path.is_file()][:1]
+    paths = [path for given in files or () for path in _split_paths(given)]
+    paths = paths or [path for path in map(Path, DEFAULT_FILES) if path.is_file()][:1]
     loaded = load_stack(
         paths,
         name=name,

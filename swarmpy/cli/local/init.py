@@ -8,18 +8,21 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.commands.node import AVAILABILITIES
+from swarmpy.cli.flags import unsupported
+from swarmpy.cli.flags.base import parse_choice, with_flags
 from swarmpy.cli.flags.cluster import ClusterFlags
-from swarmpy.cli.flags.node import NodeFlags
+from swarmpy.cli.flags.node import ALL_ADDRESSES, NodeFlags
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.local import unlock_key
 from swarmpy.cli.local.unlock import prompt_for_key
 from swarmpy.cli.output import render
+from swarmpy.client.identity import read_stored_identity
 from swarmpy.client.local import LocalClient
 from swarmpy.daemon.settings import Settings
-from swarmpy.errors import SwarmPyError
+from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.pb.local_pb2 import LOCK_KIND_NONE, LOCK_KIND_UNLOCK_KEY
-from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
+from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, NODE_ROLE_WORKER
 
 
 def force_new_cluster(settings: Settings, advertise_address: str, *, foreground: bool) -> None:
@@ -88,6 +91,9 @@ class InitFlags(NodeFlags, ClusterFlags):
         bool,
         typer.Option("--autolock", help="Require swarmpy unlock after a manager restarts."),
     ] = False
+    availability: Annotated[
+        str, typer.Option(metavar="active|pause|drain", help="Availability of the node.")
+    ] = "active"
     force_new_cluster: Annotated[
         bool,
         typer.Option(
@@ -98,7 +104,25 @@ class InitFlags(NodeFlags, ClusterFlags):
     ] = False
 
 
-@app.command()
+def _warn_about_kept_settings(flags: InitFlags) -> None:
+    """Warn about the flags that --force-new-cluster does not apply."""
+    if flags.autolock or flags.cluster_settings().ListFields():
+        render.warn("--force-new-cluster keeps the swarm's settings; use swarmpy swarm update")
+    if flags.data_path_addr or flags.listen_addr != ALL_ADDRESSES:
+        render.warn(
+            "--force-new-cluster ignores --listen-addr and --data-path-addr; pass them to "
+            "swarmpy start"
+        )
+
+
+@app.command(
+    cls=unsupported.command_with(
+        unsupported.EXTERNAL_CA,
+        unsupported.DATA_PATH_PORT,
+        unsupported.POOL_MASK_LENGTH,
+        *unsupported.SNAPSHOTS,
+    )
+)
 @with_flags
 def init(flags: InitFlags) -> None:
     """Initialize a swarm with this host as its first manager."""
@@ -106,8 +130,16 @@ def init(flags: InitFlags) -> None:
     from swarmpy.daemon import bootstrap  # noqa: PLC0415
 
     settings = flags.settings()
+    availability = parse_choice(AVAILABILITIES, flags.availability.lower(), "--availability")
+    if availability != AVAILABILITY_ACTIVE and (flags.foreground or flags.force_new_cluster):
+        raise InvalidInput(
+            "--availability cannot be combined with --foreground or --force-new-cluster",
+            remedy=f"afterwards, run swarmpy node update --availability {flags.availability} self",
+        )
     if flags.force_new_cluster:
-        force_new_cluster(settings, flags.advertise_addr, foreground=flags.foreground)
+        _warn_about_kept_settings(flags)
+        advertised = settings.advertise_address if flags.advertise_addr else ""
+        force_new_cluster(settings, advertised, foreground=flags.foreground)
         return
     key_options = flags.key_options()
     prepared = bootstrap.prepare_first(
@@ -122,6 +154,9 @@ def init(flags: InitFlags) -> None:
         if flags.autolock:
             unlock_key.show(client.unlock_key())
         token = client.create_token(NODE_ROLE_WORKER)
+        if availability != AVAILABILITY_ACTIVE:
+            node_id = read_stored_identity(settings.state_dir).node_id
+            client.update_node(node_id, availability=availability)
     address = next(iter(token.join_addresses), settings.raft_address)
     render.echo("\nTo add one worker, run this command on another host within an hour:\n")
     render.echo(f"    swarmpy join {address} --token {token.secret}\n")

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.node import NodeFlags
 from swarmpy.cli.lazy import command_app
@@ -15,7 +16,7 @@ from swarmpy.daemon.settings import CLUSTER_PORT
 app = command_app()
 
 
-@app.command()
+@app.command(cls=unsupported.command_with(unsupported.JOIN_AVAILABILITY))
 @with_flags
 def join(
     address: Annotated[

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from swarmpy import SyncClient
 from swarmpy.client.address import LocalSocket, resolve
 from swarmpy.client.identity import read_stored_identity
 from swarmpy.daemon.settings import default_state_dir, is_member, load
@@ -18,6 +19,22 @@ def local_node_id() -> str:
         return ""
     socket_dir = target.path.parent
     return _node_id(socket_dir) or _node_id(default_state_dir())
+
+
+def resolve_self(client: SyncClient, node: str) -> str:
+    """Return the local node's ID for "self", unless that is a hostname; otherwise `node`.
+
+    Raises:
+        InvalidInput: the CLI does not talk to a node on this host.
+    """
+    if node != "self" or any(row.description.hostname == node for row in client.nodes().nodes):
+        return node
+    if node_id := local_node_id():
+        return node_id
+    raise InvalidInput(
+        "cannot resolve 'self': SWARMPY_HOST is not in the state directory of a local node",
+        remedy="give the node's ID or hostname; see swarmpy node ls",
+    )
 
 
 def _node_id(directory: Path) -> str:

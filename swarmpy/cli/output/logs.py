@@ -25,7 +25,7 @@ ALL = -1
 
 
 def _parse_tail(text: str) -> int:
-    return ALL if text == "all" else int(text)
+    return ALL if text == "all" else max(ALL, int(text))
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +71,10 @@ class LogFlags:
 
 def print_logs(client: SyncClient, ref: str, tasks: Iterable[Task], flags: LogFlags) -> None:
     """Print the logs of `ref`, whose tasks are `tasks`. Warnings go to stderr."""
+    if flags.details:
+        render.warn("--details has no effect: nodes store no extra attributes with log lines")
+    if flags.no_task_ids and flags.no_resolve:
+        render.warn("--no-task-ids has no effect: with --no-resolve, only IDs identify the tasks")
     since_ms = time.past_ms(flags.since) if flags.since else 0
     hosts: dict[str, str] = {}
     names: dict[str, str] = {}
@@ -81,12 +85,12 @@ def print_logs(client: SyncClient, ref: str, tasks: Iterable[Task], flags: LogFl
         ref, follow=flags.follow, tail=flags.tail, since_ms=since_ms, container=flags.container
     )
     for line in _in_order(responses, immediate=flags.follow):
+        timestamp = time.format_timestamp(line.at_ms) + " " if flags.timestamps else ""
         if flags.raw:
-            render.echo_raw(line.data)
+            render.echo_raw(timestamp.encode() + line.data)
         else:
             if not flags.no_resolve and line.task_id not in names:
                 _resolve(client, line, names, hosts)
-            timestamp = time.format_timestamp(line.at_ms) + " " if flags.timestamps else ""
             render.echo_log_line(
                 _origin(line, names, hosts), timestamp, line.data, stderr=line.stderr
             )

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import WaitFlags
 from swarmpy.cli.output import render
+from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.wait import Asked
@@ -49,7 +50,7 @@ def _print_lines(snapshots: Iterator[Progress]) -> Progress:
         for service in last.services:
             status = _status_key(service)
             if printed.get(service.service_id) != status:
-                render.echo(_line(service))
+                render.echo(escape_controls(_line(service)))
             printed[service.service_id] = status
     return last
 

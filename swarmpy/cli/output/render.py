@@ -18,6 +18,7 @@ from rich.text import Text
 
 from swarmpy.cli.flags.base import Format, ListFlags
 from swarmpy.cli.output import table as text_table
+from swarmpy.cli.output.messages import escape_controls, escaped_lines
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns, Fields, matches_filters
 
@@ -69,16 +70,16 @@ def echo(text: str) -> None:
 
 def warn(text: str) -> None:
     """Print a warning on stderr."""
-    console(stderr=True).print(Text.assemble(("warning: ", "yellow"), text))
+    console(stderr=True).print(Text.assemble(("warning: ", "yellow"), escape_controls(text)))
 
 
 def fail(message: str, remedy: str) -> None:
     """Print an error message and its hint on stderr."""
     out = console(stderr=True)
-    for line in message.splitlines() or [""]:
+    for line in escaped_lines(message):
         out.print(Text.assemble(("error: ", "bold red"), line))
     if remedy:
-        out.print(Text.assemble(("hint: ", "cyan"), remedy))
+        out.print(Text.assemble(("hint: ", "cyan"), "\n".join(escaped_lines(remedy))))
 
 
 def table(rows: Iterable[Sequence[str]], headers: Sequence[str]) -> Table:
@@ -92,7 +93,7 @@ def table(rows: Iterable[Sequence[str]], headers: Sequence[str]) -> Table:
 
 
 def _cell(text: str) -> Text:
-    return Text(text, COLOURS.get(text, ""), no_wrap=True, overflow="ellipsis")
+    return Text(escape_controls(text), COLOURS.get(text, ""), no_wrap=True, overflow="ellipsis")
 
 
 def _print_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> None:
@@ -112,7 +113,12 @@ def _print_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> None:
 
 
 def show(
-    rows: Iterable[R], columns: Columns[R], output: Format, to_plain: Callable[[R], Any]
+    rows: Iterable[R],
+    columns: Columns[R],
+    output: Format,
+    to_plain: Callable[[R], Any],
+    *,
+    truncate: bool = True,
 ) -> None:
     """Print rows in the `output` format. `to_plain` converts a row to JSON-compatible values."""
     if output.template:
@@ -122,8 +128,8 @@ def show(
             lines = text_table.align_rows(cells, gap=GAP)[0]
         text_table.write_lines(lines)
     elif output is Format.TABLE:
-        cells = [[column(row) for column in columns.values()] for row in rows]
-        if is_live():
+        cells = [[escape_controls(column(row)) for column in columns.values()] for row in rows]
+        if truncate and is_live():
             _print_table(cells, list(columns))
         else:
             text_table.write_lines(text_table.align_rows([list(columns), *cells], gap=GAP)[0])
@@ -134,7 +140,7 @@ def show(
 def show_one(row: R, columns: Columns[R], output: Format, to_plain: Callable[[R], Any]) -> None:
     """Print one row that follows an earlier list, as a line of text or JSON, or as YAML."""
     if output is Format.TABLE:
-        echo("  ".join(column(row) for column in columns.values()))
+        echo("  ".join(escape_controls(column(row)) for column in columns.values()))
     elif output is Format.JSON:
         echo(json.dumps(to_plain(row), ensure_ascii=False))
     else:
@@ -156,13 +162,23 @@ def listing(
     if flags.quiet:
         text_table.write_lines([identify(row) for row in rows])
     else:
-        show(rows, columns, flags.output, to_plain)
+        show(rows, columns, flags.output, to_plain, truncate=not flags.no_trunc)
 
 
 def inspect(value: Message | Mapping[str, Any], output: Format) -> None:
     """Print one object in full. The default is YAML, because a table would omit fields."""
     values = plain(value) if isinstance(value, Message) else value
     dump(values, Format.YAML if output is Format.TABLE else output)
+
+
+def inspect_all(values: Sequence[Message | Mapping[str, Any]], output: Format) -> None:
+    """Print objects in full: several as a list, or as one line each with a template."""
+    if len(values) == 1 or output.template:
+        for value in values:
+            inspect(value, output)
+        return
+    objects = [plain(value) if isinstance(value, Message) else value for value in values]
+    dump(objects, Format.YAML if output is Format.TABLE else output)
 
 
 def dump(value: Any, output: Format) -> None:

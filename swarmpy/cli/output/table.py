@@ -54,6 +54,7 @@ COLUMN_ALIASES = {
     "managerstatus": "role",
     "engineversion": "engine",
     "createdat": "age",
+    "name": "hostname",
     # Headers of earlier versions, which scripts may still use.
     "running": "replicas",
     "why": "message",
@@ -92,7 +93,7 @@ class Fields(Generic[R]):
 
     def matches(self, key: str, value: str) -> bool:
         """Return whether the row passes one filter. `name` matches by substring."""
-        if key == "label":
+        if key in {"label", "node.label"}:
             name, equals, wanted = value.partition("=")
             labels = _labels(self.to_plain(self.row))
             return name in labels and (not equals or labels[name] == wanted)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import groupby
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags
+from swarmpy.cli.local.locate import resolve_self
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
@@ -65,11 +66,16 @@ def show_tasks(
     """
     nodes = {node.id: node for node in client.nodes().nodes}
     hostnames = {node.id: node.description.hostname for node in nodes.values()}
+    wanted = [text.removeprefix("node=") for text in flags.filter if text.startswith("node=")]
+    if wanted:
+        node_ids = {node_id for name in wanted for node_id in _node_ids(client, name, hostnames)}
+        tasks = [task for task in tasks if task.node_id in node_ids]
+        flags = replace(flags, filter=[f for f in flags.filter if not f.startswith("node=")])
     rows = [
         _Row(
             task,
-            ("  \\_ " if older else "") + name,
-            hostnames.get(task.node_id, task.node_id),
+            ("  \\_ " if older else "") + (_unresolved_name(task) if flags.no_resolve else name),
+            task.node_id if flags.no_resolve else hostnames.get(task.node_id, task.node_id),
             nodes.get(task.node_id, Node()),
             update_pause_reason(service)
             if service and task.spec_version < service.spec_version
@@ -79,6 +85,19 @@ def show_tasks(
         for older, task in enumerate(slot)
     ]
     render.listing(rows, _COLUMNS, lambda row: row.task.id, flags, lambda row: plain(row.task))
+
+
+def _node_ids(client: SyncClient, name: str, hostnames: Mapping[str, str]) -> list[str]:
+    """Return the nodes with this ID or hostname or, if there are none, with this prefix."""
+    name = resolve_self(client, name).lower()
+    names = {node_id: (node_id.lower(), host.lower()) for node_id, host in hostnames.items()}
+    return [node_id for node_id, both in names.items() if name in both] or [
+        node_id for node_id, both in names.items() if any(one.startswith(name) for one in both)
+    ]
+
+
+def _unresolved_name(task: Task) -> str:
+    return f"{task.service_id}.{task.slot or task.node_id or 0}"
 
 
 def _slots(tasks: Iterable[Task], hostnames: Mapping[str, str]) -> Iterable[tuple[str, list[Task]]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from datetime import UTC, datetime
 
 import typer
@@ -53,7 +54,9 @@ def parse(text: str) -> int:
 
 
 def past_ms(text: str) -> int:
-    """Parse an ISO 8601 time, or a duration before now such as "10m", into epoch ms."""
+    """Parse an ISO 8601 time, a Unix time or a duration before now ("10m") into epoch ms."""
+    if re.fullmatch(r"[0-9]{10}(\.[0-9]+)?", text):
+        return round(float(text) * 1000)
     return parse(text) if "-" in text else now_ms() - int(duration_s(text) * 1000)
 
 
