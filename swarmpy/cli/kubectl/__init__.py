@@ -12,6 +12,7 @@ from typing import Any
 import typer
 
 from swarmpy.cli.lazy import LazyGroup
+from swarmpy.cli.output.messages import escaped_lines
 from swarmpy.errors import SwarmPyError
 
 VERBS = {
@@ -92,10 +93,10 @@ class KubectlGroup(LazyGroup):
                 raise
             reason = STATUS_REASONS.get(type(error).__name__)
             prefix = f"Error from server ({reason})" if reason else "error"
-            for line in error.message.splitlines():
+            for line in escaped_lines(error.message):
                 typer.echo(f"{prefix}: {line}", err=True)
             if error.remedy:
-                typer.echo(f"hint: {error.remedy}", err=True)
+                typer.echo("hint: " + "\n".join(escaped_lines(error.remedy)), err=True)
             is_diff = ctx.invoked_subcommand == "diff"
             raise typer.Exit(2 if is_diff else 1) from error
 
