@@ -54,7 +54,7 @@ class _Options:
             name, equals, value = word.partition("=")
             option = self.by_name.get(self._normalize(name))
             return [_Flag(name, option, value if equals else None)] if option else None
-        flags = []
+        flags: list[_Flag] = []
         for position, letter in enumerate(word[1:], 2):
             option, rest = self.by_name.get(f"-{letter}"), word[position:]
             if option is None:

@@ -177,16 +177,16 @@ def test_every_flag_in_every_form(command, capsys):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("run")
 @pytest.mark.parametrize("verb", ["create", "update"])
-def test_every_service_flag_changes_the_spec(run, control, verb, tmp_path, monkeypatch):
+def test_every_service_flag_changes_the_spec(control, verb, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("app.env").write_text("A=1")
 
     def spec_after(*words):
         if words[0] == "create":
             control.rows["services"].clear()
-        result = run("service", *words, "-d")
-        assert result.exit_code == 0, (words, result.output)
+        load(f"service {words[0]}").main([*words[1:], "-d"], standalone_mode=False)
         return ServiceSpec.FromString(only_spec(control).SerializeToString())
 
     values = {flag: value for flag, _, value in flags_of(f"service {verb}")}

@@ -170,6 +170,7 @@ def test_env_file_values_are_literal(env_path):
     assert variables([], [env_path]) == LITERAL
 
 
+@pytest.mark.skipif("SWARMPY_TEST_KUBECTL" not in os.environ, reason="kubectl is not installed")
 def test_from_env_file_agrees_with_kubectl(run, control, env_path):
     kubectl = [os.environ["SWARMPY_TEST_KUBECTL"], "create", "configmap", "app", "-o=json"]
     kubectl += ["--dry-run=client", f"--from-env-file={env_path}"]
