@@ -149,11 +149,14 @@ def env_file(path: str) -> Iterator[tuple[str, str | None]]:
             ) from None
         if not line or line.startswith("#"):
             continue
+        if line.startswith("export "):  # Docker rejects it, but the first release accepted it
+            warn(f"{path}:{number}: 'export' is ignored")
+            line = line.removeprefix("export ").lstrip()
         name, equals, value = line.partition("=")
         if len(name.split()) != 1:
             raise InvalidInput(
                 f"{path}:{number}: the variable name is empty or contains whitespace",
-                remedy="write one NAME=value per line, without 'export'",
+                remedy="write one NAME=value per line",
             )
         if name != name.rstrip():
             warn(f"{path}:{number}: the whitespace after the variable name is ignored")

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from swarmpy.cli.flags.node import NodeFlags
-from swarmpy.cli.flags.parse import variables
+from swarmpy.cli.flags.parse import env_file, variables
 from swarmpy.cli.local import locate
 from swarmpy.cli.output import render, time
 from swarmpy.errors import InvalidInput
@@ -182,7 +182,7 @@ def test_from_env_file_agrees_with_kubectl(run, control, env_path):
     assert "the quotes in the value of A are part of the value" in result.stderr
 
 
-@pytest.mark.parametrize("line", [b"export A=hush", b"=hush", b"A=hush\xff"])
+@pytest.mark.parametrize("line", [b"A B=hush", b"=hush", b"A=hush\xff"])
 def test_an_invalid_env_line_is_located_but_not_quoted(tmp_path, line):
     (tmp_path / "env").write_bytes(b"OK=1\n" + line)
     with pytest.raises(InvalidInput, match="env:2: ") as caught:
@@ -204,3 +204,10 @@ def test_warnings_and_usage_errors_escape_control_characters(run, capsys):
     render.warn(f"{CONTROLS}\n")
     assert capsys.readouterr().err == f"warning: {ESCAPED}\\n\n"
     assert f"'{ESCAPED}=x'" in run("service", "create", "--mount", f"{CONTROLS}=x", "demo").stderr
+
+
+def test_export_in_an_env_file_is_ignored_with_a_warning(tmp_path, capsys):
+    path = tmp_path / "env"
+    path.write_text("export A=1\n")
+    assert list(env_file(str(path))) == [("A", "1")]
+    assert "env:1: 'export' is ignored" in capsys.readouterr().err
