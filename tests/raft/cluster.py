@@ -1,4 +1,6 @@
-"""Several managers in one process: real Raft over a memory network, faulty disks, virtual time."""
+"""Runs several managers in one process: real Raft on a memory network and faulty disks, in virtual
+time.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ SMALL = RaftSettings(
     snapshot_entries=50, snapshot_keep=10, segment_bytes=4096, log_ahead_bytes=1000
 )
 NOTHING_AHEAD = replace(SMALL, log_ahead_bytes=0)
-"""Log files end where their last record does: on a full disk there is no room in them."""
+"""Disables preallocation, so that a log file has no spare space when the disk is full."""
 
 
 def make_encryption(rng: random.Random, cluster_id: str = "swarm1") -> Encryption:
@@ -34,7 +36,7 @@ def make_encryption(rng: random.Random, cluster_id: str = "swarm1") -> Encryptio
 
 
 class RecordingStateMachine:
-    """A state machine that remembers what it was told, in order."""
+    """A state machine that records the applied commands in order."""
 
     def __init__(self) -> None:
         self.words: list[str] = []
@@ -56,7 +58,7 @@ class RecordingStateMachine:
 
 
 class Manager:
-    """One member, its disk and its place on the network. The disk outlives crashes."""
+    """One member with its disk and network address. The disk survives crashes."""
 
     def __init__(self, name: str, cluster: Cluster) -> None:
         self.name = name
@@ -102,7 +104,7 @@ class Manager:
             self.failure = error
 
     async def stop(self) -> None:
-        """End the process; the disk keeps what was written."""
+        """Stop the process. The disk keeps everything that was written."""
         task, self._task = self._task, None
         if task is not None:
             task.cancel()
@@ -111,7 +113,7 @@ class Manager:
             await self.node.close()
 
     async def crash(self) -> None:
-        """Lose power: what was not synced is gone, and so is what the dying process says."""
+        """Simulate a power failure: discard unsynced data and errors raised during shutdown."""
         failure = self.failure
         self.disk.switch_off()
         await self.stop()
@@ -120,7 +122,7 @@ class Manager:
 
 
 class Cluster:
-    """Managers named a, b, c...; all of them begin with the same members."""
+    """Managers named a, b, c and so on, which all start with the same membership."""
 
     def __init__(self, rng: random.Random, settings: RaftSettings) -> None:
         self.rng = rng
@@ -169,7 +171,7 @@ class Cluster:
             await asyncio.sleep(0.01)
 
     async def settle(self) -> None:
-        """Wait until every manager that is up has applied the same."""
+        """Wait until all running managers have applied the same entries."""
         up = [manager for manager in self.managers.values() if manager.is_up]
         await self.until(lambda: len({m.machine.last_index for m in up}) == 1)
         assert len({tuple(m.machine.words) for m in up}) == 1
@@ -186,7 +188,7 @@ def simulate(
     seed: int = 1,
     settings: RaftSettings = SMALL,
 ) -> None:
-    """Run a scenario to its end in virtual time."""
+    """Run a scenario to completion in virtual time."""
 
     async def main(rng: random.Random) -> None:
         cluster = Cluster(rng, settings)

@@ -14,7 +14,7 @@ import pytest
 @pytest.fixture(autouse=True)
 def _pickle_is_forbidden(monkeypatch: pytest.MonkeyPatch) -> None:
     def forbidden(*_args: object, **_options: object) -> NoReturn:
-        raise AssertionError("somebody pickles")
+        raise AssertionError("Raft must not use pickle")
 
     for name in ("dumps", "loads", "dump", "load"):
         monkeypatch.setattr(pysyncobj.pickle, name, forbidden, raising=False)

@@ -1,9 +1,9 @@
-"""Makes the files in tests/raft/golden: `python -m tests.raft.make_golden [directory]`.
+"""Generates the files in tests/raft/golden: `python -m tests.raft.make_golden [directory]`.
 
-They hold one history in every format version that must be readable. Version 1 is written here,
-for nothing else writes it any more; version 3 by the code itself, with a fixed key and salts.
-Version 2 is as the code of its time wrote it.
-Files of a version that was released are never made anew: a difference is a broken format.
+They contain the same history in every format version that must stay readable. This module writes
+version 1, which the product no longer writes. The current code writes version 3, with a fixed key
+and fixed salts. The version 2 files were written by the code of that version. Never regenerate the
+files of a released version: a difference means that the format is broken.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ ENTRIES = [
     *((b"\x00word %d" % number, number, 2) for number in range(3, 7)),
     (b"\x00other 7", 7, 3),
 ]
-"""What the log holds in the end."""
+"""The final contents of the log."""
 
 
 def golden_sealing() -> Encryption:
@@ -44,14 +44,14 @@ def golden_sealing() -> Encryption:
 
 
 class OldFile:
-    """The bytes of a log file of version 1."""
+    """The contents of a version 1 log file."""
 
     def __init__(self) -> None:
         self.data = b""
         self._durable = 0
 
     def write(self, *records: RaftRecord) -> None:
-        """Write records at once, and sync them."""
+        """Write the records as one batch and sync them."""
         for record in records:
             self.data += old_record(record.SerializeToString(), len(self.data), self._durable)
         self._durable = len(self.data)
@@ -83,7 +83,7 @@ def entry(command: bytes, index: int, term: int) -> RaftRecord:
 
 
 def version_1() -> dict[str, bytes]:
-    """Return path -> content."""
+    """Return the contents of each version 1 file, by path."""
     first, second = OldFile(), OldFile()
     first.write(ballot(0))
     first.write(entry(*ENTRIES[0]))

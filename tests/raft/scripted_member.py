@@ -29,7 +29,9 @@ MEMBERS = {name: f"{name}:4242" for name in "abc"}
 
 
 class RecordingNetwork:
-    """Implements `interfaces.PeerNetwork`: every peer is linked, and whatever is said is kept."""
+    """Implements `interfaces.PeerNetwork`. Every peer is connected, and sent frames are
+    recorded.
+    """
 
     def __init__(self) -> None:
         self.sent: list[tuple[str, RaftFrame]] = []
@@ -59,7 +61,7 @@ class RecordingNetwork:
 
 
 class ScriptedMember:
-    """Member b of a, b and c, or the only one."""
+    """Member b of the cluster a, b, c, or of a single-member cluster."""
 
     def __init__(self, seed: int = 1) -> None:
         rng = random.Random(seed)
@@ -78,7 +80,7 @@ class ScriptedMember:
     async def start(
         self, members: Mapping[str, str] = MEMBERS, log_class: type[RaftLog] = RaftLog
     ) -> None:
-        """Start on what is on the disk; `log_class` may have a protection switched off."""
+        """Start from the current disk contents. `log_class` may disable a safeguard."""
         self.network = RecordingNetwork()
         rng = random.Random(1)
         self.node = RaftNode(
@@ -109,14 +111,14 @@ class ScriptedMember:
         self.disk.switch_on()
 
     async def receive(self, peer: str, term: int, **body: Any) -> None:
-        """Hear one frame, and give the member time to answer."""
+        """Receive one frame and give the member time to respond."""
         self.network.on_frames(peer, [RaftFrame(term=term, **body).SerializeToString()])
         await asyncio.sleep(0.01)
 
     async def hear_append(
         self, prev: tuple[int, int], entries: range, term: int, commit_index: int = 0
     ) -> None:
-        """Hear entries that a, the leader, sends."""
+        """Receive entries from the leader, a."""
         sent = RaftRun(
             first_index=prev[0] + 1, term=term, commands=[b"\x00%d" % i for i in entries]
         )
@@ -134,7 +136,7 @@ class ScriptedMember:
         await self.receive(peer, term, append_reply=reply)
 
     async def lead(self) -> int:
-        """Let a vote for this member until it leads; return the term."""
+        """Grant a's votes to this member so that it becomes leader, and return the term."""
         asked = len(self.network.sent)
         while not (requests := self._said("pre_vote_request", asked)):
             await asyncio.sleep(0.05)

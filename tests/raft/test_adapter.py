@@ -1,4 +1,6 @@
-"""pysyncobj is the one that was audited, one copy for each member, and without its dangers."""
+"""Each member gets a private copy of the audited pysyncobj source, with unsafe features
+disabled.
+"""
 
 from __future__ import annotations
 
@@ -11,12 +13,12 @@ from swarmpy.errors import WrongState
 from swarmpy.raft import pysyncobj_loader
 
 
-def test_another_source_than_the_audited_one_is_refused() -> None:
+def test_unaudited_source_is_rejected() -> None:
     with pytest.raises(WrongState, match=r"pysyncobj\.syncobj is not the source"):
         pysyncobj_loader.check_sha256(b"import pickle\n")
 
 
-def test_each_copy_has_its_own_time_and_touches_no_other() -> None:
+def test_each_copy_has_its_own_clock() -> None:
     stock_time = pysyncobj.syncobj.monotonicTime
     first = pysyncobj_loader.private_copy(lambda: 1.0)
     second = pysyncobj_loader.private_copy(lambda: 2.0)

@@ -19,7 +19,7 @@ from tests.raft.cluster import make_encryption
 
 
 def make_log(terms: list[int]) -> RaftLog:
-    """Return a log whose entries from 2 on have these terms."""
+    """Return a log whose entries, starting at index 2, have these terms."""
     loop = VirtualLoop()
     loop.close()
     disk = FaultyDisk(random.Random(1), VirtualClock(loop))
@@ -31,7 +31,7 @@ def make_log(terms: list[int]) -> RaftLog:
 
 
 def make_append(terms: list[int], prev_index: int, count: int, commit_index: int = 0) -> Append:
-    """Return what a leader whose log has these terms sends after `prev_index`."""
+    """Return the append that a leader with these log terms sends after `prev_index`."""
     all_terms = [0, *terms]
     entries: list[Entry] = [
         (b"\x00", index + 1, all_terms[index])
@@ -45,7 +45,7 @@ terms_of_logs = st.lists(st.integers(1, 4), min_size=1, max_size=12).map(sorted)
 
 @settings(deadline=None)
 @given(terms=terms_of_logs, data=st.data())
-def test_repeated_and_short_appends_add_nothing_and_cut_nothing(
+def test_repeated_and_short_appends_leave_the_log_unchanged(
     terms: list[int], data: st.DataObject
 ) -> None:
     log = make_log(terms)
@@ -60,7 +60,7 @@ def test_repeated_and_short_appends_add_nothing_and_cut_nothing(
 
 @settings(deadline=None)
 @given(common=terms_of_logs, data=st.data())
-def test_what_differs_is_replaced_from_the_first_difference_on(
+def test_entries_are_replaced_from_the_first_conflict(
     common: list[int], data: st.DataObject
 ) -> None:
     mine = common + [5] * data.draw(st.integers(0, 4))
@@ -74,7 +74,7 @@ def test_what_differs_is_replaced_from_the_first_difference_on(
     assert append.commit_index == verified == len(theirs) + 1
 
 
-def test_entries_that_a_snapshot_holds_are_skipped() -> None:
+def test_entries_covered_by_a_snapshot_are_skipped() -> None:
     log = make_log([1, 1, 1])
     log.restart_at(10, 2, {})
     sent = Append(7, 1, [(b"\x00", index, 2) for index in range(8, 13)], 12)

@@ -1,4 +1,4 @@
-"""Files that earlier versions wrote are read, and the formats do not change by accident."""
+"""Files from earlier versions stay readable, and the formats do not change by accident."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def directory(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     return Path(shutil.copytree(GOLDEN / request.param, tmp_path / request.param))
 
 
-def test_golden_files_are_what_make_golden_makes(tmp_path: Path) -> None:
+def test_golden_files_match_the_generator(tmp_path: Path) -> None:
     make(tmp_path)
     for version in ("version-1", "version-3"):
         assert contents(tmp_path / version) == contents(GOLDEN / version)
@@ -63,7 +63,9 @@ def test_reading_changes_no_file(directory: Path) -> None:
     assert contents(directory) == before
 
 
-async def test_what_is_written_next_is_new_and_read_with_the_old(directory: Path) -> None:
+async def test_new_writes_use_the_current_format_and_are_read_with_old_files(
+    directory: Path,
+) -> None:
     before = contents(directory)
     log, store = opened(directory)
     recover(log, store, keep=10)

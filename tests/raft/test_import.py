@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 
-def test_the_socket_module_is_as_it_was() -> None:
+def test_import_does_not_patch_the_socket_module() -> None:
     program = (
         "import socket, swarmpy.raft.pysyncobj_adapter; "
         "print(socket.inet_ntop(socket.AF_INET, bytes([10, 0, 0, 1])))"

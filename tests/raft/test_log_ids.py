@@ -15,7 +15,7 @@ from tests.raft.storage.test_log import make_disk, opened
 
 
 async def start_three(cluster: Cluster) -> Manager:
-    """Return the leader of a, b and c, once everybody's log is noted."""
+    """Start a, b and c, and return the leader once all log ids are recorded."""
     await cluster.start("abc")
     leader = await cluster.leader()
     await leader.node.propose(b"first")
@@ -28,7 +28,7 @@ def has_noted_all(manager: Manager) -> bool:
 
 
 async def wipe(manager: Manager) -> None:
-    """Lose power and the whole disk, and come back under the same id."""
+    """Crash the manager and restart it with the same id and an empty disk."""
     await manager.crash()
     manager.disk = FaultyDisk(manager.cluster.rng, manager.cluster.clock, sync_s=0.002)
     await manager.start()
@@ -43,7 +43,7 @@ async def is_accepted(leader: Manager, word: bytes) -> bool:
     return True
 
 
-def test_the_log_ids_of_first_members_are_recorded_and_outlive_restarts() -> None:
+def test_log_ids_of_initial_members_are_recorded_and_survive_restarts() -> None:
     async def scenario(cluster: Cluster) -> None:
         await start_three(cluster)
         noted = {name: m.node._log.log_id for name, m in cluster.managers.items()}
@@ -59,7 +59,7 @@ def test_the_log_ids_of_first_members_are_recorded_and_outlive_restarts() -> Non
     simulate(scenario)
 
 
-def test_a_wiped_member_is_refused_until_it_was_removed_and_has_joined_again() -> None:
+def test_a_wiped_member_is_rejected_until_it_is_removed_and_rejoins() -> None:
     async def scenario(cluster: Cluster) -> None:
         leader = await start_three(cluster)
         wiped = next(m for m in cluster.managers.values() if m is not leader)
@@ -79,7 +79,7 @@ def test_a_wiped_member_is_refused_until_it_was_removed_and_has_joined_again() -
     simulate(scenario)
 
 
-def test_what_a_wiped_member_acknowledges_makes_no_majority() -> None:
+def test_a_wiped_member_does_not_count_toward_the_quorum() -> None:
     async def scenario(cluster: Cluster) -> None:
         leader = await start_three(cluster)
         wiped, other = (m for m in cluster.managers.values() if m is not leader)
@@ -93,7 +93,7 @@ def test_what_a_wiped_member_acknowledges_makes_no_majority() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_wiped_member_elects_nobody_who_lacks_what_it_had_acknowledged(seed: int) -> None:
+def test_a_wiped_member_cannot_elect_a_candidate_that_lacks_committed_entries(seed: int) -> None:
     async def scenario(cluster: Cluster) -> None:
         leader = await start_three(cluster)
         wiped, behind = (m for m in cluster.managers.values() if m is not leader)
@@ -110,7 +110,7 @@ def test_a_wiped_member_elects_nobody_who_lacks_what_it_had_acknowledged(seed: i
     simulate(scenario, seed=seed)
 
 
-def test_a_member_that_moves_keeps_its_log() -> None:
+def test_an_address_change_keeps_the_log_id() -> None:
     async def scenario(cluster: Cluster) -> None:
         leader = await start_three(cluster)
         other = next(m for m in cluster.managers.values() if m is not leader)
@@ -121,7 +121,7 @@ def test_a_member_that_moves_keeps_its_log() -> None:
     simulate(scenario)
 
 
-def test_a_frame_carries_its_senders_log_whatever_else_it_says() -> None:
+def test_a_frame_carries_the_log_id_of_its_sender() -> None:
     log = opened(make_disk())
     sent: list[bytes] = []
 

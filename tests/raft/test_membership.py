@@ -13,7 +13,7 @@ from tests.raft.cluster import Cluster, Manager, simulate
 
 
 async def join(cluster: Cluster, name: str) -> Manager:
-    """Start a manager that knows nothing yet, and let the leader add it."""
+    """Start a manager with an empty disk and add it through the leader."""
     leader = await cluster.leader()
     newcomer = cluster.add(name)
     await newcomer.start()
@@ -22,7 +22,7 @@ async def join(cluster: Cluster, name: str) -> Manager:
 
 
 @pytest.mark.parametrize("newcomer_name", ["b", "A"], ids=["greater id", "smaller id"])
-def test_an_empty_manager_gets_the_log_and_then_a_vote(newcomer_name: str) -> None:
+def test_a_new_manager_catches_up_and_becomes_a_voter(newcomer_name: str) -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()
@@ -37,7 +37,7 @@ def test_an_empty_manager_gets_the_log_and_then_a_vote(newcomer_name: str) -> No
     simulate(scenario)
 
 
-def test_an_empty_manager_gets_a_snapshot_when_the_log_no_longer_reaches_back() -> None:
+def test_a_new_manager_gets_a_snapshot_if_the_log_was_compacted() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()
@@ -55,7 +55,7 @@ def test_an_empty_manager_gets_a_snapshot_when_the_log_no_longer_reaches_back() 
     simulate(scenario)
 
 
-def test_a_snapshot_of_many_chunks_arrives_though_the_link_breaks() -> None:
+def test_a_snapshot_transfer_completes_despite_a_partition() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -75,7 +75,7 @@ def test_a_snapshot_of_many_chunks_arrives_though_the_link_breaks() -> None:
     simulate(scenario, settings=settings)
 
 
-def test_a_manager_that_nobody_has_added_stays_silent() -> None:
+def test_a_manager_that_was_not_added_starts_no_election() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()
@@ -89,7 +89,7 @@ def test_a_manager_that_nobody_has_added_stays_silent() -> None:
     simulate(scenario)
 
 
-def test_a_learner_that_does_not_answer_is_refused_and_stops_nobody() -> None:
+def test_adding_an_unreachable_learner_times_out_without_blocking_writes() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()
@@ -104,7 +104,7 @@ def test_a_learner_that_does_not_answer_is_refused_and_stops_nobody() -> None:
     simulate(scenario)
 
 
-def test_five_managers_grow_out_of_one_and_shrink_back() -> None:
+def test_a_cluster_grows_from_one_to_five_managers_and_back() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         for name in "bcde":
@@ -121,7 +121,7 @@ def test_five_managers_grow_out_of_one_and_shrink_back() -> None:
     simulate(scenario)
 
 
-def test_a_removed_manager_knows_it_and_stays_silent() -> None:
+def test_a_removed_manager_learns_of_its_removal_and_starts_no_election() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -138,7 +138,7 @@ def test_a_removed_manager_knows_it_and_stays_silent() -> None:
     simulate(scenario)
 
 
-def test_a_leader_that_is_removed_hands_over() -> None:
+def test_a_removed_leader_transfers_leadership() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -155,7 +155,7 @@ def test_a_leader_that_is_removed_hands_over() -> None:
     simulate(scenario)
 
 
-def test_a_removed_manager_may_come_back_with_an_empty_disk() -> None:
+def test_a_removed_manager_can_rejoin_with_an_empty_disk() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -178,7 +178,7 @@ def test_the_last_manager_cannot_be_removed() -> None:
         leader = await cluster.leader()
         with pytest.raises(WrongState):
             await leader.node.remove_member("a")
-        await leader.node.remove_member("nobody")
+        await leader.node.remove_member("unknown")
         await leader.node.propose(b"x")
         with pytest.raises(Unavailable):
             await leader.node.transfer_leadership()
@@ -203,7 +203,7 @@ def test_only_the_leader_changes_members() -> None:
     simulate(scenario)
 
 
-def test_members_are_remembered_across_restarts_from_log_and_from_snapshot() -> None:
+def test_membership_is_recovered_from_the_log_and_from_a_snapshot() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         await join(cluster, "b")
@@ -222,7 +222,7 @@ def test_members_are_remembered_across_restarts_from_log_and_from_snapshot() -> 
     simulate(scenario)
 
 
-def test_two_changes_at_once_happen_one_after_the_other() -> None:
+def test_concurrent_membership_changes_are_serialized() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -240,7 +240,7 @@ def test_two_changes_at_once_happen_one_after_the_other() -> None:
     simulate(scenario)
 
 
-def test_a_leader_without_a_majority_changes_nothing() -> None:
+def test_a_leader_without_a_quorum_cannot_change_membership() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abcde")
         leader = await cluster.leader()
@@ -259,7 +259,7 @@ def test_a_leader_without_a_majority_changes_nothing() -> None:
     simulate(scenario)
 
 
-def test_a_manager_that_was_away_follows_a_leader_it_has_never_heard_of() -> None:
+def test_a_restarted_manager_follows_a_leader_that_joined_while_it_was_down() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("bcd")
         leader = await cluster.leader()
@@ -279,7 +279,7 @@ def test_a_manager_that_was_away_follows_a_leader_it_has_never_heard_of() -> Non
     simulate(scenario)
 
 
-def test_a_leader_whose_removal_nobody_else_has_yet_is_elected_once_more_to_finish_it() -> None:
+def test_a_leader_is_reelected_to_commit_its_own_unreplicated_removal() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abcd")
         leader = await cluster.leader()

@@ -19,7 +19,7 @@ LINGERING = RaftSettings(linger_s=0.03)
 
 
 async def write(manager: Manager, prefix: str, count: int) -> list[str]:
-    """Propose words at once; return those that were acknowledged."""
+    """Propose `count` commands concurrently and return the acknowledged ones."""
 
     async def one(word: str) -> str:
         await manager.node.propose(word.encode())
@@ -30,7 +30,7 @@ async def write(manager: Manager, prefix: str, count: int) -> list[str]:
     return [result for result in results if isinstance(result, str)]
 
 
-def test_one_manager_leads_and_applies_what_it_is_given() -> None:
+def test_a_single_manager_becomes_leader_and_applies_proposals() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()
@@ -42,7 +42,7 @@ def test_one_manager_leads_and_applies_what_it_is_given() -> None:
 
 
 @pytest.mark.parametrize("names", ["abc", "abcde"])
-def test_managers_elect_one_leader_and_apply_the_same(names: str) -> None:
+def test_managers_elect_one_leader_and_apply_the_same_entries(names: str) -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start(names)
         leader = await cluster.leader()
@@ -72,7 +72,7 @@ def test_a_follower_refuses_writes_and_reads_and_names_the_leader() -> None:
     simulate(scenario)
 
 
-def test_a_write_larger_than_the_limit_is_refused_and_one_as_large_is_not() -> None:
+def test_the_proposal_size_limit_is_inclusive() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -85,7 +85,7 @@ def test_a_write_larger_than_the_limit_is_refused_and_one_as_large_is_not() -> N
     simulate(scenario)
 
 
-def test_writes_resume_within_five_seconds_of_the_death_of_the_leader() -> None:
+def test_writes_resume_within_five_seconds_of_a_leader_crash() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -117,7 +117,7 @@ def test_a_leader_whose_links_broke_is_replaced_within_a_second() -> None:
     assert sorted(outages)[len(outages) // 2] < 1.0
 
 
-def test_a_follower_whose_link_to_its_leader_broke_alone_deposes_nobody() -> None:
+def test_a_follower_partitioned_only_from_the_leader_does_not_disrupt_it() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -160,7 +160,7 @@ def test_a_write_is_acknowledged_only_when_a_majority_holds_it_durably(slow: str
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_what_was_acknowledged_survives_a_power_cut_of_all(seed: int) -> None:
+def test_acknowledged_writes_survive_a_power_failure_of_all_managers(seed: int) -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         acknowledged: list[str] = []
@@ -184,7 +184,7 @@ def test_what_was_acknowledged_survives_a_power_cut_of_all(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_no_acknowledged_write_is_lost_or_doubled_while_managers_come_and_go(seed: int) -> None:
+def test_no_acknowledged_write_is_lost_or_duplicated_under_random_faults(seed: int) -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         acknowledged: list[str] = []
@@ -226,7 +226,7 @@ async def _disturb(cluster: Cluster) -> None:
     await asyncio.sleep(cluster.rng.uniform(0.0, 3.0))
 
 
-def test_a_leader_cut_off_steps_down_and_ends_every_write() -> None:
+def test_an_isolated_leader_steps_down_and_fails_pending_writes() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -241,7 +241,7 @@ def test_a_leader_cut_off_steps_down_and_ends_every_write() -> None:
     simulate(scenario)
 
 
-def test_more_writes_than_may_wait_get_their_step_and_each_ends_when_leadership_is_lost() -> None:
+def test_writes_beyond_the_queue_limit_commit_or_fail_when_leadership_is_lost() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -257,7 +257,7 @@ def test_more_writes_than_may_wait_get_their_step_and_each_ends_when_leadership_
     simulate(scenario, settings=RaftSettings(proposals_waiting=4))
 
 
-def test_a_leader_that_others_have_replaced_refuses_to_read() -> None:
+def test_an_isolated_leader_rejects_reads() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -270,7 +270,7 @@ def test_a_leader_that_others_have_replaced_refuses_to_read() -> None:
     simulate(scenario)
 
 
-def test_a_manager_that_was_cut_off_deposes_nobody_when_it_returns() -> None:
+def test_an_isolated_follower_does_not_disrupt_the_leader_when_it_reconnects() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -288,7 +288,7 @@ def test_a_manager_that_was_cut_off_deposes_nobody_when_it_returns() -> None:
     simulate(scenario)
 
 
-def test_reads_wait_until_what_was_acknowledged_before_is_applied() -> None:
+def test_reads_wait_until_acknowledged_writes_are_applied() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -300,7 +300,7 @@ def test_reads_wait_until_what_was_acknowledged_before_is_applied() -> None:
     simulate(scenario)
 
 
-def test_a_watcher_of_leadership_sees_what_holds_and_then_each_change() -> None:
+def test_a_leadership_watch_yields_the_current_state_and_each_change() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         watching: AsyncIterator[Leadership] = cluster["a"].node.watch_leadership()
@@ -315,7 +315,7 @@ def test_a_watcher_of_leadership_sees_what_holds_and_then_each_change() -> None:
     simulate(scenario)
 
 
-def test_leadership_is_transferred_when_asked_for() -> None:
+def test_leadership_is_transferred_on_request() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -330,7 +330,7 @@ def test_leadership_is_transferred_when_asked_for() -> None:
     simulate(scenario)
 
 
-def test_each_write_has_one_end_while_leadership_is_transferred() -> None:
+def test_a_leadership_transfer_commits_appended_writes_and_rejects_new_ones() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -352,7 +352,7 @@ def test_each_write_has_one_end_while_leadership_is_transferred() -> None:
     simulate(scenario)
 
 
-def test_appends_that_come_together_are_synced_and_acknowledged_as_one() -> None:
+def test_appends_received_together_share_one_sync_and_one_acknowledgement() -> None:
     async def scenario(lone: ScriptedMember) -> None:
         await lone.start()
         await lone.hear_append((2, 0), range(3, 4), term=1)
@@ -398,7 +398,7 @@ def test_one_seed_always_gives_the_same_run() -> None:
     assert runs[0] == runs[1] != runs[2]
 
 
-def test_under_load_the_quicker_follower_is_counted_on_and_the_other_has_all_soon() -> None:
+def test_commits_use_the_faster_follower_and_the_slower_one_catches_up() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -411,7 +411,7 @@ def test_under_load_the_quicker_follower_is_counted_on_and_the_other_has_all_soo
                 async with asyncio.timeout(0.01):
                     await leader.node.propose(b"word")
                 behind.append(len(quick.machine.words) - len(slow.machine.words))
-            assert max(behind) > 3, "it is sent several at once"
+            assert max(behind) > 3, "the slower follower must receive batches"
             await asyncio.sleep(2 * LINGERING.linger_s + 0.01)
             assert slow.machine.words == quick.machine.words == leader.machine.words
 
@@ -419,7 +419,7 @@ def test_under_load_the_quicker_follower_is_counted_on_and_the_other_has_all_soo
 
 
 @pytest.mark.parametrize("silent", [0, 1])
-def test_a_follower_that_falls_silent_holds_up_one_commit_for_a_moment(silent: int) -> None:
+def test_an_unresponsive_follower_delays_only_one_commit(silent: int) -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -434,7 +434,7 @@ def test_a_follower_that_falls_silent_holds_up_one_commit_for_a_moment(silent: i
     simulate(scenario, settings=LINGERING)
 
 
-def test_few_large_entries_lead_to_a_snapshot_as_many_small_ones_do() -> None:
+def test_log_size_in_bytes_triggers_a_snapshot() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()
@@ -446,7 +446,7 @@ def test_few_large_entries_lead_to_a_snapshot_as_many_small_ones_do() -> None:
     simulate(scenario, settings=RaftSettings(snapshot_log_bytes=10_000))
 
 
-def test_a_snapshot_that_a_killed_member_had_not_synced_is_before_it_counts() -> None:
+def test_an_unsynced_snapshot_is_synced_during_recovery() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         alone = await cluster.leader()

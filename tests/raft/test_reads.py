@@ -7,7 +7,7 @@ import asyncio
 from tests.raft.cluster import Cluster, simulate
 
 
-def test_reads_are_answered_though_a_round_trip_is_longer_than_a_heartbeat() -> None:
+def test_reads_succeed_when_the_round_trip_exceeds_the_heartbeat_interval() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()

@@ -1,4 +1,4 @@
-"""A member that was removed counts for nothing any more, whether it knows it or not."""
+"""A removed member does not count toward the quorum, even if it is unaware of its removal."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_removed_member_is_never_counted_again() -> None:
     simulate(scenario)
 
 
-def test_stock_lets_a_wiped_member_vote_an_acknowledged_write_away() -> None:
+def test_stock_loses_an_acknowledged_write_when_a_wiped_member_votes() -> None:
     stock = Stock("LFG")
     stock.elect("L")
     stock.cut_off("G")
@@ -49,4 +49,4 @@ def test_stock_lets_a_wiped_member_vote_an_acknowledged_write_away() -> None:
     stock.elect("G")
     stock.say("G", "other")
     stock.run()
-    assert stock.core["G"].words == ["other"], "tests/raft/test_log_ids.py has what happens here"
+    assert stock.core["G"].words == ["other"], "test_log_ids.py covers this case for SwarmPy"

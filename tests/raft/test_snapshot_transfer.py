@@ -26,7 +26,7 @@ def stored(state: bytes = STATE, *, index: int = 7, stored_in: int = 64) -> Stor
 
 
 def carry(outgoing: OutgoingSnapshot, incoming: IncomingSnapshot, pieces: int = 1000) -> int:
-    """Return how many pieces went over, at most so many."""
+    """Transfer at most `max_chunks` chunks and return how many were sent."""
     went = 0
     while not outgoing.is_complete and went < pieces:
         outgoing.sent_at = 0.0
@@ -37,7 +37,7 @@ def carry(outgoing: OutgoingSnapshot, incoming: IncomingSnapshot, pieces: int = 
 
 @pytest.mark.parametrize("stored_in", [1, 64, 999])
 @pytest.mark.parametrize("piece", [1, 10, 64, 100, 999])
-def test_every_byte_arrives_whatever_the_chunks(piece: int, stored_in: int) -> None:
+def test_a_snapshot_arrives_intact_for_any_chunk_size(piece: int, stored_in: int) -> None:
     incoming = IncomingSnapshot(1000)
     carry(OutgoingSnapshot(stored(stored_in=stored_in), piece), incoming)
     snapshot = incoming.finish()
@@ -45,13 +45,13 @@ def test_every_byte_arrives_whatever_the_chunks(piece: int, stored_in: int) -> N
     assert (snapshot.index, snapshot.term, b"".join(snapshot.state)) == (7, 2, STATE)
 
 
-def test_an_empty_state_arrives_too() -> None:
+def test_an_empty_snapshot_is_transferred() -> None:
     incoming = IncomingSnapshot(1000)
     assert carry(OutgoingSnapshot(stored(b""), 10), incoming) == 1
     assert incoming.finish() is not None
 
 
-def test_another_sender_of_the_same_snapshot_resumes_where_the_first_was() -> None:
+def test_another_sender_resumes_the_transfer_of_the_same_snapshot() -> None:
     incoming = IncomingSnapshot(1000)
     carry(OutgoingSnapshot(stored(stored_in=250), 50), incoming, pieces=3)
     assert carry(OutgoingSnapshot(stored(stored_in=100), 50), incoming) == 3
@@ -63,13 +63,13 @@ def test_another_sender_of_the_same_snapshot_resumes_where_the_first_was() -> No
     [stored(STATE[::-1]), stored(index=8)],
     ids=["another checksum", "another index"],
 )
-def test_another_snapshot_begins_again(other: StoredSnapshot) -> None:
+def test_a_different_snapshot_restarts_the_transfer(other: StoredSnapshot) -> None:
     incoming = IncomingSnapshot(1000)
     carry(OutgoingSnapshot(stored(), 50), incoming, pieces=3)
     assert incoming.add_chunk(OutgoingSnapshot(other, 50).chunk()) == 50
 
 
-def test_a_chunk_that_comes_twice_or_too_early_is_left_aside() -> None:
+def test_duplicate_and_out_of_order_chunks_are_ignored() -> None:
     incoming = IncomingSnapshot(1000)
     outgoing = OutgoingSnapshot(stored(stored_in=100), 100)
     assert incoming.add_chunk(outgoing.chunk()) == 100
@@ -78,13 +78,13 @@ def test_a_chunk_that_comes_twice_or_too_early_is_left_aside() -> None:
     assert incoming.add_chunk(outgoing.chunk()) == 100
 
 
-def test_what_is_larger_than_the_limit_or_than_it_says_is_not_gathered() -> None:
+def test_data_beyond_the_limit_or_the_declared_size_is_rejected() -> None:
     assert carry(OutgoingSnapshot(stored(), 100), IncomingSnapshot(150), pieces=9) == 9
     header = RaftSnapshotHeader(index=7, state_bytes=10)
     assert IncomingSnapshot(1000).add_chunk(RaftSnapshotChunk(header=header, data=bytes(11))) == 0
 
 
-def test_a_state_that_is_not_what_its_checksum_says_is_dropped() -> None:
+def test_a_snapshot_with_a_wrong_checksum_is_dropped() -> None:
     incoming = IncomingSnapshot(1000)
     header = RaftSnapshotHeader(index=7, state_bytes=3, state_crc32c=1)
     assert incoming.add_chunk(RaftSnapshotChunk(header=header, data=b"abc")) == 3
@@ -93,7 +93,7 @@ def test_a_state_that_is_not_what_its_checksum_says_is_dropped() -> None:
 
 
 async def _receiving(cluster: Cluster) -> tuple[Manager, Manager]:
-    """Return a leader and a manager that has got some of a snapshot from it."""
+    """Return a leader and a manager that has received part of a snapshot from it."""
     await cluster.start("abc")
     leader = await cluster.leader()
     away = next(m for m in cluster.managers.values() if m is not leader)
@@ -111,7 +111,7 @@ def _received(manager: Manager) -> int:
 
 
 async def _never_less(cluster: Cluster, manager: Manager, received: int) -> None:
-    """Wait until a snapshot is installed, and see to it that none of it was lost meanwhile."""
+    """Wait until a snapshot is installed, and assert that the transfer never restarted."""
 
     sizes = [received]
 
@@ -125,7 +125,7 @@ async def _never_less(cluster: Cluster, manager: Manager, received: int) -> None
     assert sizes == sorted(sizes)
 
 
-def test_a_broken_link_costs_no_chunk_that_has_arrived() -> None:
+def test_received_chunks_survive_a_partition() -> None:
     async def scenario(cluster: Cluster) -> None:
         leader, away = await _receiving(cluster)
         cluster.cut_off(away.name)

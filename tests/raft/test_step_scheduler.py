@@ -12,7 +12,7 @@ from swarmpy.raft.node import StepScheduler
 
 
 class Counted:
-    """Turns that do something, and how many there were."""
+    """A scheduler that counts its steps and calls `work` in each."""
 
     def __init__(self, work: Callable[[], None] = lambda: None) -> None:
         self.count = 0
@@ -30,7 +30,7 @@ async def rounds(count: int = 3) -> None:
         await asyncio.sleep(0)
 
 
-async def test_many_who_can_wait_share_a_step() -> None:
+async def test_deferred_requests_share_one_step() -> None:
     counted = Counted()
     counted.turns.start()
     counted.turns.soon()
@@ -40,14 +40,14 @@ async def test_many_who_can_wait_share_a_step() -> None:
     assert counted.count == 1
 
 
-async def test_who_cannot_wait_has_one_at_once() -> None:
+async def test_an_immediate_request_runs_a_step_synchronously() -> None:
     counted = Counted()
     counted.turns.start()
     counted.turns.now()
     assert counted.count == 1
 
 
-async def test_a_turn_within_a_step_comes_after_it() -> None:
+async def test_a_step_requested_during_a_step_runs_afterwards() -> None:
     counted = Counted()
     counted.work = lambda: counted.turns.now() if counted.count == 1 else None
     counted.turns.start()
@@ -57,7 +57,7 @@ async def test_a_turn_within_a_step_comes_after_it() -> None:
     assert counted.count == 2
 
 
-async def test_there_are_none_before_the_beginning_and_after_the_end() -> None:
+async def test_no_steps_run_before_start_or_after_stop() -> None:
     counted = Counted()
     counted.turns.now()
     counted.turns.soon()
@@ -68,7 +68,7 @@ async def test_there_are_none_before_the_beginning_and_after_the_end() -> None:
     assert counted.count == 0
 
 
-async def test_a_step_that_fails_is_the_last_and_is_raised() -> None:
+async def test_a_failed_step_stops_the_scheduler_and_raises_its_error() -> None:
     def fail() -> None:
         raise OSError("the disk is gone")
 

@@ -1,4 +1,4 @@
-"""Opens a cluster port for the length of a block."""
+"""A context manager that serves a cluster port."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -9,7 +9,7 @@ from swarmpy.rpc.cluster_port import ClusterPort
 
 @asynccontextmanager
 async def opened(port: ClusterPort) -> AsyncIterator[str]:
-    """Yield the address that `port` answers on."""
+    """Serve `port` and yield its address."""
     address = port.bind("127.0.0.1:0")
     try:
         async with asyncio.TaskGroup() as group:

@@ -23,7 +23,7 @@ def test_an_address_is_a_host_and_a_port(text: str, host: str, port: int) -> Non
 
 
 @pytest.mark.parametrize("text", ["", "host", ":1", "host:", "host:http", "::1:80", "h:65536"])
-def test_what_is_no_address_is_refused(text: str) -> None:
+def test_an_invalid_address_is_rejected(text: str) -> None:
     with pytest.raises(InvalidInput, match="invalid address"):
         split_address(text)
 

@@ -26,7 +26,7 @@ SERVER = node("server1")
 async def say_who(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, peer: Peer | None
 ) -> None:
-    """Answer one line with who asked."""
+    """Read one line and respond with the caller's node id."""
     await reader.readline()
     writer.write(f"{peer.node_id if peer else 'stranger'}\n".encode())
     await writer.drain()
@@ -40,7 +40,7 @@ def port_of(identity: NodeIdentity) -> ClusterPort:
 
 
 async def ask(streams: tuple[asyncio.StreamReader, asyncio.StreamWriter]) -> str:
-    """Return the answer; "" when the other end hangs up instead."""
+    """Return the caller's identity as the server sees it, or "" if the server disconnects."""
     reader, writer = streams
     try:
         writer.write(b"who am I?\n")
@@ -51,14 +51,14 @@ async def ask(streams: tuple[asyncio.StreamReader, asyncio.StreamWriter]) -> str
         await close_connection(writer)
 
 
-async def test_a_node_is_known_by_its_certificate() -> None:
+async def test_a_node_is_identified_by_its_certificate() -> None:
     dialler = port_of(node("node7", NODE_ROLE_WORKER))
     async with opened(port_of(SERVER)) as address:
         streams = streams_of(await dialler.dial(address, RAFT_PROTOCOL, "server1"))
         assert await ask(streams) == "node7"
 
 
-async def test_small_frames_do_not_wait_for_each_other_on_either_end() -> None:
+async def test_both_ends_set_tcp_nodelay() -> None:
     delays: list[int] = []
 
     def note(writer: asyncio.StreamWriter) -> None:
@@ -88,7 +88,7 @@ async def test_a_joining_node_needs_no_certificate() -> None:
         assert await ask((reader, writer)) == "stranger"
 
 
-async def test_raft_is_not_spoken_with_unauthenticated_clients() -> None:
+async def test_raft_requires_a_client_certificate() -> None:
     async with opened(port_of(SERVER)) as address:
         streams = streams_of(
             await open_tls(address, join_context(RAFT_PROTOCOL), RAFT_PROTOCOL, None)
@@ -96,14 +96,14 @@ async def test_raft_is_not_spoken_with_unauthenticated_clients() -> None:
         assert not await ask(streams)
 
 
-async def test_a_node_of_another_swarm_is_a_unauthenticated_client_to_both_sides() -> None:
+async def test_a_client_does_not_trust_a_server_of_another_swarm() -> None:
     foreigner = port_of(node("server1", cluster_id="cluster2"))
     async with opened(port_of(SERVER)) as address:
         with pytest.raises(Unavailable, match="untrusted certificate"):
             await foreigner.dial(address, RAFT_PROTOCOL, "server1")
 
 
-async def test_a_certificate_of_another_swarm_opens_nothing() -> None:
+async def test_a_client_certificate_of_another_swarm_is_rejected() -> None:
     foreign = node("node7", cluster_id="cluster2")
     mixed = NodeIdentity(
         "node7",
@@ -118,19 +118,19 @@ async def test_a_certificate_of_another_swarm_opens_nothing() -> None:
         assert not await ask(streams)
 
 
-async def test_a_dial_reaches_the_node_it_means_or_nobody() -> None:
+async def test_dialing_verifies_the_node_id_of_the_server() -> None:
     async with opened(port_of(SERVER)) as address:
         with pytest.raises(Unavailable, match="untrusted certificate"):
             await port_of(node("node7")).dial(address, RAFT_PROTOCOL, "server2")
 
 
-async def test_a_protocol_nobody_registered_is_not_spoken() -> None:
+async def test_an_unregistered_protocol_is_rejected() -> None:
     async with opened(port_of(SERVER)) as address:
         with pytest.raises(Unavailable, match="does not support other/1"):
             await port_of(node("node7")).dial(address, "other/1", "server1")
 
 
-async def test_a_renewed_certificate_is_shown_to_the_next_caller() -> None:
+async def test_new_connections_use_a_renewed_certificate() -> None:
     shown = [SERVER]
     port = ClusterPort(lambda: shown[-1])
     port.register(JOIN_PROTOCOL, on_streams(say_who), needs_certificate=False)
@@ -153,7 +153,7 @@ async def test_tls_1_2_is_refused() -> None:
             await open_tls(address, context, JOIN_PROTOCOL, None)
 
 
-async def test_a_bug_met_by_one_connection_does_not_end_the_others() -> None:
+async def test_a_handler_crash_closes_only_its_own_connection() -> None:
     async def crash(*_: object) -> None:
         raise AssertionError("a bug")
 
@@ -166,7 +166,7 @@ async def test_a_bug_met_by_one_connection_does_not_end_the_others() -> None:
         assert await ask((reader, writer)) == "stranger"
 
 
-async def test_a_flood_of_unauthenticated_clients_leaves_room_for_nodes(
+async def test_the_unauthenticated_connection_limit_does_not_affect_connected_nodes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(cluster_port, "UNAUTHENTICATED_MAX", 2)
@@ -182,7 +182,7 @@ async def test_a_flood_of_unauthenticated_clients_leaves_room_for_nodes(
         assert await ask(again[:2]) == "stranger"
 
 
-async def test_a_client_that_connects_and_says_nothing_is_hung_up_on(
+async def test_a_client_that_starts_no_handshake_is_disconnected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(cluster_port, "HANDSHAKE_TIMEOUT_S", 0.05)
@@ -192,7 +192,7 @@ async def test_a_client_that_connects_and_says_nothing_is_hung_up_on(
         await close_connection(writer)
 
 
-async def test_a_unauthenticated_client_may_not_stay(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_unauthenticated_connection_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cluster_port, "UNAUTHENTICATED_TIMEOUT_S", 0.05)
     async with opened(port_of(SERVER)) as address:
         reader, writer, _ = await dial_join(address)
@@ -200,7 +200,7 @@ async def test_a_unauthenticated_client_may_not_stay(monkeypatch: pytest.MonkeyP
         await close_connection(writer)
 
 
-async def test_a_port_on_every_ipv6_address_answers_ipv4_too() -> None:
+async def test_the_ipv6_wildcard_address_also_accepts_ipv4() -> None:
     port = port_of(SERVER)
     _, number = split_address(port.bind("[::]:0"))
     async with asyncio.TaskGroup() as group:
@@ -220,14 +220,14 @@ async def test_closing_the_port_closes_its_connections() -> None:
         await close_connection(writer)
 
 
-async def test_a_port_that_is_taken_reports_it() -> None:
+async def test_binding_a_port_in_use_fails_with_a_remedy() -> None:
     async with opened(port_of(SERVER)) as address:
         with pytest.raises(WrongState, match="cannot listen on 127") as caught:
             port_of(SERVER).bind(address)
     assert caught.value.remedy
 
 
-async def test_nobody_at_the_address_is_unavailable() -> None:
+async def test_dialing_a_closed_port_raises_unavailable() -> None:
     async with opened(port_of(SERVER)) as address:
         pass
     with pytest.raises(Unavailable, match="cannot connect to"):

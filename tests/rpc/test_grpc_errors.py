@@ -65,7 +65,7 @@ async def raising(path: Path, error: BaseException) -> AsyncIterator[Any]:
 
 
 NO_REQUESTS: tuple[bytes, ...] = ()
-"""gRPC may lose a refusal that comes in the moment of a write."""
+"""Send no requests: gRPC may lose an error status that arrives during a write."""
 
 
 async def unary_unary(channel: Any) -> Any:
@@ -106,7 +106,7 @@ async def test_every_class_crosses_the_wire(kind: type[SwarmPyError], tmp_path: 
     assert type(caught.value) is kind
 
 
-async def test_an_error_from_inside_a_task_group_is_still_itself(tmp_path: Path) -> None:
+async def test_an_error_is_unwrapped_from_exception_groups(tmp_path: Path) -> None:
     nested = ExceptionGroup("outer", [ExceptionGroup("inner", [Conflict("it changed")])])
     async with raising(tmp_path / "s", nested) as channel:
         with pytest.raises(Conflict, match="it changed"), convert_grpc_errors():
@@ -122,7 +122,7 @@ async def test_an_error_from_inside_a_task_group_is_still_itself(tmp_path: Path)
     ],
     ids=["alone", "beside an expected error"],
 )
-async def test_a_bug_tells_the_caller_a_number_and_the_log_everything(
+async def test_a_bug_returns_only_a_request_number_and_logs_the_details(
     call: Call, bug: Exception, tmp_path: Path
 ) -> None:
     with structlog.testing.capture_logs() as logs:
@@ -138,7 +138,7 @@ async def test_a_bug_tells_the_caller_a_number_and_the_log_everything(
     assert (event["request"], event["exc_info"]) == (1, bug)
 
 
-async def test_what_came_before_an_error_in_a_stream_arrives(tmp_path: Path) -> None:
+async def test_stream_messages_sent_before_an_error_are_delivered(tmp_path: Path) -> None:
     async with raising(tmp_path / "s", NotFound("gone")) as channel:
         call = channel.unary_stream("/test.Raising/UnaryStream")(b"")
         assert await call.read() == b"one"
@@ -158,7 +158,7 @@ async def test_any_grpc_tool_can_read_the_details(tmp_path: Path) -> None:
     assert b"\x0a" + bytes([len(type_url)]) + type_url in details
 
 
-async def test_a_very_long_message_is_cut_and_still_arrives(tmp_path: Path) -> None:
+async def test_a_long_message_is_truncated(tmp_path: Path) -> None:
     faults = "\n".join(f"shop.yaml:{line}:1 x: ✗ wrong" for line in range(5000))
     async with raising(tmp_path / "s", InvalidManifest(faults)) as channel:
         with pytest.raises(InvalidManifest) as caught, convert_grpc_errors():
@@ -167,20 +167,20 @@ async def test_a_very_long_message_is_cut_and_still_arrives(tmp_path: Path) -> N
     assert faults.startswith(caught.value.message[:MESSAGE_MAX_CHARS])
 
 
-async def test_no_answer_in_time_is_timed_out(tmp_path: Path) -> None:
+async def test_an_exceeded_deadline_raises_timed_out(tmp_path: Path) -> None:
     async with raising(tmp_path / "s", NoLeader("")) as channel:
         with pytest.raises(TimedOut, match="request timed out"), convert_grpc_errors():
             await channel.unary_unary("/test.Raising/Silent")(b"", timeout=0.05)
 
 
-async def test_a_call_that_is_unknown_there_speaks_of_versions(tmp_path: Path) -> None:
+async def test_an_unknown_method_suggests_a_version_mismatch(tmp_path: Path) -> None:
     async with raising(tmp_path / "s", NoLeader("")) as channel:
         with pytest.raises(WrongState, match="does not support") as caught, convert_grpc_errors():
             await channel.unary_unary("/test.Raising/Newer")(b"")
     assert "same version" in caught.value.remedy
 
 
-async def test_no_daemon_behind_the_socket_says_how_to_start_one(tmp_path: Path) -> None:
+async def test_a_missing_socket_suggests_starting_the_daemon(tmp_path: Path) -> None:
     async with grpc.aio.insecure_channel(f"unix:{tmp_path}/none") as channel:
         with pytest.raises(DaemonUnreachable) as caught, convert_grpc_errors():
             await unary_unary(channel)
@@ -197,7 +197,7 @@ async def test_no_daemon_behind_the_socket_says_how_to_start_one(tmp_path: Path)
     ],
     ids=lambda value: getattr(value, "name", value),
 )
-def test_what_grpc_itself_says_has_a_class_too(
+def test_plain_grpc_status_codes_map_to_error_classes(
     code: grpc.StatusCode, kind: type[SwarmPyError]
 ) -> None:
     nothing = grpc.aio.Metadata()
@@ -206,7 +206,7 @@ def test_what_grpc_itself_says_has_a_class_too(
     assert type(caught.value) is kind
 
 
-def test_a_stream_that_broke_off_in_a_write_may_be_tried_again() -> None:
+def test_a_stream_closed_during_a_write_is_retryable() -> None:
     nothing = grpc.aio.Metadata()
     code, said = grpc.StatusCode.INTERNAL, "Internal error from Core"
     with pytest.raises(Unavailable, match="closed the call"), convert_grpc_errors():

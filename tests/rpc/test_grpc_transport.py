@@ -59,13 +59,13 @@ async def who_am_i(channel: Any, **kwargs: Any) -> str:
 
 
 @pytest.mark.parametrize("identity", [WORKER, MANAGER], ids=["worker", "manager"])
-async def test_a_caller_is_known_by_its_certificate(identity: NodeIdentity) -> None:
+async def test_a_caller_is_identified_by_its_certificate(identity: NodeIdentity) -> None:
     async with served() as address, dial(identity, address) as channel:
         expected = Peer(identity.node_id, identity.role, "cluster1")
         assert await who_am_i(channel) == repr(expected)
 
 
-async def test_a_caller_cannot_say_to_be_somebody_else() -> None:
+async def test_metadata_cannot_override_the_identity_of_a_caller() -> None:
     metadata = [
         ("swarmpy_node_id", "manager1"),
         ("swarmpy_role", "manager"),
@@ -76,13 +76,13 @@ async def test_a_caller_cannot_say_to_be_somebody_else() -> None:
         assert "node_id='worker1', role=1" in await who_am_i(channel, metadata=metadata)
 
 
-async def test_a_server_without_a_managers_certificate_is_not_talked_to() -> None:
+async def test_a_server_without_a_manager_certificate_is_rejected() -> None:
     async with served(lambda: WORKER) as address, dial(MANAGER, address) as channel:
         with pytest.raises(Unavailable):
             await who_am_i(channel)
 
 
-async def test_a_node_of_another_swarm_gets_nowhere() -> None:
+async def test_a_node_of_another_swarm_is_rejected() -> None:
     foreign = node("manager1", cluster_id="cluster2")
     mixed = NodeIdentity(
         "manager1",
@@ -98,7 +98,7 @@ async def test_a_node_of_another_swarm_gets_nowhere() -> None:
                 await who_am_i(channel)
 
 
-async def test_a_caller_without_a_certificate_gets_nowhere() -> None:
+async def test_a_caller_without_a_certificate_is_rejected() -> None:
     credentials = grpc.ssl_channel_credentials(MANAGER.ca_certificate_pem)
     name = [("grpc.ssl_target_name_override", "manager.swarmpy")]
     async with served() as address:
@@ -115,9 +115,7 @@ async def test_a_caller_without_a_certificate_gets_nowhere() -> None:
     [(ssl.TLSVersion.TLSv1_2, False), (ssl.TLSVersion.TLSv1_3, True)],
     ids=["1.2", "1.3"],
 )
-async def test_tls_1_3_is_spoken_and_nothing_older(
-    version: ssl.TLSVersion, spoken: bool, tmp_path: Path
-) -> None:
+async def test_tls_1_3_is_required(version: ssl.TLSVersion, spoken: bool, tmp_path: Path) -> None:
     pem = tmp_path / "worker.pem"
     pem.write_bytes(WORKER.key_pem + WORKER.certificate_pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -152,7 +150,7 @@ def test_the_limit_to_tls_1_3_is_set_before_grpc_is_imported() -> None:
     assert done.stdout == "ECDHE-RSA-AES128-GCM-SHA256\n"
 
 
-async def test_a_renewed_certificate_is_shown_without_a_restart() -> None:
+async def test_a_renewed_certificate_is_served_without_a_restart() -> None:
     shown = [MANAGER]
     async with served(lambda: shown[-1]) as address:
         leaves = []
@@ -176,23 +174,23 @@ async def test_health_and_reflection_are_served() -> None:
     assert {"swarmpy.v1.Control", "swarmpy.v1.Dispatcher", "grpc.health.v1.Health"} <= names
 
 
-async def test_a_request_has_a_bound() -> None:
+async def test_request_size_is_limited() -> None:
     async with served() as address, dial(WORKER, address) as channel:
         with pytest.raises(InvalidInput, match="larger than max"), convert_grpc_errors():
             await channel.unary_unary(WHO)(b"x" * (REQUEST_MAX_BYTES + 1), timeout=5)
 
 
-async def test_a_taken_address_reports_it() -> None:
+async def test_serving_on_an_address_in_use_fails_with_a_remedy() -> None:
     async with served() as address:
         with pytest.raises(WrongState, match="cannot listen on 127") as caught:
             await GrpcTransport(lambda: MANAGER).serve(address, register)
     assert caught.value.remedy
 
 
-# --- the socket file
+# --- Unix socket
 
 
-async def test_a_client_that_may_open_the_socket_file_is_local(tmp_path: Path) -> None:
+async def test_a_unix_socket_client_has_the_local_identity(tmp_path: Path) -> None:
     path = tmp_path / "swarmpy.sock"
     server = await serve_local(path, register)
     try:
@@ -204,7 +202,7 @@ async def test_a_client_that_may_open_the_socket_file_is_local(tmp_path: Path) -
         await server.stop(0)
 
 
-async def test_a_stale_socket_file_is_replaced_but_a_living_one_is_not(tmp_path: Path) -> None:
+async def test_a_stale_socket_file_is_replaced_but_an_active_one_is_not(tmp_path: Path) -> None:
     path = tmp_path / "swarmpy.sock"
     with socket.socket(socket.AF_UNIX) as crashed:
         crashed.bind(str(path))

@@ -50,7 +50,7 @@ def granted(request: JoinRequest) -> JoinResponse:
 async def manager(
     answer: Answer, identity: NodeIdentity | None = None
 ) -> AsyncIterator[tuple[str, list[JoinRequest]]]:
-    """Yield the address of a manager, and the requests that it got to see."""
+    """Yield the address of a fake manager and the list of requests that it has received."""
     identity, seen = identity or node("manager1"), list[JoinRequest]()
 
     async def serve(
@@ -70,7 +70,7 @@ def now_ms() -> int:
     return int(time.time() * 1000)
 
 
-async def test_a_token_buys_a_certificate() -> None:
+async def test_a_token_is_exchanged_for_a_certificate() -> None:
     async with manager(granted) as (address, seen):
         response = await join(address, TOKEN, CSR, now_ms())
     assert (seen[0].token_id, seen[0].secret) == ("token1", SECRET)
@@ -100,7 +100,7 @@ async def test_a_token_buys_a_certificate() -> None:
         ),
     ],
 )
-async def test_the_secret_is_shown_to_the_right_swarm_only(
+async def test_the_secret_is_sent_only_to_a_verified_manager(
     identity: NodeIdentity,
     token_swarm: str,
     ahead_ms: int,
@@ -124,7 +124,7 @@ async def test_the_secret_is_shown_to_the_right_swarm_only(
     ],
     ids=lambda error: type(error).__name__,
 )
-async def test_a_managers_refusal_arrives_as_it_was_raised(refused: SwarmPyError) -> None:
+async def test_the_error_of_the_manager_is_raised_on_the_client(refused: SwarmPyError) -> None:
     told = JoinResponse(
         error=refused.message, remedy=refused.remedy, error_class=type(refused).__name__
     )
@@ -134,21 +134,21 @@ async def test_a_managers_refusal_arrives_as_it_was_raised(refused: SwarmPyError
     assert (caught.value.message, caught.value.remedy) == (refused.message, refused.remedy)
 
 
-async def test_a_certificate_for_another_key_is_not_taken() -> None:
+async def test_a_certificate_for_another_key_is_rejected() -> None:
     other = JoinRequest(csr_pem=new_key_and_csr()[1])
     async with manager(lambda _: granted(other)) as (address, _seen):
         with pytest.raises(InvalidInput, match="does not match this node's key"):
             await join(address, TOKEN, CSR, now_ms())
 
 
-async def test_a_certificate_of_another_authority_is_not_taken() -> None:
+async def test_a_certificate_from_another_ca_is_rejected() -> None:
     foreign = JoinResponse(certificate_pem=node("new1", cluster_id="cluster2").certificate_pem)
     async with manager(lambda _: foreign) as (address, _seen):
         with pytest.raises(PermissionDenied, match="another CA"):
             await join(address, TOKEN, CSR, now_ms())
 
 
-async def test_a_manager_that_dies_meanwhile_is_unavailable() -> None:
+async def test_a_disconnect_during_the_join_raises_unavailable() -> None:
     def die(_: JoinRequest) -> JoinResponse:
         raise ConnectionResetError
 
@@ -157,6 +157,6 @@ async def test_a_manager_that_dies_meanwhile_is_unavailable() -> None:
             await join(address, TOKEN, CSR, now_ms())
 
 
-async def test_a_token_that_is_none_is_refused_before_anybody_is_asked() -> None:
+async def test_a_malformed_token_is_rejected_before_connecting() -> None:
     with pytest.raises(TokenRefused, match="must start with SWMPY-1"):
         await join("192.0.2.1:4242", "hello", CSR, now_ms())

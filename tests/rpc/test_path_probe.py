@@ -8,7 +8,7 @@ from swarmpy.pb.dispatcher_pb2 import ProbeTarget
 from swarmpy.rpc.path_probe import SocketPathProber
 
 
-async def test_a_port_that_is_open_takes_a_moment() -> None:
+async def test_an_open_port_reports_the_connection_time() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
         tried = await SocketPathProber().try_port(ProbeTarget(address=address, purpose="api"))
@@ -16,18 +16,18 @@ async def test_a_port_that_is_open_takes_a_moment() -> None:
     assert 0 <= tried.stream_s < 2
 
 
-async def test_a_port_that_is_not_reports_why() -> None:
+async def test_a_closed_port_reports_an_error() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
     tried = await SocketPathProber().try_port(ProbeTarget(address=address))
     assert (tried.HasField("stream_s"), tried.error) == (False, "nobody listens there")
 
 
-async def test_an_address_that_is_none_reports_it() -> None:
+async def test_an_invalid_address_reports_an_error() -> None:
     tried = await SocketPathProber().try_port(ProbeTarget(address="nowhere"))
     assert "invalid address" in tried.error
 
 
-async def test_the_largest_packet_is_found() -> None:
+async def test_the_path_mtu_is_measured() -> None:
     assert await SocketPathProber().mtu_to("127.0.0.1") >= 1280
     assert await SocketPathProber().mtu_to("no address") == 0

@@ -18,7 +18,7 @@ INSECURE = {"transport_security_type": [b"insecure"]}
 
 
 class Context:
-    """What a transport knows of a caller."""
+    """A fake servicer context with the caller's authentication properties and address."""
 
     def __init__(self, proofs: Mapping[str, list[bytes]], address: str) -> None:
         self._proofs, self._address = proofs, address
@@ -51,14 +51,14 @@ def peer(proofs: Mapping[str, list[bytes]], address: str = "ipv4:10.0.0.1:5") ->
             TLS | MEMORY,
             "ipv4:1.2.3.4:5",
             Peer("w1", NODE_ROLE_WORKER, "cluster1"),
-            id="a certificate beats all",
+            id="a certificate takes precedence",
         ),
         pytest.param(
-            INSECURE | MEMORY, "unix:", LOCAL, id="plain keys count nothing on a real transport"
+            INSECURE | MEMORY, "unix:", LOCAL, id="in-memory keys are ignored on a real transport"
         ),
     ],
 )
-def test_a_peer_is_who_the_transport_proved(
+def test_the_peer_identity_comes_from_the_transport(
     proofs: Mapping[str, list[bytes]], address: str, expected: Peer
 ) -> None:
     assert peer(proofs, address) == expected
@@ -69,12 +69,12 @@ def test_a_peer_is_who_the_transport_proved(
     [
         pytest.param({}, id="nothing"),
         pytest.param(INSECURE, id="plain TCP"),
-        pytest.param(INSECURE | MEMORY, id="plain TCP with plain keys"),
+        pytest.param(INSECURE | MEMORY, id="plain TCP with in-memory keys"),
         pytest.param({"transport_security_type": [b"ssl"]}, id="TLS without a certificate"),
-        pytest.param({"transport_security_type": [b"ssl"], **MEMORY}, id="TLS with plain keys"),
+        pytest.param({"transport_security_type": [b"ssl"], **MEMORY}, id="TLS with in-memory keys"),
         pytest.param(TLS | {"ssl_tls_version": [b"TLSv1.2"]}, id="TLS 1.2"),
     ],
 )
-def test_without_proof_nobody_is_let_in(proofs: Mapping[str, list[bytes]]) -> None:
+def test_an_unauthenticated_peer_is_denied(proofs: Mapping[str, list[bytes]]) -> None:
     with pytest.raises(PermissionDenied):
         peer(proofs)

@@ -20,7 +20,7 @@ PROTOCOL = "test/1"
 
 
 class RecordingProtocol(asyncio.Protocol):
-    """What a protocol hears of its transport."""
+    """Records the data and callbacks that it receives from its transport."""
 
     def __init__(self) -> None:
         self.data = bytearray()
@@ -79,7 +79,7 @@ async def until_heard(ear: RecordingProtocol, size: int) -> None:
 
 
 @pytest.mark.parametrize("size", [1, 16_384, 16_385, 3_000_000])
-async def test_what_is_written_arrives_whole_and_in_order(size: int) -> None:
+async def test_written_data_arrives_complete_and_in_order(size: int) -> None:
     async with both_ends() as (one, other):
         ear = listen(other, RecordingProtocol())
         sent = bytes(range(256)) * (size // 256 + 1)
@@ -89,7 +89,7 @@ async def test_what_is_written_arrives_whole_and_in_order(size: int) -> None:
         assert ear.data == sent[:size] + b"and more"
 
 
-async def test_what_comes_before_somebody_reads_is_kept() -> None:
+async def test_data_is_buffered_until_reading_starts() -> None:
     async with both_ends() as (one, other):
         one.write(b"early")
         await turns()
@@ -97,7 +97,7 @@ async def test_what_comes_before_somebody_reads_is_kept() -> None:
         await until_heard(ear, 5)
 
 
-async def test_a_client_that_writes_more_than_is_read_is_asked_to_pause() -> None:
+async def test_a_full_write_buffer_pauses_the_writer() -> None:
     async with both_ends() as (one, other):
         writer = listen(one, RecordingProtocol())
         while one.get_write_buffer_size() <= PAUSE_BYTES:
@@ -110,7 +110,7 @@ async def test_a_client_that_writes_more_than_is_read_is_asked_to_pause() -> Non
         assert one.get_write_buffer_size() == 0
 
 
-async def test_closing_sends_what_waits_first() -> None:
+async def test_close_flushes_the_write_buffer() -> None:
     async with both_ends() as (one, other):
         writer, sent = listen(one, RecordingProtocol()), 0
         while not one.get_write_buffer_size():
@@ -127,7 +127,7 @@ async def test_closing_sends_what_waits_first() -> None:
         assert writer.said[-1] == "lost"
 
 
-async def test_aborting_tells_both_ends_once() -> None:
+async def test_abort_notifies_both_ends_once() -> None:
     async with both_ends() as (one, other):
         ears = [listen(transport, RecordingProtocol()) for transport in (one, other)]
         one.abort()
@@ -137,7 +137,7 @@ async def test_aborting_tells_both_ends_once() -> None:
         assert [ear.said for ear in ears] == [["lost"], ["eof", "lost"]]
 
 
-async def test_a_byte_that_was_changed_ends_the_connection() -> None:
+async def test_a_corrupt_record_closes_the_connection() -> None:
     async with both_ends() as (one, other):
         ear = listen(other, RecordingProtocol())
         one.get_extra_info("socket").send(b"\x17\x03\x03\x00\x20" + bytes(32))
@@ -146,7 +146,7 @@ async def test_a_byte_that_was_changed_ends_the_connection() -> None:
         assert isinstance(ear.error, ssl.SSLError)
 
 
-async def test_a_protocol_that_fails_ends_the_connection() -> None:
+async def test_an_exception_in_the_protocol_closes_the_connection() -> None:
     class Broken(RecordingProtocol):
         def data_received(self, data: bytes) -> None:
             raise AssertionError("a bug")
@@ -162,7 +162,7 @@ async def test_a_protocol_that_fails_ends_the_connection() -> None:
     assert isinstance(told[0], AssertionError)
 
 
-async def test_a_client_that_hangs_up_in_a_handshake_is_reported_apart() -> None:
+async def test_a_disconnect_during_the_handshake_raises_and_closes_the_socket() -> None:
     left, right = socket.socketpair()
     left.setblocking(False)
     right.close()

@@ -1,4 +1,4 @@
-"""Consensus of one, for tests of the store: what is proposed is applied at once, or held back."""
+"""A single-member consensus for store tests, which applies each proposal immediately."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from swarmpy.store.store import Store
 
 
 class StoppedClock:
-    """A clock that shows what it is set to."""
+    """A clock that advances only when it is set or `sleep` is called."""
 
     def __init__(self) -> None:
         self.now_s = 1000.0
@@ -25,7 +25,7 @@ class StoppedClock:
 
 
 class LoneConsensus:
-    """Applies every entry to all of its stores, in one order."""
+    """Applies every entry to all of its stores, in the same order."""
 
     def __init__(self) -> None:
         self.entries: list[bytes] = []

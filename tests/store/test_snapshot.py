@@ -49,7 +49,7 @@ async def write(store: Store, kind: str, task_id: str, node_id: str) -> None:
 
 @settings(deadline=None)
 @given(WRITES, WRITES)
-def test_who_restored_and_who_applied_stay_byte_equal_and_read_alike(
+def test_a_restored_store_stays_identical_to_one_that_applied_the_log(
     before: list[tuple[str, str, str]], after: list[tuple[str, str, str]]
 ) -> None:
     async def main() -> None:
@@ -71,7 +71,7 @@ def test_who_restored_and_who_applied_stay_byte_equal_and_read_alike(
 
 @settings(deadline=None, max_examples=30)
 @given(WRITES, WRITES, st.integers(1, 3))
-def test_a_snapshot_is_of_the_moment_it_was_taken_whatever_is_written_while_it_is_read(
+def test_a_snapshot_is_isolated_from_concurrent_writes(
     before: list[tuple[str, str, str]], after: list[tuple[str, str, str]], piece_rows: int
 ) -> None:
     async def main() -> None:
@@ -100,7 +100,7 @@ def test_every_table_is_in_a_snapshot() -> None:
         assert [row.id for row in late.view.table(schema.name)] == ["x1"]
 
 
-async def test_a_restored_store_remembers_what_was_applied() -> None:
+async def test_a_restored_store_deduplicates_applied_transactions() -> None:
     consensus = LoneConsensus()
     store = consensus.new_store()
     await write(store, "put", "t1", "")
@@ -111,7 +111,7 @@ async def test_a_restored_store_remembers_what_was_applied() -> None:
     assert late.view.tasks.find("t1") is None
 
 
-async def test_a_restore_forgets_what_was_there_and_wakes_every_watcher() -> None:
+async def test_a_restore_replaces_all_rows_and_resyncs_watchers() -> None:
     store = LoneConsensus().new_store()
     other = LoneConsensus().new_store()
     await write(store, "put", "old", "")
@@ -123,7 +123,7 @@ async def test_a_restore_forgets_what_was_there_and_wakes_every_watcher() -> Non
     assert [row.id for row in store.view.tasks] == ["new"]
 
 
-async def test_the_ring_of_events_forgets_the_oldest() -> None:
+async def test_the_event_ring_buffer_drops_the_oldest_events() -> None:
     store = LoneConsensus().new_store(guarded=False)
     for start in range(0, EVENTS_KEPT + 200, 200):
         async with store.update() as tx:
@@ -134,7 +134,7 @@ async def test_the_ring_of_events_forgets_the_oldest() -> None:
     assert len(store.view.events.by("object_id", "s1")) == EVENTS_KEPT
 
 
-async def test_the_guard_notices_who_wrote_to_a_row_they_only_read() -> None:
+async def test_the_guard_detects_mutation_outside_a_transaction() -> None:
     store = LoneConsensus().new_store()
     await write(store, "put", "t1", "")
     store.view.tasks.get("t1").slot = 99

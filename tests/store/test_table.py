@@ -17,7 +17,7 @@ NODES = st.sampled_from(["", "n1", "n2", "n3"])
 
 
 class TableMachine(RuleBasedStateMachine):
-    """A table against a plain list of its rows in order of creation."""
+    """Compares a table with a model: a plain list of its rows in creation order."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -70,7 +70,7 @@ TestTable.settings = settings(max_examples=100, stateful_step_count=30, deadline
 
 
 @pytest.mark.parametrize("schema", BY_NAME.values(), ids=lambda schema: schema.name)
-def test_every_table_finds_no_row_under_a_value_nobody_has(schema: Any) -> None:
+def test_every_index_returns_no_rows_for_an_unknown_value(schema: Any) -> None:
     table = Table[Any](schema)
     table.put("x1", schema.row(id="x1"))
     assert all(table.by(index, "nobody") == [] for index in schema.indexes)
@@ -93,13 +93,13 @@ def services(**names: str) -> Table[Service]:
         pytest.param("b3", "b3", id="an-id-before-a-name"),
     ],
 )
-def test_a_reference_means_an_id_then_a_name_then_a_prefix(reference: str, found: str) -> None:
+def test_a_reference_resolves_by_id_then_name_then_prefix(reference: str, found: str) -> None:
     table = services(abc1="db", abc2="web", b3="cache", d4="abc", e5="b3")
     assert table.resolve(reference).id == found
 
 
 @pytest.mark.parametrize("reference", ["", "nothing", "eb"])
-def test_a_reference_that_nothing_fits_is_not_found(reference: str) -> None:
+def test_an_unmatched_reference_raises_not_found(reference: str) -> None:
     with pytest.raises(NotFound, match="no service is named"):
         services(abc1="web").resolve(reference)
 

@@ -57,10 +57,10 @@ async def test_a_commit_fills_in_version_and_times(store: Store) -> None:
             row.slot = 2
     edited = store.view.tasks.get("t1")
     assert (edited.version, edited.created_at_ms, edited.updated_at_ms) == (2, 10**6, 1005000)
-    assert created.slot == 1, "the row that somebody holds was written to"
+    assert created.slot == 1, "a previously read row must not change"
 
 
-async def test_what_a_transaction_reads_includes_what_it_wrote(store: Store) -> None:
+async def test_a_transaction_reads_its_own_writes(store: Store) -> None:
     await create_task(store)
     async with store.update() as tx:
         with tx.tasks.edit("t1") as row:
@@ -94,7 +94,7 @@ async def test_an_edit_without_a_change_commits_nothing(
     assert len(consensus.entries) == 1
 
 
-async def test_what_is_made_and_removed_in_one_transaction_commits_nothing(
+async def test_creating_and_deleting_a_row_in_one_transaction_commits_nothing(
     store: Store, consensus: LoneConsensus
 ) -> None:
     async with store.update() as tx:
@@ -115,27 +115,27 @@ async def test_a_row_removed_in_a_transaction_cannot_be_edited_in_it(store: Stor
 
 
 @pytest.mark.parametrize("write", [edit_t1, delete_t1])
-async def test_what_is_not_there_cannot_be_changed(
+async def test_a_missing_row_cannot_be_changed(
     store: Store, write: Callable[[Transaction], None]
 ) -> None:
     with pytest.raises(NotFound, match="no task is named"):
         await commit(store, write)
 
 
-async def test_a_row_cannot_be_made_twice(store: Store) -> None:
+async def test_a_row_cannot_be_created_twice(store: Store) -> None:
     await create_task(store)
     async with store.update() as tx:
         with pytest.raises(AssertionError, match="t1 exists"):
             tx.tasks.create(task("t1"))
 
 
-# --- two proposers
+# --- concurrent transactions
 
 
 async def decide_late(
     store: Store, decide: Callable[[Transaction], None], meanwhile: Callable[[], Awaitable[None]]
 ) -> None:
-    """Decide, and let something else be committed before this is."""
+    """Run `write` in a transaction, and await `concurrent` before committing it."""
     async with store.update() as tx:
         tx.nodes.create(node("n1"))
         decide(tx)
@@ -145,7 +145,7 @@ async def decide_late(
 @pytest.mark.parametrize("there", [False, True], ids=["absent", "present"])
 @pytest.mark.parametrize("decide", [edit_t1, delete_t1, create_t1, check_t1])
 @pytest.mark.parametrize("sooner", [edit_t1, delete_t1, create_t1])
-async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_reported(
+async def test_a_stale_transaction_is_dropped_entirely_and_raises_conflict(
     consensus: LoneConsensus,
     there: bool,
     decide: Callable[[Transaction], None],
@@ -164,7 +164,7 @@ async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_reported(
     assert ("t1" in store.view.tasks) == (sooner is not delete_t1)
 
 
-async def test_a_conflict_is_reported_to_its_proposer_alone(consensus: LoneConsensus) -> None:
+async def test_a_conflict_is_reported_only_to_its_proposer(consensus: LoneConsensus) -> None:
     store, other = consensus.new_store(), consensus.new_store()
     await create_task(store)
     with pytest.raises(Conflict):
@@ -174,7 +174,7 @@ async def test_a_conflict_is_reported_to_its_proposer_alone(consensus: LoneConse
     assert store._in_flight == other._in_flight == set()
 
 
-async def test_writes_to_different_rows_do_not_disturb_each_other(
+async def test_writes_to_different_rows_do_not_conflict(
     consensus: LoneConsensus,
 ) -> None:
     store, other = consensus.new_store(), consensus.new_store()
@@ -186,7 +186,7 @@ async def test_writes_to_different_rows_do_not_disturb_each_other(
     assert store.view.services.find("s1")
 
 
-# --- proposals that arrive twice
+# --- duplicate proposals
 
 
 async def test_a_transaction_that_is_proposed_twice_applies_once(
@@ -201,7 +201,7 @@ async def test_a_transaction_that_is_proposed_twice_applies_once(
     assert store.index == 3
 
 
-async def test_a_dropped_transaction_stays_dropped_when_it_comes_again(
+async def test_a_dropped_transaction_is_dropped_again_on_retry(
     store: Store, consensus: LoneConsensus
 ) -> None:
     stale = TransactionEntry(id="retried")
@@ -214,9 +214,7 @@ async def test_a_dropped_transaction_stays_dropped_when_it_comes_again(
     assert store.view.tasks.find("t1") is None
 
 
-async def test_the_memory_of_transactions_is_bounded(
-    store: Store, consensus: LoneConsensus
-) -> None:
+async def test_the_deduplication_window_is_bounded(store: Store, consensus: LoneConsensus) -> None:
     for number in range(DEDUPLICATION_WINDOW + 10):
         store.apply(number + 1, TransactionEntry(id=str(number)).SerializeToString())
     assert len(store._recent) == DEDUPLICATION_WINDOW

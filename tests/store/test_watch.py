@@ -52,7 +52,7 @@ async def test_a_change_carries_the_row_before_and_after() -> None:
     assert removed.changes[0].new is None
 
 
-async def test_a_commit_has_the_changes_of_each_service_s_tasks_together() -> None:
+async def test_a_commit_groups_task_changes_by_service() -> None:
     store = new_store()
     with store.watching() as watch:
         async with store.update() as tx:
@@ -76,7 +76,7 @@ async def test_a_watcher_that_lags_past_its_limit_gets_a_resync() -> None:
     assert [(c.index, c.resync) for c in commits] == [(4, True), (5, False)]
 
 
-async def test_a_watch_that_is_left_costs_nothing_more() -> None:
+async def test_a_closed_watch_is_unregistered() -> None:
     store = new_store()
     with store.watching():
         pass
@@ -86,7 +86,7 @@ async def test_a_watch_that_is_left_costs_nothing_more() -> None:
     assert len(store._watches) == 0
 
 
-async def test_who_waits_is_woken_by_a_commit() -> None:
+async def test_a_commit_wakes_a_waiter() -> None:
     store = new_store()
 
     def two_tasks(view: View) -> bool:
@@ -100,7 +100,7 @@ async def test_who_waits_is_woken_by_a_commit() -> None:
             await create_task(store, f"t{number}")
 
 
-async def test_watchers_are_woken_in_the_order_they_came() -> None:
+async def test_watchers_are_woken_in_registration_order() -> None:
     store = new_store()
     woken: list[int] = []
     with store.watching() as first, store.watching() as second:

@@ -1,4 +1,4 @@
-"""What is put together by hand is what protobuf makes."""
+"""The custom wire encoding produces the same bytes as protobuf."""
 
 from typing import Any
 
@@ -17,6 +17,6 @@ def test_a_change_of_any_size_has_the_same_bytes(schema: Any) -> None:
         assert change_bytes(Transaction.CHANGES_FIELD_NUMBER, schema.field, row) == made
 
 
-def test_rows_of_a_table_that_is_not_known_are_not_passed_over() -> None:
+def test_rows_of_an_unknown_table_are_an_error() -> None:
     with pytest.raises(AssertionError, match="a newer version"):
         rows_in(Changes.FromString(b"\x9a\x06\x00"))  # an empty row in field 99

@@ -47,7 +47,7 @@ ROLES = {
         ("missing", "", "get pods shop", False),
     ],
 )
-def test_a_role_allows_what_its_rules_say_where_it_is_bound(
+def test_a_role_grants_its_rules_in_the_namespace_of_its_binding(
     role: str, where: str, asked: str, is_allowed: bool
 ) -> None:
     bindings = [(where, RoleBindingSpec(role=role, users=[VIEWER]))]
@@ -67,14 +67,14 @@ def test_a_role_allows_what_its_rules_say_where_it_is_bound(
         (RoleBindingSpec(groups=[VIEWER]), False),
     ],
 )
-def test_a_role_is_bound_to_an_account_or_to_all_of_its_namespace(
+def test_a_binding_applies_to_its_users_and_groups(
     binding: RoleBindingSpec, is_bound: bool
 ) -> None:
     binding.role = "shop_viewer"
     assert bool(grants_to(VIEWER, [("shop", binding)], ROLES)) is is_bound
 
 
-def test_what_is_missing_is_reported_as_the_rule_that_would_allow_it() -> None:
+def test_a_missing_permission_is_formatted_as_a_rule() -> None:
     question = AccessQuestion(verb="patch", resource="deployments/scale", namespace="shop")
     missing = '{apiGroups: ["apps"], resources: ["deployments/scale"], verbs: ["patch"]}'
     assert rule_for(question) == missing

@@ -130,7 +130,7 @@ def test_only_restricted_refuses(context, text):
     ],
     ids=str,
 )
-def test_baseline_refuses_native_ways_out_of_a_container(container):
+def test_baseline_refuses_native_options_that_break_isolation(container):
     assert len(violations(ServiceSpec(task={"containers": [container]}), "baseline")) == 1
 
 
@@ -182,7 +182,7 @@ def test_the_user_comes_from_the_image_and_is_not_root():
         ("baseline", "docker 28", True, True),
     ],
 )
-def test_a_task_is_placed_only_where_its_level_holds(level, engine, is_released, fits):
+def test_a_task_is_placed_only_on_nodes_that_enforce_its_level(level, engine, is_released, fits):
     node = builders.node("n")
     node.description.engine = engine
     node.description.ClearField("protocols")

@@ -77,7 +77,7 @@ def test_a_plain_service_is_valid() -> None:
         lambda spec: spec.replicated_job.SetInParent(),
     ],
 )
-def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> None:
+def test_valid_specs_are_accepted(change: Callable[[ServiceSpec], object]) -> None:
     validate_service(changed(change))
 
 
@@ -325,13 +325,13 @@ def test_all_errors_are_reported_at_once() -> None:
     ]
 
 
-def test_very_many_errors_are_counted() -> None:
+def test_errors_beyond_the_limit_are_only_counted() -> None:
     spec = changed(container(cap_add=["x"] * (ERRORS_SHOWN_MAX + 5)))
     with pytest.raises(InvalidInput, match="and 5 more"):
         validate_service(spec)
 
 
-def test_an_update_keeps_name_and_mode() -> None:
+def test_an_update_cannot_change_the_name_or_mode() -> None:
     old = service_spec()
     validate_service_update(old, service_spec(image="nginx:2", replicas=5))
     with pytest.raises(InvalidInput, match="name: cannot change from 'web' to 'db'"):

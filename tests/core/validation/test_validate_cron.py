@@ -1,4 +1,4 @@
-"""A cron job that could not do what it says is refused, with its field and the reason."""
+"""Validation of cron jobs. Each error names the field and the reason."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def changed(change: Change) -> CronJobSpec:
         lambda s: s.job.depends_on.add(service="db"),
     ],
 )
-def test_what_can_be_done_is_valid(change: Change) -> None:
+def test_valid_cron_jobs_are_accepted(change: Change) -> None:
     validate_cron_job(changed(change))
 
 
@@ -58,13 +58,13 @@ def test_what_can_be_done_is_valid(change: Change) -> None:
         ),
     ],
 )
-def test_what_cannot_be_done_is_refused(change: Change, fault: str) -> None:
+def test_invalid_cron_jobs_are_rejected(change: Change, fault: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         validate_cron_job(changed(change))
     assert fault in caught.value.message
     assert caught.value.remedy
 
 
-def test_an_update_does_not_rename() -> None:
+def test_an_update_cannot_change_the_name() -> None:
     with pytest.raises(InvalidInput, match="name: cannot change from 'nightly' to 'weekly'"):
         validate_cron_job_update(cron_job_spec(), cron_job_spec("weekly"))

@@ -1,4 +1,4 @@
-"""What is wrong with configs, secrets and references to them is said by field."""
+"""Validation of configs, secrets and references to them."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from swarmpy.testing.builders import service_spec
         (ConfigSpec(name="a", data=b"\xff", template=True), "data: is not UTF-8 text"),
     ],
 )
-def test_a_config_that_cannot_be_stored(spec: ConfigSpec, said: str) -> None:
+def test_invalid_configs_are_rejected(spec: ConfigSpec, said: str) -> None:
     with pytest.raises(InvalidInput, match=said):
         validate_config(spec)
 
@@ -53,7 +53,7 @@ def live(target: str, **fields: object) -> FileReference:
         (FileReference(name="a", target="/a", on_change=7), "on_change: is 7"),  # type: ignore[arg-type]
     ],
 )
-def test_a_reference_that_cannot_be_shown(reference: FileReference, said: str) -> None:
+def test_invalid_file_references_are_rejected(reference: FileReference, said: str) -> None:
     spec = service_spec("web")
     spec.task.containers[0].configs.append(reference)
     with pytest.raises(InvalidInput, match=said):
@@ -81,7 +81,7 @@ def source(**fields: object) -> EnvironmentSource:
         (source(config=live("")), "config.on_change: is live"),
     ],
 )
-def test_environment_that_cannot_be_taken(of: EnvironmentSource, said: str) -> None:
+def test_invalid_environment_sources_are_rejected(of: EnvironmentSource, said: str) -> None:
     spec = service_spec("web")
     spec.task.containers[0].environment_from.append(of)
     with pytest.raises(InvalidInput, match=said):
@@ -89,7 +89,7 @@ def test_environment_that_cannot_be_taken(of: EnvironmentSource, said: str) -> N
 
 
 @pytest.mark.parametrize("field", ["environment", "hostname"])
-def test_a_template_that_cannot_be_filled_in_is_refused_where_it_stands(field: str) -> None:
+def test_an_invalid_template_is_reported_with_its_field(field: str) -> None:
     spec = service_spec("web")
     if field == "hostname":
         spec.task.containers[0].hostname = "{{.Task.Nope}}"

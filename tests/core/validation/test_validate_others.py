@@ -158,7 +158,7 @@ def test_stacks(spec: StackSpec, fault: str) -> None:
 
 
 def assert_refused(call: Callable[[], None], fault: str) -> None:
-    """Assert that a call raises this fault, or (for "") that it does not raise."""
+    """Assert that the call raises an error containing `expected`, or succeeds if that is empty."""
     if not fault:
         call()
         return

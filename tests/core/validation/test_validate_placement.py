@@ -1,4 +1,4 @@
-"""What a service says about its nodes is refused where it cannot be meant, with the field."""
+"""Validation of placement rules. Each error names the field."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def tolerating(**fields: object) -> Placement:
         tolerating(key="example.com/x", effect=TAINT_EFFECT_NO_EXECUTE, stay_s=60),
     ],
 )
-def test_what_can_be_done_is_valid(placement: Placement) -> None:
+def test_valid_placements_are_accepted(placement: Placement) -> None:
     spec = service_spec()
     spec.task.placement.CopyFrom(placement)
     validate_service(spec)
@@ -113,7 +113,7 @@ def test_an_error_names_its_field_and_what_was_expected(placement: Placement, fa
     assert f"task.placement.{fault}" in refused.value.message
 
 
-def test_a_service_that_runs_on_every_node_cannot_be_balanced() -> None:
+def test_a_global_service_cannot_use_topology_spread() -> None:
     spec = service_spec()
     getattr(spec, "global").SetInParent()
     spec.task.placement.topology_spread.append(ZONES)

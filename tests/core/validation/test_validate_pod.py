@@ -61,18 +61,18 @@ INVALID: dict[str, tuple[Change, str]] = {
     "no container": (lambda t: t.ClearField("containers"), "task.containers: is empty"),
     "no name": (
         lambda t: t.containers[1].ClearField("name"), "task.containers[1].name: is empty"),
-    "one name twice": (
+    "duplicate name": (
         lambda t: setattr(t.init_containers[0], "name", "log"),
         "task.containers: has a duplicate 'log'"),
-    "too many": (
+    "too many containers": (
         lambda t: [t.containers.add(name=f"c{n}", image="i") for n in range(40)],
         "task.containers: has 43 entries, expected at most 32"),
-    "a restart that is none": (
+    "an unknown restart policy": (
         lambda t: setattr(t, "container_restart", 9), "task.container_restart: is 9"),
     "a probe of an init container": (
         lambda t: t.init_containers[0].readiness_probe.CopyFrom(Probe(tcp_socket=TCP)),
         "task.init_containers[0].readiness_probe: is not allowed for init containers"),
-    "a health check of one": (
+    "a health check of an init container": (
         lambda t: t.init_containers[0].health_check.CopyFrom(HealthCheck(test=["CMD", "x"])),
         "task.init_containers[0].health_check: is not allowed for init containers"),
     "a probe without an action": (
@@ -81,22 +81,22 @@ INVALID: dict[str, tuple[Change, str]] = {
         probed(Probe(exec=ExecAction())), "readiness_probe.exec.command: is empty"),
     "no port": (
         probed(Probe(http_get=HttpAction())), "readiness_probe.http_get.port: is 0, expected 1"),
-    "a path that is none": (
+    "a relative path": (
         probed(Probe(http_get=HttpAction(port=80, path="x"))),
         "readiness_probe.http_get.path: is 'x'"),
-    "two lines in a header": (
+    "a line break in a header": (
         probed(Probe(http_get=HttpAction(port=80, headers={"a": "b\r\nc"}))),
         "readiness_probe.http_get.headers: has"),
-    "too often": (
+    "a period that is too short": (
         probed(Probe(tcp_socket=TCP, period_s=0.01)), "readiness_probe.period_s: is 0.01"),
-    "a negative time": (
+    "a negative timeout": (
         probed(Probe(tcp_socket=TCP, timeout_s=-1)), "readiness_probe.timeout_s: is -1 s"),
     "a threshold out of range": (
         probed(Probe(tcp_socket=TCP, failure_threshold=5000)), "failure_threshold: is 5000"),
-    "successes of a liveness probe": (
+    "a success threshold on a liveness probe": (
         probed(Probe(tcp_socket=TCP, success_threshold=2), "liveness_probe"),
         "task.containers[0].liveness_probe.success_threshold: is 2, expected 1 for startup"),
-    "a grace of readiness": (
+    "a grace period on a readiness probe": (
         probed(Probe(tcp_socket=TCP, grace_s=2)), "readiness_probe.grace_s: is not allowed"),
     "a hook without an action": (
         lambda t: t.containers[0].pre_stop.CopyFrom(Hook()),
@@ -104,10 +104,10 @@ INVALID: dict[str, tuple[Change, str]] = {
     "a nameless ephemeral volume": (
         mounted(Mount(type=MOUNT_TYPE_EPHEMERAL, target="/x")),
         "task.containers[0].mounts[0].source: '' is not a valid name"),
-    "a size of what is on disk": (
+    "a tmpfs size on a disk-backed volume": (
         mounted(Mount(type=MOUNT_TYPE_EPHEMERAL, source="x", target="/x", tmpfs_bytes=5)),
         "task.containers[0].mounts[0].tmpfs_bytes: is 5"),
-    "a container that reserves more than its task allows each": (
+    "a container that reserves more than the task's limit": (
         lambda t: t.MergeFrom(
             TaskSpec(
                 containers=[
@@ -138,7 +138,7 @@ def test_an_error_names_its_field_and_what_was_expected(change: Change, fault: s
     assert fault in refused.value.message
 
 
-def test_a_pod_is_fine_and_so_is_one_of_a_job_that_ends() -> None:
+def test_pods_are_valid_unless_a_job_always_restarts() -> None:
     validate_service(pod())
     validate_service(
         pod(lambda t: setattr(t, "container_restart", CONTAINER_RESTART_ON_FAILURE), job=True)
@@ -149,7 +149,7 @@ def test_a_pod_is_fine_and_so_is_one_of_a_job_that_ends() -> None:
         validate_service(pod(always, job=True))
 
 
-def test_a_pod_reserves_what_runs_at_once_or_the_largest_init_container() -> None:
+def test_a_pod_reserves_the_sum_of_its_containers_or_its_largest_init_container() -> None:
     def of(memory: int, cpus: int = 0) -> Resources:
         return Resources(memory_bytes=memory, nano_cpus=cpus)
 

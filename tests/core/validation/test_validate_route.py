@@ -1,4 +1,4 @@
-"""A route that cannot be is refused with the name of the field."""
+"""Validation of routes. Each error names the field."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def errors_of(spec: RouteSpec) -> str:
     ],
     ids=range(10),
 )
-def test_what_can_be_done_is_taken(spec: RouteSpec) -> None:
+def test_valid_routes_are_accepted(spec: RouteSpec) -> None:
     assert errors_of(spec) == ""
 
 
@@ -118,6 +118,6 @@ def test_what_can_be_done_is_taken(spec: RouteSpec) -> None:
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_what_cannot_is_refused_by_the_name_of_its_field(spec: RouteSpec, fault: str) -> None:
+def test_invalid_routes_are_rejected_with_the_field_name(spec: RouteSpec, fault: str) -> None:
     assert fault in errors_of(spec)
-    assert "hunter2" not in errors_of(spec), "a password is not repeated"
+    assert "hunter2" not in errors_of(spec), "errors must not contain passwords"

@@ -20,7 +20,7 @@ from pysyncobj.transport import Transport
 from swarmpy.raft.pysyncobj_loader import private_copy
 
 MEMBERSHIP = b"\x02"
-"""What pysyncobj's commands about members begin with."""
+"""The prefix of pysyncobj's membership commands."""
 SUCCESS = 0
 REQUEST_DENIED = 6
 
@@ -46,7 +46,7 @@ def stock_append(prev: int, last: int, term: int = 1) -> dict[str, Any]:
 
 
 class Stock:
-    """Members by name; all of them are linked to start with."""
+    """A cluster of named members, initially all connected."""
 
     def __init__(
         self, names: Iterable[str], journals: Mapping[str, Path] | None = None, **conf: Any
@@ -98,7 +98,7 @@ class Stock:
                 self.cut(name, other)
 
     def deliver(self, source: str, target: str, count: int = 1000) -> int:
-        """Deliver what waits from one to another; return how many messages."""
+        """Deliver the queued messages from `source` to `target` and return their number."""
         queue = self.queues.get((source, target), deque())
         delivered = 0
         while queue and delivered < count:
@@ -112,7 +112,7 @@ class Stock:
     # --- time
 
     def run(self, rounds: int = 6) -> None:
-        """Let everybody say and hear everything, a few times over; no time passes."""
+        """Run several rounds of sending and delivering messages, without advancing the clock."""
         for _ in range(rounds):
             for core in self.core.values():
                 core.doTick(0)
@@ -128,10 +128,10 @@ class Stock:
         self.core[name]._SyncObj__raftElectionDeadline = self.now - 1
         self.core[name].doTick(0)
 
-    # --- what a client does
+    # --- client operations
 
     def say(self, name: str, word: str) -> list[int]:
-        """Propose a word; the list gets the outcome when there is one."""
+        """Propose a command. The result is appended to the returned list when it is known."""
         outcomes: list[int] = []
         self.core[name].say(word, callback=lambda _result, error: outcomes.append(error))
         self.core[name]._checkCommandsToApply()

@@ -1,5 +1,6 @@
-"""What stock pysyncobj 0.3.17 gets wrong about who leads and what is agreed on: shown on it,
-and shown not to happen here.
+"""Election and replication defects of unmodified ("stock") pysyncobj 0.3.17.
+
+Each class reproduces one defect and checks that SwarmPy does not have it.
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ from tests.raft.pysyncobj_defects.stock import REQUEST_DENIED, SUCCESS, Stock, d
 from tests.raft.scripted_member import ScriptedMember, alone
 
 
-class TestAnAppendThatComesAgainTakesNothingBack:
-    def test_stock_cuts_entries_that_it_has_acknowledged(self) -> None:
+class TestADuplicateAppendTruncatesNothing:
+    def test_stock_truncates_acknowledged_entries(self) -> None:
         stock = Stock("LF")
         stock.receive("F", "L", stock_append(1, 9))
         acknowledged = stock.queues["F", "L"][-1]["next_node_idx"] - 1
@@ -23,7 +24,7 @@ class TestAnAppendThatComesAgainTakesNothingBack:
         assert acknowledged == 9
         assert stock.log("F")[-1] == 5
 
-    def test_here_all_of_them_stay(self) -> None:
+    def test_swarmpy_keeps_all_entries(self) -> None:
         async def scenario(lone: ScriptedMember) -> None:
             await lone.start()
             await lone.hear_append((2, 0), range(3, 10), term=1)
@@ -49,7 +50,7 @@ class TestAnAcknowledgementCountsInItsOwnTermOnly:
         assert held["F"] == 3
         assert stock.log("F")[-1] == 2
 
-    def test_here_it_does_not_count(self) -> None:
+    def test_swarmpy_ignores_it(self) -> None:
         async def scenario(lone: ScriptedMember) -> None:
             await lone.start()
             term = await lone.lead()
@@ -61,7 +62,7 @@ class TestAnAcknowledgementCountsInItsOwnTermOnly:
         alone(scenario)
 
 
-class TestAManagerThatResumesDeposesNobody:
+class TestAResumedManagerDoesNotDisruptTheLeader:
     def test_stock_raises_the_term_and_the_leader_steps_down(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
@@ -69,7 +70,7 @@ class TestAManagerThatResumesDeposesNobody:
         stock.deliver("F", "L")
         assert not stock.core["L"]._isLeader()
 
-    def test_here_the_leader_leads_on_in_its_term(self) -> None:
+    def test_swarmpy_keeps_the_leader_and_the_term(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             leader = await cluster.leader()
@@ -93,7 +94,7 @@ class TestALeaderWithoutAMajorityStepsDownWithinAnElectionTimeout:
         stock.core["L"].doTick(0)
         assert stock.core["L"]._isLeader()
 
-    def test_here_it_does(self) -> None:
+    def test_swarmpy_steps_down(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             leader = await cluster.leader()
@@ -106,7 +107,7 @@ class TestALeaderWithoutAMajorityStepsDownWithinAnElectionTimeout:
 
 
 class TestMembersChangeOneAtATime:
-    def test_stock_lets_a_lonely_leader_remove_all_others_and_acknowledges_a_write(self) -> None:
+    def test_stock_lets_an_isolated_leader_remove_all_others_and_acknowledge_a_write(self) -> None:
         stock = Stock("ABCDE", dynamicMembershipChange=True)
         stock.elect("A")
         stock.cut_off("A")
@@ -119,7 +120,7 @@ class TestMembersChangeOneAtATime:
         assert outcomes == [SUCCESS]
         assert stock.core["A"]._isLeader()
 
-    def test_here_a_lonely_leader_changes_and_writes_nothing(self) -> None:
+    def test_swarmpy_commits_nothing_on_an_isolated_leader(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abcde")
             leader = await cluster.leader()
@@ -137,8 +138,8 @@ class TestMembersChangeOneAtATime:
         simulate(scenario)
 
 
-class TestTheLeadIsHandedOverUnderLoad:
-    def test_stock_denies_it_while_anything_is_under_way(self) -> None:
+class TestLeadershipIsTransferredUnderLoad:
+    def test_stock_refuses_while_writes_are_in_flight(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
         stock.say("L", "x")
@@ -147,7 +148,7 @@ class TestTheLeadIsHandedOverUnderLoad:
         assert outcomes == [REQUEST_DENIED]
 
     @pytest.mark.parametrize("seed", range(3))
-    def test_here_it_is_done_within_an_election_timeout(self, seed: int) -> None:
+    def test_swarmpy_transfers_within_an_election_timeout(self, seed: int) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             leader = await cluster.leader()

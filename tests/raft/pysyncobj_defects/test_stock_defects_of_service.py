@@ -1,5 +1,6 @@
-"""What stock pysyncobj 0.3.17 does to those who use it, and to whom it listens: shown on it,
-and shown not to happen here.
+"""API and network defects of unmodified ("stock") pysyncobj 0.3.17.
+
+Each class reproduces one defect and checks that SwarmPy does not have it.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from tests.raft.scripted_member import ScriptedMember, alone
 
 
 class TestALeaderThatWasPausedServesNothingStale:
-    def test_stock_says_it_leads_and_shows_what_it_had(self) -> None:
+    def test_stock_claims_leadership_and_serves_stale_state(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
         stock.cut_off("L")
@@ -41,7 +42,7 @@ class TestALeaderThatWasPausedServesNothingStale:
         assert stock.core["L"]._isLeader()
         assert stock.core["L"].words == []
 
-    def test_here_it_refuses_to_read(self) -> None:
+    def test_swarmpy_rejects_the_read(self) -> None:
         async def main(_rng: random.Random) -> None:
             async with TaskGroup() as tasks:
                 quorum = Quorum(1, tasks)
@@ -61,7 +62,7 @@ class TestALeaderThatWasPausedServesNothingStale:
         run(main, 1)
 
 
-class TestEveryWriteEndsThoughASnapshotGoesOverIt:
+class TestAWriteSupersededByASnapshotCompletes:
     def test_stock_never_calls_back(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
@@ -77,7 +78,7 @@ class TestEveryWriteEndsThoughASnapshotGoesOverIt:
         assert stock.core["L"].raftLastApplied == 10
         assert outcomes == []
 
-    def test_here_its_outcome_is_unknown(self) -> None:
+    def test_swarmpy_reports_an_unknown_outcome(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             leader = await cluster.leader()
@@ -100,7 +101,7 @@ class TestEveryWriteEndsThoughASnapshotGoesOverIt:
 
 
 class Picky(RecordingStateMachine):
-    """Breaks its promise never to raise."""
+    """A state machine that violates its contract by raising in `apply`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -111,8 +112,8 @@ class Picky(RecordingStateMachine):
         raise ValueError("bad input")
 
 
-class TestAnEntryThatCannotBeAppliedIsNotTriedForEver:
-    def test_stock_tries_it_each_tick_and_nothing_else_is_done(self) -> None:
+class TestAFailingEntryIsNotRetriedForever:
+    def test_stock_retries_on_every_tick_and_makes_no_progress(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
         core = stock.core["L"]
@@ -127,7 +128,7 @@ class TestAnEntryThatCannotBeAppliedIsNotTriedForEver:
         assert core.calls == 5
         assert later == []
 
-    def test_here_the_process_ends_with_the_bug(self) -> None:
+    def test_swarmpy_stops_with_the_error(self) -> None:
         async def scenario(lone: ScriptedMember) -> None:
             lone.machine = machine = Picky()
             await lone.start({"b": "b:4242"})
@@ -161,7 +162,7 @@ class TestAnEntryIsAppliedOnceWhateverItsProposerDoes:
         assert stock.core["L"].words == ["once", "once"]
         assert stock.core["F"].words == ["once"]
 
-    def test_here_it_is_applied_once(self) -> None:
+    def test_swarmpy_applies_it_once(self) -> None:
         def raises(_task: asyncio.Task[int]) -> None:
             raise RuntimeError("a bug of the caller")
 
@@ -183,15 +184,15 @@ class TestAnEntryIsAppliedOnceWhateverItsProposerDoes:
         simulate(scenario)
 
 
-class TestALargeEntryTravelsWhole:
-    def test_stock_ends_it_a_chunk_too_early_and_raises_for_each(self) -> None:
+class TestALargeEntryIsReplicatedIntact:
+    def test_stock_finishes_one_chunk_early_and_raises(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
         stock.say("L", "\n" * 100_000)
         with pytest.raises(SyntaxError):
             stock.deliver("L", "F")
 
-    def test_here_it_arrives_at_once(self) -> None:
+    def test_swarmpy_replicates_it_immediately(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             leader = await cluster.leader()
@@ -215,15 +216,15 @@ PICKLED = b"cos\nsystem\n(S'true'\ntR."
 
 
 class TestNothingFromThePortIsUnpickled:
-    def test_stock_unpickles_what_anybody_sends(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    def test_stock_unpickles_unauthenticated_data(self, monkeypatch: pytest.MonkeyPatch) -> None:
         opened: list[bytes] = []
         monkeypatch.setattr(pysyncobj.pickle, "loads", opened.append)
         data = zlib.compress(PICKLED)
         stock_connection(struct.pack("i", len(data)) + data)._TcpConnection__processParseMessage()
         assert opened == [PICKLED]
 
-    @pytest.mark.parametrize("data", [PICKLED, zlib.compress(PICKLED)], ids=["plain", "packed"])
-    def test_here_it_is_dropped(self, data: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+    @pytest.mark.parametrize("data", [PICKLED, zlib.compress(PICKLED)], ids=["plain", "compressed"])
+    def test_swarmpy_drops_it(self, data: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
         async def scenario(lone: ScriptedMember) -> None:
             await lone.start()
             lone.network.on_frames("stranger", [data])
@@ -244,7 +245,7 @@ class TestAFrameHasALimit:
         assert connection._TcpConnection__processParseMessage() is None
         assert len(connection._TcpConnection__readBuffer) == 1004
 
-    async def test_here_the_link_ends(self) -> None:
+    async def test_swarmpy_closes_the_link(self) -> None:
         ours, theirs = socket.socketpair()
         ours.setblocking(False)
         with theirs:
@@ -256,14 +257,14 @@ class TestAFrameHasALimit:
 
 
 class TestOneLinkToAPeerIsLive:
-    def test_stock_takes_messages_of_any_connection(self) -> None:
+    def test_stock_accepts_messages_from_any_connection(self) -> None:
         stock = Stock("LF")
         stock.receive("F", "L", stock_append(1, 9))
         on_the_old_connection = stock_append(1, 3)
         stock.receive("F", "L", on_the_old_connection)
         assert stock.log("F")[-1] == 3
 
-    def test_here_the_newest_one(self) -> None:
+    def test_swarmpy_uses_only_the_newest_connection(self) -> None:
         async def main(rng: random.Random) -> None:
             network = MemoryNetwork(rng)
             for name in "ab":

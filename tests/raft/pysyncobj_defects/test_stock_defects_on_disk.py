@@ -1,5 +1,6 @@
-"""What stock pysyncobj 0.3.17 loses or believes when disks and processes die: shown on it, and
-shown not to happen here.
+"""Durability defects of unmodified ("stock") pysyncobj 0.3.17.
+
+Each class reproduces one defect and checks that SwarmPy does not have it.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning")
 
 @pytest.fixture(autouse=True)
 def let_go_of_files() -> Iterator[None]:
-    """Close them here, where that is no warning, and not in whichever test comes later."""
+    """Close leaked files now, while the warning is ignored, instead of during a later test."""
     yield
     gc.collect()
 
@@ -45,7 +46,7 @@ def files(disk: FaultyDisk, kind: str) -> list[Path]:
 
 
 class UnsyncedVotes(RaftLog):
-    """A log that writes its ballots, as stock does, and does not sync them."""
+    """A log that, like stock pysyncobj, writes its hard state without syncing it."""
 
     def set_hard_state(self, term: int, voted_for: str | None) -> None:
         self.sync_now = self.write_out  # type: ignore[method-assign,assignment]
@@ -67,9 +68,9 @@ class TestAVoteIsDurableBeforeItIsGiven:
     @pytest.mark.parametrize(
         ("log_class", "most"),
         [(RaftLog, 1), (UnsyncedVotes, 2)],
-        ids=["here nobody votes twice in a term", "without the sync somebody does"],
+        ids=["one vote per term with sync", "two votes without sync"],
     )
-    def test_over_a_power_cut(self, log_class: type[RaftLog], most: int) -> None:
+    def test_votes_across_a_power_failure(self, log_class: type[RaftLog], most: int) -> None:
         async def scenario(lone: ScriptedMember) -> None:
             lone.disk.sync_s = 1.0
             await lone.start(log_class=log_class)
@@ -106,7 +107,7 @@ class TestNothingIsCommittedThatIsNotInTheLog:
         stock.core["L"].doTick(0)
         assert outcomes == [SUCCESS]
 
-    def test_here_a_leader_that_lost_its_tail_acknowledges_nothing_alone(self) -> None:
+    def test_swarmpy_needs_a_quorum_after_the_leader_lost_its_tail(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             for number in range(20):
@@ -126,8 +127,8 @@ class TestNothingIsCommittedThatIsNotInTheLog:
         simulate(scenario)
 
 
-class TestASnapshotCostsNoTailWheneverTheProcessDies:
-    def test_stock_loses_the_tail_when_it_dies_while_it_trims(self, tmp_path: Path) -> None:
+class TestACrashDuringCompactionLosesNoEntries:
+    def test_stock_loses_the_tail_in_a_crash_during_compaction(self, tmp_path: Path) -> None:
         class Dies(FileJournal):  # type: ignore[misc]
             def add(self, command: bytes, index: int, term: int) -> None:
                 if index == 53:
@@ -140,7 +141,7 @@ class TestASnapshotCostsNoTailWheneverTheProcessDies:
             journal.deleteEntriesTo(49)
         assert [entry[1] for entry in FileJournal(str(tmp_path / "journal"))] == [50, 51, 52]
 
-    def test_stock_clears_its_journal_when_it_dies_before_it_trims(self) -> None:
+    def test_stock_clears_its_journal_after_a_crash_before_compaction(self) -> None:
         stock = Stock("L")
         core = stock.core["L"]
         core._SyncObj__raftLog.clear()
@@ -152,7 +153,7 @@ class TestASnapshotCostsNoTailWheneverTheProcessDies:
         assert stock.log("L") == [9, 10]
 
     @pytest.mark.parametrize("seed", range(10))
-    def test_here_all_that_was_acknowledged_is_there(self, seed: int) -> None:
+    def test_swarmpy_keeps_all_acknowledged_writes(self, seed: int) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("a")
             manager = await cluster.leader()
@@ -178,7 +179,7 @@ class TestASnapshotCostsNoTailWheneverTheProcessDies:
 
 
 class TestADamagedLogIsNeverLoaded:
-    def test_stock_loads_a_payload_that_was_flipped(self, tmp_path: Path) -> None:
+    def test_stock_loads_a_corrupt_payload(self, tmp_path: Path) -> None:
         path = tmp_path / "journal"
         stock_journal(path, 100)._destroy()
         data = bytearray(path.read_bytes())
@@ -189,7 +190,7 @@ class TestADamagedLogIsNeverLoaded:
         assert b"\x01word00050" not in loaded
 
     @pytest.mark.parametrize("place", [0.0, 0.2, 0.5, 0.8])
-    def test_here_the_member_refuses_to_start(self, place: float) -> None:
+    def test_swarmpy_refuses_to_start(self, place: float) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("a")
             manager = await cluster.leader()

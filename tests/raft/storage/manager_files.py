@@ -1,10 +1,10 @@
-"""The files of one manager in memory, and what can happen to them; for tests of bad files.
+"""In-memory copies of a manager's Raft files, with operations that corrupt them.
 
-WHOLE      log files from entry 1 on, a snapshot at entry 20
-TRIMMED    the same, but the files before entry 15 are gone
-AHEAD      the same as TRIMMED, with zeros ahead in the last file
+    whole()     log files from entry 1, and a snapshot at entry 20
+    trimmed()   the same, without the files before entry 15
+    ahead()     the same as trimmed(), with preallocated zeros in the last file
 
-Words 2 to 40 are durable. One more was written when the power went, and nobody was told.
+Entries 2 to 40 are durable. One more was written, but not acknowledged, when the power failed.
 """
 
 from __future__ import annotations
@@ -66,12 +66,12 @@ def make_disk() -> tuple[FaultyDisk, VirtualClock]:
 
 
 class ManagerFiles:
-    """Path -> content. The last word of each method's name is what it is done to."""
+    """File contents by path, with methods to select and corrupt files."""
 
     def __init__(self, files: dict[Path, bytes]) -> None:
         self.files = files
 
-    # --- which
+    # --- selecting files
 
     @property
     def logs(self) -> list[Path]:
@@ -94,7 +94,7 @@ class ManagerFiles:
         assert header is not None
         return list(intact_records(self.files[path], len(header.data)))
 
-    # --- what happens
+    # --- corrupting files
 
     def flip(self, path: Path, offset: int, bit: int = 3) -> None:
         data = bytearray(self.files[path])
@@ -128,7 +128,7 @@ class ManagerFiles:
         return self.files[path][record.offset : record.end]
 
     def forge(self, path: Path, offset: int, change: Callable[[bytearray], None]) -> None:
-        """Change a record and make its checksums right again, as no disk does."""
+        """Modify a record and recompute its checksums, which a disk fault would not do."""
         data = bytearray(self.files[path])
         change(data)
         length = int.from_bytes(data[offset + 4 : offset + 8], "little")
@@ -139,7 +139,7 @@ class ManagerFiles:
         self.files[path] = bytes(data)
 
     def forge_version(self, path: Path, version: int) -> None:
-        """Give a file another format version, with a header that is sound."""
+        """Change a file's format version and keep its header valid."""
         data = bytearray(self.files[path])
         data[8:10] = version.to_bytes(2, "little")
         length = int.from_bytes(data[10:12], "little")
@@ -150,14 +150,14 @@ class ManagerFiles:
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """What a manager came up with."""
+    """The state that a manager recovered at startup."""
 
     words: list[str]
     files: dict[Path, bytes]
 
 
 def start(files: dict[Path, bytes], encryption: Encryption | None = None) -> Start:
-    """Start on these files as RaftNode does. Raises StorageCorrupt."""
+    """Recover from these files as RaftNode does. Raises StorageCorrupt."""
     disk, clock = make_disk()
     for directory in (LOG, SNAPSHOTS):
         disk.make_dir(directory)
@@ -201,7 +201,7 @@ async def _make(encryption: Encryption, ahead_bytes: int) -> dict[Path, bytes]:
 
 
 class _Now:
-    """A clock on which nothing takes time."""
+    """A clock whose `sleep` returns immediately."""
 
     def now(self) -> float:
         return 0.0
@@ -231,7 +231,7 @@ def ahead() -> ManagerFiles:
 
 
 def old() -> ManagerFiles:
-    """Return the same written by version 1: two log files and a snapshot."""
+    """Return the same history in format version 1: two log files and a snapshot."""
     first, second = OldFile(), OldFile()
     first.write(ballot(0))
     second.write(ballot(1))
@@ -250,7 +250,7 @@ def old() -> ManagerFiles:
 
 
 def upgraded() -> ManagerFiles:
-    """Return the files of version 1 and one of version 2 behind them, with one word more."""
+    """Return the version 1 files, followed by a version 2 file with one more entry."""
     disk, clock = make_disk()
     for directory in (LOG, SNAPSHOTS):
         disk.make_dir(directory)

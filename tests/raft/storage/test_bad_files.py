@@ -1,7 +1,8 @@
-"""What happens to the files of a manager, and what it then does: mend it, or say what is wrong.
+"""A manager either repairs corrupt files at startup or fails with an error that explains the
+damage.
 
-Nothing in between: who comes up has every word up to an index, and all that was durable, unless
-the durable end of the last file is what was cut off. That looks exactly as a crash does.
+A manager that starts has a prefix of the log that includes every durable entry. The one exception
+is truncation of the durable end of the last file, which is indistinguishable from a crash.
 """
 
 from __future__ import annotations
@@ -47,13 +48,15 @@ GARBAGE = bytes(range(1, 200))
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """`says` is what a refusal says; without it, words up to `up_to` are there."""
+    """`error` is the expected error text. Without it, the entries up to `up_to` must be
+    recovered.
+    """
 
     id: str
     happens: Callable[[ManagerFiles], object]
     says: str = ""
     names: Callable[[ManagerFiles], Path] = lambda files: files.last
-    """The file that a refusal names."""
+    """The file that the error must name."""
     up_to: int = ALL
     made: Callable[[], ManagerFiles] = trimmed
     encryption: Encryption = field(default_factory=sealing_of)
@@ -76,7 +79,7 @@ def directory(path: Path) -> Callable[[ManagerFiles], Path]:
 
 
 def flipped(which: Callable[[ManagerFiles], Path], record: int, at: int) -> Callable[..., object]:
-    """Return what flips a bit of a record, `at` bytes from its beginning (or its end)."""
+    """Return a function that flips a bit `at` bytes from the start (or end) of a record."""
 
     def happens(files: ManagerFiles) -> None:
         path = which(files)
@@ -93,7 +96,7 @@ def last(files: ManagerFiles) -> Path:
 def cut_at(
     which: Callable[[ManagerFiles], Path], record: int, at: int = 0
 ) -> Callable[[ManagerFiles], object]:
-    """Return what cuts a file, `at` bytes after the beginning of a record (or before its end)."""
+    """Return a function that truncates a file `at` bytes from the start (or end) of a record."""
 
     def happens(files: ManagerFiles) -> None:
         path = which(files)
@@ -111,7 +114,7 @@ def flip(at: int) -> Callable[[bytearray], None]:
 
 
 def durable_behind(files: ManagerFiles, offset: int) -> bytes:
-    """Return a sound record for a place, written when all before it was durable."""
+    """Return a valid record for `offset` that marks all earlier bytes as durable."""
     header = read_header(files.files[files.last], files.last, sealing_of())
     assert header is not None
     return encode_record(header.cipher, RecordKind.BATCH, 99, b"", offset, offset)
@@ -516,7 +519,7 @@ def test_bad_files_are_repaired_or_refused_with_the_reason(case: Case) -> None:
     assert start(came_up.files, case.encryption).words == came_up.words
 
 
-def test_the_table_is_long_enough() -> None:
+def test_the_case_table_has_enough_entries() -> None:
     assert len({case.id for case in CASES}) == len(CASES) >= 40
 
 
@@ -535,7 +538,7 @@ def outcome(files: ManagerFiles) -> Start | StorageCorrupt:
     bit=st.integers(0, 7) | st.none(),
 )
 @example(made=trimmed, file=6, at=0, bit=0)
-def test_no_single_flip_or_cut_ever_yields_a_wrong_word(
+def test_no_single_bit_flip_or_truncation_yields_a_wrong_entry(
     made: Callable[[], ManagerFiles], file: int, at: int, bit: int | None
 ) -> None:
     files = made()

@@ -15,7 +15,7 @@ from tests.raft.cluster import DIRECTORY, NOTHING_AHEAD, SMALL, Cluster, Manager
 
 
 @pytest.mark.parametrize("names", ["a", "abc"], ids=["alone", "with followers"])
-def test_a_full_disk_refuses_writes_until_there_is_room_again(names: str) -> None:
+def test_a_full_disk_rejects_writes_until_space_is_freed(names: str) -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start(names)
         leader = await cluster.leader()
@@ -38,7 +38,7 @@ def test_a_full_disk_refuses_writes_until_there_is_room_again(names: str) -> Non
     simulate(scenario, settings=NOTHING_AHEAD)
 
 
-def test_a_manager_that_starts_on_a_full_disk_serves_once_there_is_room() -> None:
+def test_a_manager_that_starts_on_a_full_disk_serves_once_space_is_freed() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         manager = await cluster.leader()
@@ -77,7 +77,7 @@ def test_a_follower_with_a_full_disk_acknowledges_nothing_and_catches_up_later()
     simulate(scenario, settings=NOTHING_AHEAD)
 
 
-def test_a_full_disk_costs_no_term_and_no_second_leader() -> None:
+def test_a_full_disk_causes_no_new_term_and_no_second_leader() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -94,7 +94,7 @@ def test_a_full_disk_costs_no_term_and_no_second_leader() -> None:
     simulate(scenario, settings=NOTHING_AHEAD)
 
 
-def test_a_full_disk_refuses_nothing_that_fits_into_the_preallocated_zeros() -> None:
+def test_a_full_disk_accepts_writes_that_fit_in_preallocated_space() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()
@@ -114,7 +114,7 @@ def test_a_full_disk_refuses_nothing_that_fits_into_the_preallocated_zeros() -> 
     simulate(scenario)
 
 
-def test_a_broken_disk_ends_the_process_and_others_lead() -> None:
+def test_a_failed_disk_stops_the_manager_and_another_becomes_leader() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -132,7 +132,7 @@ def test_a_broken_disk_ends_the_process_and_others_lead() -> None:
 
 
 async def _filled(cluster: Cluster, words: int) -> Manager:
-    """Return the only manager after it wrote and stopped."""
+    """Start a single manager, write entries, stop it and return it."""
     await cluster.start("a")
     leader = await cluster.leader()
     for number in range(words):
@@ -146,7 +146,7 @@ def _files(manager: Manager, kind: str) -> list[Path]:
 
 
 @pytest.mark.parametrize("kind", ["a record cut short", "a few bytes", "zeros"])
-def test_a_torn_tail_is_cut_and_what_was_acknowledged_is_there(kind: str) -> None:
+def test_a_torn_tail_is_truncated_and_acknowledged_writes_survive(kind: str) -> None:
     async def scenario(cluster: Cluster) -> None:
         manager = await _filled(cluster, 30)
         last = _files(manager, "log")[-1]
@@ -172,7 +172,7 @@ def test_a_torn_tail_is_cut_and_what_was_acknowledged_is_there(kind: str) -> Non
 
 
 @pytest.mark.parametrize("which", [0, -1], ids=["first file", "last file"])
-def test_a_damaged_middle_is_refused_by_file_and_offset(which: int) -> None:
+def test_corruption_inside_the_log_is_reported_with_file_and_offset(which: int) -> None:
     async def scenario(cluster: Cluster) -> None:
         manager = await _filled(cluster, 300)
         path = _files(manager, "log")[which]
@@ -194,7 +194,7 @@ def test_a_missing_file_of_the_log_is_refused(which: int) -> None:
     simulate(scenario, settings=RaftSettings(segment_bytes=500))
 
 
-def test_a_damaged_snapshot_is_refused_when_the_log_does_not_reach_back() -> None:
+def test_a_corrupt_snapshot_is_fatal_if_the_log_was_compacted() -> None:
     async def scenario(cluster: Cluster) -> None:
         manager = await _filled(cluster, 600)
         (snapshot,) = _files(manager, "snapshots")
@@ -205,7 +205,7 @@ def test_a_damaged_snapshot_is_refused_when_the_log_does_not_reach_back() -> Non
     simulate(scenario)
 
 
-def test_a_snapshot_that_finds_no_space_leaves_nothing_behind_and_comes_later() -> None:
+def test_a_snapshot_on_a_full_disk_is_cleaned_up_and_retried() -> None:
     async def scenario(cluster: Cluster) -> None:
         manager = await _filled(cluster, 1)
         await manager.start()

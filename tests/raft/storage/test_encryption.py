@@ -34,7 +34,7 @@ def files(disk: FaultyDisk) -> dict[Path, bytes]:
 
 
 def forms(canary: bytes) -> list[bytes]:
-    """Return the canary as it is, in hex, and in base64 at each of the three places."""
+    """Return the canary as raw bytes, in hex, and in base64 at each of the three alignments."""
     hexed = canary.hex().encode()
     based = [base64.b64encode(bytes(shift) + canary)[4:-4] for shift in range(3)]
     return [canary, hexed, hexed.upper(), *based]
@@ -71,7 +71,7 @@ def test_a_canary_is_found_in_no_file_after_writes_snapshots_and_restarts(kind: 
     simulate(scenario)
 
 
-def test_the_search_for_the_canary_finds_it_where_it_is() -> None:
+def test_the_canary_search_detects_plaintext() -> None:
     for form in forms(CANARY):
         assert form in b"x" + form
     for shift in range(3):
@@ -79,7 +79,7 @@ def test_the_search_for_the_canary_finds_it_where_it_is() -> None:
         assert any(form in text for form in forms(CANARY))
 
 
-def test_a_key_that_is_replaced_encrypts_the_next_files_and_the_old_ones_stay_readable() -> None:
+def test_key_rotation_applies_to_new_files_and_old_files_stay_readable() -> None:
     def keys_used(manager: Manager) -> set[int]:
         headers = [
             read_header(data, path, manager.encryption)
@@ -107,7 +107,7 @@ def test_a_key_that_is_replaced_encrypts_the_next_files_and_the_old_ones_stay_re
     simulate(scenario, settings=settings)
 
 
-def test_no_file_is_written_to_by_two_lives_of_a_manager() -> None:
+def test_a_restarted_manager_never_appends_to_an_existing_file() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         manager = await cluster.leader()
@@ -117,7 +117,7 @@ def test_no_file_is_written_to_by_two_lives_of_a_manager() -> None:
             await manager.crash()
             now = files(manager.disk)
             for path, data in finished.items():
-                assert now[path] == data.rstrip(b"\0")  # the zeros ahead went at the start
+                assert now[path] == data.rstrip(b"\0")  # preallocated zeros are removed at startup
             finished = now
             await manager.start()
             await cluster.leader()
@@ -126,7 +126,7 @@ def test_no_file_is_written_to_by_two_lives_of_a_manager() -> None:
     simulate(scenario)
 
 
-def test_a_write_that_failed_does_not_lend_its_nonce_to_the_next() -> None:
+def test_the_nonce_of_a_failed_write_is_not_reused() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         manager = await cluster.leader()
@@ -153,7 +153,7 @@ def test_a_write_that_failed_does_not_lend_its_nonce_to_the_next() -> None:
     place=st.binary(max_size=9),
     other_place=st.binary(max_size=9),
 )
-def test_a_part_opens_only_as_what_it_was_sealed_as(
+def test_decryption_requires_the_context_used_for_encryption(
     number: int, other: int, place: bytes, other_place: bytes
 ) -> None:
     seal = FileCipher(bytes(32), bytes(16))
@@ -164,7 +164,7 @@ def test_a_part_opens_only_as_what_it_was_sealed_as(
     assert FileCipher(b"other key".ljust(32), bytes(16)).decrypt(number, place, sealed) is None
 
 
-def test_equal_records_of_two_files_have_nothing_in_common() -> None:
+def test_equal_records_in_two_files_have_different_ciphertexts() -> None:
     encryption = make_encryption(random.Random(3))
     one, other = (make_header(encryption, PATH.name) for _ in range(2))
     first = encode_record(one.cipher, RecordKind.BATCH, 0, b"the same", 99)

@@ -29,7 +29,7 @@ def descriptor(tmp_path: Path) -> Iterator[int]:
     os.close(descriptor)
 
 
-async def test_one_sync_after_another_ends(queue: KernelSync, descriptor: int) -> None:
+async def test_consecutive_syncs_complete(queue: KernelSync, descriptor: int) -> None:
     for _ in range(20):
         durable = queue.fdatasync(descriptor)
         assert durable is not None
@@ -37,7 +37,9 @@ async def test_one_sync_after_another_ends(queue: KernelSync, descriptor: int) -
             await durable
 
 
-async def test_what_is_too_much_at_once_is_not_begun(queue: KernelSync, descriptor: int) -> None:
+async def test_syncs_beyond_the_queue_capacity_are_not_submitted(
+    queue: KernelSync, descriptor: int
+) -> None:
     begun = [queue.fdatasync(descriptor) for _ in range(17)]
     assert begun[16] is None
     async with asyncio.timeout(5):
@@ -45,7 +47,7 @@ async def test_what_is_too_much_at_once_is_not_begun(queue: KernelSync, descript
     assert queue.fdatasync(descriptor) is not None
 
 
-async def test_a_file_may_be_closed_and_its_waiter_gone_before_it_is_synced(
+async def test_a_pending_sync_survives_file_close_and_cancellation(
     queue: KernelSync, descriptor: int
 ) -> None:
     other = os.dup(descriptor)
@@ -59,7 +61,7 @@ async def test_a_file_may_be_closed_and_its_waiter_gone_before_it_is_synced(
         await again
 
 
-async def test_what_cannot_be_synced_is_not_begun(queue: KernelSync) -> None:
+async def test_a_descriptor_that_cannot_be_synced_is_not_submitted(queue: KernelSync) -> None:
     reader, writer = os.pipe()
     assert queue.fdatasync(writer) is None
     os.close(reader)
@@ -67,7 +69,7 @@ async def test_what_cannot_be_synced_is_not_begun(queue: KernelSync) -> None:
     assert queue.fdatasync(writer) is None
 
 
-async def test_without_the_kernels_queue_a_thread_syncs(tmp_path: Path) -> None:
+async def test_sync_falls_back_to_a_thread_without_aio(tmp_path: Path) -> None:
     file = LocalAppendFile(tmp_path / "file", lambda: None)
     file.append(b"something")
     await file.sync()
@@ -75,7 +77,7 @@ async def test_without_the_kernels_queue_a_thread_syncs(tmp_path: Path) -> None:
     assert (tmp_path / "file").read_bytes() == b"something"
 
 
-def test_a_disk_serves_one_loop_after_another(tmp_path: Path) -> None:
+def test_a_disk_works_with_consecutive_event_loops(tmp_path: Path) -> None:
     disk = LocalDisk()
 
     async def write() -> None:

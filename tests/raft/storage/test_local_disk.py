@@ -16,7 +16,7 @@ from swarmpy.raft.storage.disk import LocalDisk
 
 @contextmanager
 def files_limited_to(size: int) -> Iterator[None]:
-    """Let writes beyond a file size fail, halfway if need be."""
+    """Make writes beyond a file size fail, possibly after a partial write."""
     old = resource.getrlimit(resource.RLIMIT_FSIZE)
     handler = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
     resource.setrlimit(resource.RLIMIT_FSIZE, (size, old[1]))
@@ -27,7 +27,7 @@ def files_limited_to(size: int) -> Iterator[None]:
         signal.signal(signal.SIGXFSZ, handler)
 
 
-async def test_what_is_appended_and_synced_is_read_back(tmp_path: Path) -> None:
+async def test_synced_data_is_read_back(tmp_path: Path) -> None:
     disk = LocalDisk()
     file = disk.append_to(tmp_path / "file")
     file.append(b"one ")
@@ -42,7 +42,7 @@ async def test_what_is_appended_and_synced_is_read_back(tmp_path: Path) -> None:
     assert (tmp_path / "file").stat().st_mode & 0o777 == 0o600
 
 
-def test_an_append_that_fails_halfway_leaves_the_file_as_it_was(tmp_path: Path) -> None:
+def test_a_partial_append_leaves_the_file_unchanged(tmp_path: Path) -> None:
     file = LocalDisk().append_to(tmp_path / "file")
     file.append(b"x" * 1000)
     with files_limited_to(5000), pytest.raises(OSError, match="large") as failure:
@@ -53,7 +53,7 @@ def test_an_append_that_fails_halfway_leaves_the_file_as_it_was(tmp_path: Path) 
     assert (tmp_path / "file").read_bytes() == b"x" * 1000 + b"z"
 
 
-def test_an_append_goes_without_preallocated_zeros_that_find_no_space(tmp_path: Path) -> None:
+def test_an_append_skips_preallocation_if_space_is_short(tmp_path: Path) -> None:
     file = LocalDisk().append_to(tmp_path / "file", ahead_bytes=4000)
     with files_limited_to(5000):
         file.append(b"x" * 500)
@@ -67,7 +67,7 @@ def test_an_append_goes_without_preallocated_zeros_that_find_no_space(tmp_path: 
     assert (tmp_path / "file").read_bytes() == b"x" * 500 + b"y" * 4200 + b"z" * 400
 
 
-def test_an_append_that_fails_halfway_leaves_none_of_it_in_the_preallocated_zeros(
+def test_a_partial_append_leaves_preallocated_space_zeroed(
     tmp_path: Path,
 ) -> None:
     file = LocalDisk().append_to(tmp_path / "file", ahead_bytes=4000)

@@ -1,4 +1,4 @@
-"""The log is what was appended to it, before and after a crash at any byte."""
+"""The write-ahead log recovers what was synced, after a crash at any byte."""
 
 from __future__ import annotations
 
@@ -55,12 +55,12 @@ def words(log: RaftLog) -> list[str]:
     return [command[1:].decode() for command, _, _ in log.entries[1:]]
 
 
-def test_a_new_log_holds_the_one_entry_that_all_logs_begin_with() -> None:
+def test_a_new_log_contains_only_the_initial_entry() -> None:
     log = opened(make_disk())
     assert (log.first_index, log.last_index, log.last_term, log.term) == (1, 1, 0, 0)
 
 
-def test_what_was_synced_is_read_back_with_hard_state_and_members() -> None:
+def test_synced_entries_hard_state_and_members_are_recovered() -> None:
     disk = make_disk()
     log = opened(disk)
     log.append(membership({"a": Voter("x:1", 7), "b": Voter("y:2", 7)}), 2, 1)
@@ -73,7 +73,7 @@ def test_what_was_synced_is_read_back_with_hard_state_and_members() -> None:
     assert again.durable_index == again.last_index == 4
 
 
-def test_a_cut_takes_back_entries_members_and_durability() -> None:
+def test_truncation_reverts_entries_members_and_the_durable_index() -> None:
     disk = make_disk()
     log = opened(disk)
     append(log, "one", "two")
@@ -94,7 +94,7 @@ def test_a_cut_takes_back_entries_members_and_durability() -> None:
     ahead_bytes=st.sampled_from([0, 100, 700, 5000]),
     garbles=st.booleans(),
 )
-def test_a_crash_at_any_byte_leaves_a_beginning_with_all_that_was_synced(
+def test_a_crash_at_any_byte_leaves_a_prefix_with_all_synced_entries(
     cut: int, synced: int, seed: int, ahead_bytes: int, garbles: bool
 ) -> None:
     disk = make_disk(seed)
@@ -117,7 +117,7 @@ def test_a_crash_at_any_byte_leaves_a_beginning_with_all_that_was_synced(
     assert left == everything[: len(left)]
 
 
-def test_files_follow_each_other_and_old_ones_go() -> None:
+def test_segments_are_rotated_and_pruned() -> None:
     disk = make_disk()
     log = opened(disk, segment_bytes=500)
     log.set_hard_state(3, "me")
@@ -137,7 +137,7 @@ def test_files_follow_each_other_and_old_ones_go() -> None:
     assert (again.term, again.voted_for) == (3, "me")
 
 
-def test_a_log_that_begins_again_forgets_what_was_before() -> None:
+def test_restarting_the_log_discards_earlier_entries() -> None:
     disk = make_disk()
     log = opened(disk)
     append(log, "one", "two")
@@ -149,7 +149,7 @@ def test_a_log_that_begins_again_forgets_what_was_before() -> None:
     assert words(again) == ["after"]
 
 
-def test_a_write_that_finds_no_space_can_be_taken_back() -> None:
+def test_a_write_to_a_full_disk_can_be_rolled_back() -> None:
     disk = make_disk()
     log = opened(disk)
     append(log, "kept")
@@ -167,7 +167,7 @@ def test_a_write_that_finds_no_space_can_be_taken_back() -> None:
 
 
 @pytest.mark.parametrize("fraction", [0.1, 0.5, 0.9])
-def test_damage_before_what_was_synced_later_is_refused(fraction: float) -> None:
+def test_corruption_before_a_later_sync_is_fatal(fraction: float) -> None:
     disk = make_disk()
     log = opened(disk)
     for number in range(30):
@@ -187,7 +187,7 @@ def ends(data: bytes) -> list[int]:
     return [whole.end for whole in intact_records(data, 0)]
 
 
-def test_a_torn_group_is_no_damage_though_a_later_part_of_it_is_whole() -> None:
+def test_a_torn_batch_is_not_corruption_even_if_a_later_record_is_intact() -> None:
     first = record(b"synced", 0, 0)
     second = record(b"torn" * 400, len(first), len(first))
     third = record(b"whole", len(first) + len(second), len(first))
@@ -200,12 +200,12 @@ def test_a_torn_group_is_no_damage_though_a_later_part_of_it_is_whole() -> None:
     assert not is_torn(data + fourth, len(first))
 
 
-def test_a_record_copied_to_another_place_is_no_record() -> None:
+def test_a_record_is_invalid_at_another_offset() -> None:
     once = record(b"payload", 0, 0)
     assert ends(once + once) == [len(once)]
 
 
-def test_a_log_whose_oldest_file_begins_with_entries_that_were_cut_is_read() -> None:
+def test_a_log_whose_oldest_file_starts_with_truncated_entries_is_recovered() -> None:
     disk = make_disk()
     log = opened(disk, segment_bytes=60)
     append(log, "kept", "kept too")
@@ -224,7 +224,7 @@ def test_a_log_whose_oldest_file_begins_with_entries_that_were_cut_is_read() -> 
     assert words(again) == ["last"]
 
 
-def test_the_file_in_which_a_log_begins_again_stays_as_long_as_it_is_needed() -> None:
+def test_the_file_with_the_restart_record_is_kept_while_needed() -> None:
     disk = make_disk()
     log = opened(disk, segment_bytes=60)
     append(log, "one", "two", "three", "four", "five")
@@ -246,7 +246,7 @@ def test_the_file_in_which_a_log_begins_again_stays_as_long_as_it_is_needed() ->
     unwritten=st.sets(st.integers(0, 6), min_size=1),
     bit=st.integers(0, 1 << 16),
 )
-def test_unwritten_sectors_are_a_torn_tail_and_a_flipped_bit_is_damage(
+def test_unwritten_sectors_are_a_torn_tail_and_a_flipped_bit_is_corruption(
     ahead_bytes: int, before: int, size: int, unwritten: set[int], bit: int
 ) -> None:
     start = before + padding_bytes(before)
@@ -268,7 +268,7 @@ def test_unwritten_sectors_are_a_torn_tail_and_a_flipped_bit_is_damage(
 
 @pytest.mark.parametrize("size", range(1, 520, 5))
 @pytest.mark.parametrize("which", ["first", "last"])
-def test_a_crash_that_leaves_one_sector_unwritten_is_no_damage(which: str, size: int) -> None:
+def test_one_unwritten_sector_after_a_crash_is_not_corruption(which: str, size: int) -> None:
     disk = make_disk()
     log = opened(disk)
     path = DIRECTORY / disk.list_dir(DIRECTORY)[-1]

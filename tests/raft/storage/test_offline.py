@@ -1,4 +1,4 @@
-"""A manager's files while it does not run: read, continued alone, begun from a snapshot."""
+"""Offline access to a stopped manager's files: reading, force-new-cluster and snapshot restore."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def write(manager: Manager, count: int) -> None:
 
 
 @pytest.mark.parametrize("count", [5, 180], ids=["a log", "a snapshot and a log"])
-def test_reading_shows_everything_and_changes_nothing(count: int) -> None:
+def test_reading_returns_all_state_and_modifies_no_file(count: int) -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()
@@ -68,7 +68,7 @@ def test_reading_with_other_keys_is_refused() -> None:
     simulate(scenario)
 
 
-def test_one_of_three_forces_a_new_cluster_with_all_that_it_had() -> None:
+def test_force_new_cluster_keeps_all_entries_of_the_member() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -91,7 +91,7 @@ def test_one_of_three_forces_a_new_cluster_with_all_that_it_had() -> None:
     simulate(scenario)
 
 
-def test_members_that_come_back_do_not_disturb_who_went_on_alone() -> None:
+def test_former_members_do_not_disrupt_a_forced_new_cluster() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         await write(await cluster.leader(), 10)
@@ -114,7 +114,7 @@ def test_members_that_come_back_do_not_disturb_who_went_on_alone() -> None:
     simulate(scenario)
 
 
-def test_a_log_begins_after_a_snapshot_that_was_put_there() -> None:
+def test_the_log_starts_after_a_restored_snapshot() -> None:
     async def scenario(cluster: Cluster) -> None:
         manager = cluster.add("z")
         snapshot = Snapshot(40, 7, {"z": Voter(manager.address)}, [b"39\nold", b"\nwords"])
@@ -141,7 +141,7 @@ def test_a_newer_data_key_encrypts_the_next_file() -> None:
         leader.encryption.keys = old_keys.with_new_key(cluster.rng)
         await write(leader, 3)
         await leader.stop()
-        assert contents(leader).keys() > old.keys(), "a new file was begun"
+        assert contents(leader).keys() > old.keys(), "a new file must be created"
         read = RecordingStateMachine()
         offline(leader).read_into(read)
         assert read.words == ["a0", "a1", "a2"] * 2

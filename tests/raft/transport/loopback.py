@@ -1,4 +1,4 @@
-"""A cluster port without TLS, for tests on real sockets: the caller says its name first."""
+"""A cluster port without TLS, for tests on real sockets. The caller sends its name first."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class _Unread(asyncio.Protocol):
 
 
 class LoopbackPort:
-    """Implements `tls_network.ClusterPort`; believes whoever calls."""
+    """Implements `tls_network.ClusterPort` without authenticating callers."""
 
     def __init__(self, node_id: str, role: NodeRole.ValueType = NODE_ROLE_MANAGER) -> None:
         self._node_id = node_id
@@ -48,7 +48,7 @@ class LoopbackPort:
 
     @asynccontextmanager
     async def listening(self, port: int = 0) -> AsyncIterator[str]:
-        """Serve for the length of a block; gives the address."""
+        """Serve until the block exits, and yield the address."""
         with socket.create_server(("127.0.0.1", port)) as listener:
             listener.setblocking(False)
             host, bound = listener.getsockname()

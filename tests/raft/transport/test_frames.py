@@ -14,12 +14,12 @@ from swarmpy.raft.transport.frames import encode_append, parse
 
 
 @given(st.binary(max_size=300))
-def test_any_bytes_are_a_frame_or_dropped(data: bytes) -> None:
+def test_arbitrary_bytes_are_decoded_or_dropped(data: bytes) -> None:
     heard = parse(data)
     assert heard is None or heard.frame.WhichOneof("body") == heard.kind
 
 
-def test_an_append_arrives_as_it_was_sent() -> None:
+def test_an_append_survives_a_round_trip() -> None:
     entries = [(b"\x00a", 5, 2), (membership({"a": Voter("x:1", 7)}), 6, 3)]
     append = Append(4, 2, entries, 3)
     heard = parse(encode_append(3, append))
@@ -43,7 +43,7 @@ def test_an_append_arrives_as_it_was_sent() -> None:
     ],
     ids=["gap", "old term", "future term", "empty", "unknown", "bad members", "repeated"],
 )
-def test_an_append_that_cannot_be_is_dropped(runs: list[RaftRun]) -> None:
+def test_an_invalid_append_is_dropped(runs: list[RaftRun]) -> None:
     append = RaftAppend(prev_index=4, prev_term=2, runs=runs)
     assert parse(RaftFrame(term=3, append=append).SerializeToString()) is None
 
@@ -52,7 +52,7 @@ def test_an_append_that_cannot_be_is_dropped(runs: list[RaftRun]) -> None:
     st.dictionaries(st.sampled_from("abcdefg"), st.just(""), min_size=1),
     st.dictionaries(st.sampled_from("abcdefgh"), st.integers(0, 9)),
 )
-def test_a_majority_of_the_members_holds_the_quorum_index_and_none_holds_more(
+def test_the_quorum_index_is_the_highest_index_on_a_majority(
     members: dict[str, str], durable: dict[str, int]
 ) -> None:
     index = quorum_index(members, durable)

@@ -1,4 +1,4 @@
-"""One live link between two managers, whoever dials; strangers and endless frames are refused."""
+"""Two managers keep one link, whichever dials. Non-members and oversized frames are rejected."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ PROTOCOL = "swarmpy-raft/1"
 
 
 class End:
-    """A manager's end of the network, and what came to it."""
+    """A manager's network endpoint, which records what it receives."""
 
     def __init__(self, node_id: str, role: NodeRole.ValueType = NODE_ROLE_MANAGER) -> None:
         self.node_id = node_id
@@ -98,7 +98,7 @@ async def test_the_greater_id_dials() -> None:
 
 
 @pytest.mark.parametrize("newcomer", ["z", "0"], ids=["greater id", "smaller id"])
-async def test_a_manager_that_knows_nobody_is_dialled_and_lets_managers_in(newcomer: str) -> None:
+async def test_a_manager_without_peers_accepts_links_from_managers(newcomer: str) -> None:
     async with ends("m", newcomer) as (member, new):
         member.network.set_peers({newcomer: new.address})
         await until(lambda: member.is_linked and new.is_linked)
@@ -106,7 +106,7 @@ async def test_a_manager_that_knows_nobody_is_dialled_and_lets_managers_in(newco
         await until(lambda: member.frames == [(newcomer, b"hello")])
 
 
-async def test_two_that_dial_each_other_at_once_keep_one_link() -> None:
+async def test_simultaneous_dials_result_in_one_link() -> None:
     async with ends("a", "b") as (a, b):
         introduce(a, b)
         await until(lambda: a.is_linked and b.is_linked)
@@ -117,7 +117,7 @@ async def test_two_that_dial_each_other_at_once_keep_one_link() -> None:
         await until(lambda: b.frames == [("a", b"still here")])
 
 
-async def test_a_link_that_breaks_is_made_again() -> None:
+async def test_a_broken_link_is_reestablished() -> None:
     async with ends("a", "b") as (a, b):
         introduce(a, b)
         await until(lambda: a.is_linked and b.is_linked)
@@ -126,7 +126,7 @@ async def test_a_link_that_breaks_is_made_again() -> None:
         await until(lambda: a.network.send("b", b"x") and bool(b.frames))
 
 
-async def test_who_is_no_peer_any_more_is_dropped_and_refused() -> None:
+async def test_a_removed_peer_is_disconnected_and_rejected() -> None:
     async with ends("a", "b") as (a, b):
         introduce(a, b)
         await until(lambda: a.is_linked and b.is_linked)
@@ -147,7 +147,7 @@ async def test_a_worker_is_refused() -> None:
         assert a.links == []
 
 
-async def test_an_endless_frame_ends_the_link() -> None:
+async def test_an_oversized_frame_closes_the_link() -> None:
     async with ends("a") as (a,):
         reader, writer = streams_of(await End("b").port.dial(a.address, PROTOCOL, "a"))
         writer.write(LENGTH.pack(0xFFFFFFFF))
@@ -156,7 +156,7 @@ async def test_an_endless_frame_ends_the_link() -> None:
         assert a.links == [("b", True), ("b", False)]
 
 
-async def test_what_a_peer_does_not_read_does_not_pile_up() -> None:
+async def test_the_send_buffer_is_bounded_if_a_peer_does_not_read() -> None:
     async with ends("a") as (a,):
         reader, writer = streams_of(await End("b").port.dial(a.address, PROTOCOL, "a"))
         await until(lambda: a.is_linked)
