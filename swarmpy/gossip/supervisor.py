@@ -62,7 +62,7 @@ class GossipConfig:
 
 
 class GossipSupervisor:
-    """Implements the `Neighbours` interface. Call `run` in a task of the owner's TaskGroup."""
+    """Implements `GossipMembership`. Call `run` in a task of the owner's TaskGroup."""
 
     def __init__(
         self,

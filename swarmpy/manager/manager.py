@@ -176,7 +176,7 @@ class Manager:
         try:
             await self._ctx.consensus.transfer_leadership()
         except SwarmPyError as error:
-            log.warning("leadership_not_handed_over", error=str(error))
+            log.warning("leadership_not_transferred", error=str(error))
 
     def _control_behaviour(self, method: Method) -> Behaviour:
         """Return the gRPC behaviour for a control API method."""

@@ -44,7 +44,7 @@ class LogIds:
             return True
         if self._refused.get(peer) != frame.log_id:
             self._refused[peer] = frame.log_id
-            log.error("raft_peer_lost_its_log", node=self._node_id, peer=peer)
+            log.error("raft_peer_log_lost", node=self._node_id, peer=peer)
         return False
 
     def has_lost_log(self, peer: str) -> bool:

@@ -9,7 +9,7 @@ EPOCH_S = 1_750_000_000.0
 
 
 class VirtualClock:
-    """Implements `seams.Clock` using the event loop's time.
+    """Implements `interfaces.Clock` using the event loop's time.
 
     `skew_s` shifts only the wall clock. Timeouts use monotonic time, which cannot be set.
     """

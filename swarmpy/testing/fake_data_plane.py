@@ -10,7 +10,7 @@ from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 
 
 class FakeDataPlane:
-    """Implements `seams.DataPlane` for one node."""
+    """Implements `interfaces.DataPlane` for one node."""
 
     def __init__(self) -> None:
         self.tables: list[RoutingTable] = []

@@ -13,7 +13,7 @@ from swarmpy.pb.http_pb2 import IngressReport, RouteReport
 
 
 class FakeIngress:
-    """Implements `seams.Ingress` for one node."""
+    """Implements `interfaces.Ingress` for one node."""
 
     def __init__(self) -> None:
         self.tables: list[IngressTable] = []

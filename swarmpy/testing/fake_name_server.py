@@ -8,7 +8,7 @@ from swarmpy.core.dns.zone import Zone
 
 
 class FakeNameServer:
-    """Implements `seams.NameServer` for one node."""
+    """Implements `interfaces.NameServer` for one node."""
 
     def __init__(self) -> None:
         self.books: list[Zone] = []

@@ -91,7 +91,7 @@ class FakeGossip:
 
 
 class FakeNeighbours:
-    """Implements `seams.Neighbours` for one node, which becomes visible once it has keys."""
+    """Implements `interfaces.GossipMembership` for one node, visible once it has keys."""
 
     def __init__(self, gossip: FakeGossip, node_id: str, address: str, epoch: int = 1) -> None:
         self.gossip = gossip

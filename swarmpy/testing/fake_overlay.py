@@ -14,7 +14,7 @@ PUBLIC_KEY = bytes(range(32))
 
 
 class FakeOverlay:
-    """Implements `seams.Overlay` for one host. Its state survives agent restarts."""
+    """Implements `interfaces.Overlay` for one host. Its state survives agent restarts."""
 
     def __init__(self, unable: str = "") -> None:
         self._unsupported_reason = unable

@@ -26,7 +26,7 @@ QUESTIONS = ("ready", "alive")  # probe commands that fake_container.py implemen
 
 
 class FakeRuntime:
-    """Implements `seams.Runtime` for one host."""
+    """Implements `interfaces.Runtime` for one host."""
 
     def __init__(
         self, node_id: str, clock: Clock, *, cpus: float = 4.0, memory_bytes: int = 8 * GIBIBYTE
@@ -83,7 +83,7 @@ class FakeRuntime:
             if container.is_running(now):
                 container.end(now, Exit(SIGKILL_CODE, error="the host lost power"))
 
-    # --- seams.Runtime
+    # --- interfaces.Runtime
 
     async def describe(self) -> NodeDescription:
         self._check_available()

@@ -48,7 +48,7 @@ class _Inode:
 
 
 class FaultyDisk:
-    """Implements `seams.Disk` for one node. Its files outlive the node's crashes."""
+    """Implements `interfaces.Disk` for one node. Its files outlive the node's crashes."""
 
     def __init__(self, rng: random.Random, clock: Clock, sync_s: float = 0.0) -> None:
         self.sync_s = sync_s
@@ -105,7 +105,7 @@ class FaultyDisk:
         """Flip one random bit of the byte at `offset`."""
         self._files[path].data[offset] ^= 1 << self._rng.randrange(8)
 
-    # --- seams.Disk
+    # --- interfaces.Disk
 
     def make_dir(self, path: Path) -> None:
         self._check(path)
@@ -212,7 +212,7 @@ class FaultyDisk:
 
 @dataclass(slots=True)
 class _OpenFile:
-    """Implements `seams.AppendFile`."""
+    """Implements `interfaces.AppendFile`."""
 
     disk: FaultyDisk
     path: Path

@@ -121,7 +121,7 @@ class Invariants:
 
 
 class WatchedStore:
-    """Implements `seams.StateMachine` by wrapping a store with invariant checks."""
+    """Implements `interfaces.StateMachine` by wrapping a store with invariant checks."""
 
     def __init__(self, node_id: str, store: Store, invariants: Invariants) -> None:
         self._node_id = node_id

@@ -26,7 +26,7 @@ class _Link:
 
 
 class MemoryPeerNetwork:
-    """Implements `seams.PeerNetwork`.
+    """Implements `interfaces.PeerNetwork`.
 
     The node with the higher id dials first, and the other dials if no link comes up. As in the real
     implementation, all peers are accepted until the first `set_peers`.

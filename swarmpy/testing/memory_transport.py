@@ -27,7 +27,7 @@ GRPC_CONNECT_S = 20.0
 
 
 class MemoryTransport:
-    """Implements `seams.Transport` for one host."""
+    """Implements `interfaces.Transport` for one host."""
 
     identity_version = 0
     """Constant, because channels read the current identity on every call."""
@@ -56,7 +56,7 @@ class MemoryTransport:
 
 
 class _ListeningServer:
-    """Implements `seams.RpcServer`."""
+    """Implements `interfaces.RpcServer`."""
 
     def __init__(self, server: MemoryServer, address: str, close: Callable[[], None]) -> None:
         self._server = server

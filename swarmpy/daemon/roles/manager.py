@@ -298,7 +298,7 @@ class ManagerRole:
             except NotLeader as error:
                 untried.insert(0, error.leader)
             except SwarmPyError as error:
-                log.info("quorum_not_joined_yet", manager=address, error=str(error))
+                log.info("raft_join_pending", manager=address, error=str(error))
             finally:
                 await channel.close(None)
 

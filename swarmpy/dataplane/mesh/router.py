@@ -76,7 +76,7 @@ class MeshRouter:
         """
         guards = {guard.id for guard in table.guards}
         if guards - self._unenforced:
-            log.error("policies_not_kept", policies=sorted(guards), why="requires nftables")
+            log.error("policies_not_enforced", policies=sorted(guards), reason="requires nftables")
         self._unenforced = guards
         resolved = await self._resolver.resolve(table)
         return await self._run_in_reactor(lambda: self._listeners.install(resolved))

@@ -137,7 +137,7 @@ class VxlanOverlay:
     async def claim_task_ports(self, address: str) -> bool:
         problem = await asyncio.to_thread(self._claim_task_ports, address)
         if problem:
-            log.warning("task_ports_stay_open", why=problem)
+            log.warning("task_ports_not_firewalled", reason=problem)
         return not problem
 
     async def install_task_ports(self, ports: TaskPorts, *, repair: bool = False) -> str:

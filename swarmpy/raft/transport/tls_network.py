@@ -188,7 +188,7 @@ class TlsPeerNetwork:
         try:
             await link.run(self._on_frames)
         except (OSError, InvalidInput) as error:
-            log.info("raft_link_broke", peer=link.peer_id, error=str(error))
+            log.info("raft_link_failed", peer=link.peer_id, error=str(error))
         finally:
             self._close_link(link)
 

@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.Clock`."""
+"""Conformance suite for `interfaces.Clock`."""
 
 from __future__ import annotations
 

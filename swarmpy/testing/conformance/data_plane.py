@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.DataPlane`, as seen by a node's containers and clients."""
+"""Conformance suite for `interfaces.DataPlane`, as seen by a node's containers and clients."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.Disk`. Crash behaviour is covered by the FaultyDisk tests."""
+"""Conformance suite for `interfaces.Disk`. Crash behaviour is covered by the FaultyDisk tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.Ingress`, as seen by HTTP clients."""
+"""Conformance suite for `interfaces.Ingress`, as seen by HTTP clients."""
 
 from __future__ import annotations
 

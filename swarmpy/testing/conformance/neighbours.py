@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.Neighbours`, the gossip membership interface."""
+"""Conformance suite for `interfaces.GossipMembership`, the gossip membership interface."""
 
 from __future__ import annotations
 

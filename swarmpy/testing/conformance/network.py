@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.PeerNetwork`, Raft's transport."""
+"""Conformance suite for `interfaces.PeerNetwork`, Raft's transport."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.Overlay`."""
+"""Conformance suite for `interfaces.Overlay`."""
 
 from __future__ import annotations
 

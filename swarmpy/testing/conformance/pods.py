@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.Runtime`: tasks with several containers (pods)."""
+"""Conformance suite for `interfaces.Runtime`: tasks with several containers (pods)."""
 
 from __future__ import annotations
 

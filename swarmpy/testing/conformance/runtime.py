@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.Runtime`."""
+"""Conformance suite for `interfaces.Runtime`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.Runtime`: live file updates, disk space and pull progress."""
+"""Conformance suite for `interfaces.Runtime`: live file updates, disk space and pull progress."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.Runtime`: volumes."""
+"""Conformance suite for `interfaces.Runtime`: volumes."""
 
 from __future__ import annotations
 

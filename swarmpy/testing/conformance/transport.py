@@ -1,4 +1,4 @@
-"""Conformance suite for `seams.Transport`, as seen by gRPC stubs and servicers."""
+"""Conformance suite for `interfaces.Transport`, as seen by gRPC stubs and servicers."""
 
 from __future__ import annotations
 

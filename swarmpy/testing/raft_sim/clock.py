@@ -8,7 +8,7 @@ from swarmpy.testing.clock import EPOCH_S
 
 
 class DriftingClock:
-    """Implements `seams.Clock`.
+    """Implements `interfaces.Clock`.
 
     As for a stopped process, monotonic time advances during a pause and sleepers wake after it.
     """

@@ -1,7 +1,7 @@
 """An unreliable network between Raft members. The seed selects one of two modes.
 
     links    Frames arrive in order while a link is up, delayed by loss or a partition. When the
-             link breaks, frames in flight are dropped. This is the `seams.PeerNetwork` contract.
+             link breaks, frames in flight are dropped. This is the `PeerNetwork` contract.
     packets  Frames travel independently. They can be lost, delayed, duplicated or reordered, and
              can arrive after the link broke or after either end restarted.
 

@@ -9,7 +9,7 @@ from swarmpy.testing.raft_sim.network import HostileNetwork
 
 
 class HostilePeers:
-    """Implements `seams.PeerNetwork` and `network.End`."""
+    """Implements `interfaces.PeerNetwork` and `network.End`."""
 
     def __init__(self, network: HostileNetwork, name: str, before_send: Callable[[], None]) -> None:
         self._network = network
@@ -27,7 +27,7 @@ class HostilePeers:
     def name(self) -> str:
         return self._name
 
-    # --- seams.PeerNetwork
+    # --- interfaces.PeerNetwork
 
     def set_handlers(
         self,

@@ -16,7 +16,7 @@ def entry_of(operation: Operation, number: int) -> bytes:
 
 
 class Registers:
-    """Implements `seams.StateMachine`. Calls `on_change` after each entry and each restore."""
+    """Implements `interfaces.StateMachine`. Calls `on_change` after each entry and each restore."""
 
     def __init__(self, on_change: Callable[[int, bytes | None, int], None]) -> None:
         self.index = 0
