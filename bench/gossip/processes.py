@@ -121,13 +121,13 @@ async def many(nodes: int, seconds: float) -> None:
     counts: collections.Counter[str] = collections.Counter()
     seen: dict[str, float] = {}
     members = [_member(f"n{number:04}", counts, seen) for number in range(nodes)]
-    everybody = [member.core.me for member in members]
+    all_members = [member.core.me for member in members]
     gc.collect()
     gc.freeze()
     async with asyncio.TaskGroup() as tasks:
         running = [tasks.create_task(member.run()) for member in members]
         for member in members:
-            member.core.join(everybody, member.now(), sync=False)
+            member.core.join(all_members, member.now(), sync=False)
             member.flush()
             await asyncio.sleep(0)
         await asyncio.sleep(15)

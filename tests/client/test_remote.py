@@ -37,7 +37,7 @@ async def test_a_client_connects_only_to_its_own_swarm(
 ) -> None:
     authority = Authority.create("c1", time.time())
     server_identity, own = issue(authority, "n1"), issue(authority, "n2")
-    stranger = issue(Authority.create("c1", time.time()), "n2")
+    outsider = issue(Authority.create("c1", time.time()), "n2")
     parts = (own.key_pem, own.certificate_pem, own.ca_certificate_pem)
     (tmp_path / "node.pem").write_bytes(b"".join(parts))
     assert read_identity(tmp_path) == own
@@ -50,6 +50,6 @@ async def test_a_client_connects_only_to_its_own_swarm(
         async with await Client.connect(server.address, identity=tmp_path) as client:
             assert len((await client.nodes()).nodes) == 2
         with pytest.raises(DaemonUnreachable):
-            await Client.connect(server.address, identity=stranger)
+            await Client.connect(server.address, identity=outsider)
     finally:
         await server.stop(0)

@@ -145,8 +145,8 @@ async def test_clients_of_other_swarms_or_without_a_certificate_are_rejected() -
         ours.of("n2", NODE_ROLE_WORKER).cluster_id, credentials_of(ours, "n2"), remote.receive
     )
     async with listening(server) as address:
-        for stranger in (credentials_of(others, "n1"), None):
-            client = StreamTransport("c", stranger, Recorder().receive)
+        for outsider in (credentials_of(others, "n1"), None):
+            client = StreamTransport("c", outsider, Recorder().receive)
             assert await client.exchange(address, SUMS) is StreamResult.FAILED
             assert await client.request_once(address, SUMS) is None
     assert remote.frames == []

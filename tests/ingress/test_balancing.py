@@ -32,19 +32,19 @@ def choice(
 
 def chosen(among: Picker[UpstreamStats], count: int = 1000, now: float = 0.0) -> Counter[str]:
     """Count the picks for sequential requests from many clients."""
-    met: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     for client in range(count):
         one = among.pick(now, f"10.0.{client // 256}.{client % 256}", None)
         assert one is not None
-        met[one.id] += 1
-    return met
+        counts[one.id] += 1
+    return counts
 
 
 @pytest.mark.parametrize("balancing", ALL, ids=Balancing.Name)
 def test_equal_upstreams_get_equal_shares(balancing: Balancing.ValueType) -> None:
-    met = chosen(choice(4, balancing))
-    assert len(met) == 4
-    assert max(met.values()) < 2 * min(met.values())
+    counts = chosen(choice(4, balancing))
+    assert len(counts) == 4
+    assert max(counts.values()) < 2 * min(counts.values())
 
 
 @pytest.mark.parametrize("balancing", ALL, ids=Balancing.Name)

@@ -50,36 +50,36 @@ RESPONSES = (
 class Http1Peer:
     """One end of an HTTP/1.1 connection."""
 
-    def __init__(self, sock: socket.socket, rng: random.Random, *, asks: bool) -> None:
+    def __init__(self, sock: socket.socket, rng: random.Random, *, is_client: bool) -> None:
         sock.setblocking(False)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.sock, self.rng, self.asks = sock, rng, asks
+        self.sock, self.rng, self.is_client = sock, rng, is_client
 
-    def hear(self) -> bytes:
+    def receive(self) -> bytes:
         if data := self.sock.recv(1 << 20):
             return data
         raise ConnectionError
 
-    def speak(self) -> None:
-        self.sock.send(self.rng.choice((REQUESTS if self.asks else RESPONSES) + BODIES))
+    def transmit(self) -> None:
+        self.sock.send(self.rng.choice((REQUESTS if self.is_client else RESPONSES) + BODIES))
 
 
 class Http2Peer(Http1Peer):
     """One end of an HTTP/2 connection."""
 
-    def __init__(self, sock: socket.socket, rng: random.Random, *, asks: bool) -> None:
-        super().__init__(sock, rng, asks=asks)
-        self.h2 = H2Connection(H2Configuration(client_side=asks))
+    def __init__(self, sock: socket.socket, rng: random.Random, *, is_client: bool) -> None:
+        super().__init__(sock, rng, is_client=is_client)
+        self.h2 = H2Connection(H2Configuration(client_side=is_client))
         self.h2.initiate_connection()
 
-    def hear(self) -> bytes:
-        self.h2.receive_data(data := super().hear())
+    def receive(self) -> bytes:
+        self.h2.receive_data(data := super().receive())
         return data
 
-    def speak(self) -> None:
+    def transmit(self) -> None:
         h2, rng = self.h2, self.rng
         stream, ends = rng.choice([*h2.streams] or [1]), rng.random() < 0.4
-        deeds: dict[Callable[[], object], float] = {
+        actions: dict[Callable[[], object], float] = {
             lambda: self._begin(stream, ends=ends): 6,
             lambda: h2.send_data(stream, bytes(rng.choice([0, 1, 16_000])), ends): 4,
             lambda: h2.send_headers(stream, [("a", "b")], end_stream=True): 1,
@@ -89,12 +89,12 @@ class Http2Peer(Http1Peer):
             lambda: self.sock.send(rng.randbytes(20)): 0.1,
         }
         with contextlib.suppress(H2Error, KeyError):  # invalid in the stream's current state
-            rng.choices([*deeds], [*deeds.values()])[0]()
+            rng.choices([*actions], [*actions.values()])[0]()
         self.sock.send(h2.data_to_send())
 
     def _begin(self, stream: int, *, ends: bool) -> None:
         fields = [(":status", self.rng.choice(["200", "204", "103", "503"]))]
-        if self.asks:
+        if self.is_client:
             stream = self.h2.get_next_available_stream_id()
             method = self.rng.choice(["GET", "HEAD", "POST"])
             fields = [(":method", method), (":scheme", "http"), (":authority", "x"), (":path", "/")]
@@ -115,32 +115,32 @@ class Chaos:
             max_body_bytes=rng.choice([0, 10_000]),
         )
         self.table = table(*self.ports, policy=self.policy, mirror=(self.ports[0], 100))
-        self.rig = Harness(self.table)
+        self.harness = Harness(self.table)
         self.ends: list[Http1Peer] = []
-        self.now_s = self.rig.loop.now
+        self.now_s = self.harness.loop.now
 
     def step(self) -> None:
-        deeds = {self._act: 30, self.turn: 10, self._connect: 2, self._move_tasks: 0.2}
-        self.rng.choices([*deeds], [*deeds.values()])[0]()
+        actions = {self._act: 30, self.turn: 10, self._connect: 2, self._move_tasks: 0.2}
+        self.rng.choices([*actions], [*actions.values()])[0]()
 
-    def turn(self, leap_s: float = 0.0) -> None:
-        self.now_s += leap_s or self.rng.choices([0.0, 6.0, 70.0], [100, 3, 1])[0]
-        self.rig.loop.run_once(0, lambda: self.now_s)
+    def turn(self, advance_s: float = 0.0) -> None:
+        self.now_s += advance_s or self.rng.choices([0.0, 6.0, 70.0], [100, 3, 1])[0]
+        self.harness.loop.run_once(0, lambda: self.now_s)
         kind = Http2Peer if self.policy.version == HTTP_VERSION_2 else Http1Peer
         for task in self.tasks:
             task.setblocking(False)
             with contextlib.suppress(BlockingIOError):
-                self.ends.append(kind(task.accept()[0], self.rng, asks=False))
+                self.ends.append(kind(task.accept()[0], self.rng, is_client=False))
 
     def _connect(self) -> None:
         if len(self.ends) < 12:
             kind = self.rng.choice([Http1Peer, Http2Peer])
-            self.ends.append(kind(self.rig.connect(), self.rng, asks=True))
+            self.ends.append(kind(self.harness.connect(), self.rng, is_client=True))
 
     def _act(self) -> None:
         for end in self.rng.sample(self.ends, min(1, len(self.ends))):
             try:
-                self.rng.choices([end.speak, end.hear, end.sock.close], [20, 20, 1])[0]()
+                self.rng.choices([end.transmit, end.receive, end.sock.close], [20, 20, 1])[0]()
             except BlockingIOError:
                 pass
             except (OSError, H2Error):
@@ -150,21 +150,21 @@ class Chaos:
     def _move_tasks(self) -> None:
         ports = self.rng.sample([*self.ports, CLOSED_PORT], self.rng.randrange(4))
         before, self.table = self.table, table(*ports, policy=self.policy)
-        self.rig.router.config.update(diff_tables(before, self.table))
+        self.harness.router.config.update(diff_tables(before, self.table))
 
     def close(self) -> None:
         for sock in itertools.chain(self.tasks, (end.sock for end in self.ends)):
             sock.close()
-        self.rig.loop.close()
+        self.harness.loop.close()
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_nothing_leaks_once_all_peers_are_idle(seed: int) -> None:
     with contextlib.closing(Chaos(seed)) as chaos:
-        before = chaos.rig.loop.handlers()
+        before = chaos.harness.loop.handlers()
         for _ in range(STEPS):
             chaos.step()
         for _ in range(100):
             chaos.turn(leap_s=1000)
-        assert chaos.rig.loop.handlers() == before
-        assert not any(one.in_flight for one in chaos.rig.router.config.upstreams.values())
+        assert chaos.harness.loop.handlers() == before
+        assert not any(one.in_flight for one in chaos.harness.router.config.upstreams.values())

@@ -22,24 +22,24 @@ OK = b"HTTP/1.1 200"
 
 def inject_bug(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, *, after: int = 0) -> None:
     """Make a method raise once, after a given number of calls."""
-    sound, calls = getattr(owner, name), []
+    original, calls = getattr(owner, name), []
 
     def buggy(*arguments: Any, **named: Any) -> Any:
         calls.append(name)
         if len(calls) == after + 1:
             raise InjectedBug
-        return sound(*arguments, **named)
+        return original(*arguments, **named)
 
     monkeypatch.setattr(owner, name, buggy)
 
 
 @pytest.mark.parametrize("pipelined", [0, 1])
 def test_other_clients_are_unaffected(monkeypatch: pytest.MonkeyPatch, pipelined: int) -> None:
-    asked, may_answer = threading.Event(), threading.Event()
+    request_seen, may_respond = threading.Event(), threading.Event()
 
     def slow(seen: ReceivedRequest, sock: socket.socket) -> bool:
-        asked.set()
-        return may_answer.wait(TIMEOUT_S) and echo(seen, sock)
+        request_seen.set()
+        return may_respond.wait(TIMEOUT_S) and echo(seen, sock)
 
     with (
         backend({"/slow": slow}) as task,
@@ -47,11 +47,11 @@ def test_other_clients_are_unaffected(monkeypatch: pytest.MonkeyPatch, pipelined
         router.connect() as other,
     ):
         other.sendall(LAST.replace(b"/ ", b"/slow "))
-        assert asked.wait(TIMEOUT_S)
+        assert request_seen.wait(TIMEOUT_S)
         inject_bug(monkeypatch, RequestParser, "request", after=pipelined)
-        came = router.send(LAST.replace(b"close", b"keep-alive") * pipelined + LAST)
-        assert came.count(OK) == pipelined
-        may_answer.set()
+        received_bytes = router.send(LAST.replace(b"close", b"keep-alive") * pipelined + LAST)
+        assert received_bytes.count(OK) == pipelined
+        may_respond.set()
         assert read_all(other).startswith(OK)
         assert router.injected_bugs == 1
 

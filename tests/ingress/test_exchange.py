@@ -25,17 +25,17 @@ def responds_with(name: bytes) -> dict[str, Responder]:
 
 def test_refused_connection_is_retried_on_another_upstream() -> None:
     with backend() as good, run_worker(table(CLOSED_PORT, good.port)) as router:
-        answers = [router.send(LAST.replace(b"GET", b"POST"))[:15] for _ in range(20)]
-        assert set(answers) == {b"HTTP/1.1 200 OK"}
+        responses = [router.send(LAST.replace(b"GET", b"POST"))[:15] for _ in range(20)]
+        assert set(responses) == {b"HTTP/1.1 200 OK"}
         refused = router.router.config.upstreams[str(CLOSED_PORT)]
         assert 1 <= refused.failures <= 3, "then it is left alone"
 
 
 def test_delivered_request_is_retried_only_if_idempotent() -> None:
-    def hangs_up(_seen: ReceivedRequest, _sock: socket.socket) -> bool:
+    def disconnects(_seen: ReceivedRequest, _sock: socket.socket) -> bool:
         return False
 
-    with backend({"/": hangs_up}) as bad, run_worker(table(bad.port)) as router:
+    with backend({"/": disconnects}) as bad, run_worker(table(bad.port)) as router:
         assert router.send(LAST).startswith(b"HTTP/1.1 502")
         assert len(bad.requests) == 3
         assert router.send(LAST.replace(b"GET", b"POST")).startswith(b"HTTP/1.1 502")
@@ -49,12 +49,12 @@ def test_sticky_cookie_keeps_the_upstream() -> None:
         backend(responds_with(b"b")) as b,
         run_worker(table(a.port, b.port, policy=policy)) as router,
     ):
-        answers = [router.send(LAST) for _ in range(10)]
-        assert {answer[-1:] for answer in answers} == {b"a", b"b"}
-        for answer in answers:
-            cookie = answer.partition(b"Set-Cookie: ")[2].partition(b";")[0]
+        responses = [router.send(LAST) for _ in range(10)]
+        assert {response[-1:] for response in responses} == {b"a", b"b"}
+        for response in responses:
+            cookie = response.partition(b"Set-Cookie: ")[2].partition(b";")[0]
             again = router.send(LAST[:-2] + b"Cookie: x=y; " + cookie + b"\r\n\r\n")
-            assert again[-1:] == answer[-1:]
+            assert again[-1:] == response[-1:]
             assert b"Set-Cookie" not in again
 
 
@@ -67,8 +67,8 @@ def test_a_canary_gets_its_weight_and_no_more() -> None:
         with run_worker(IngressTable(version=1, routes=[route], pools=pools)) as router:
             request = LAST.replace(b"Connection: close\r\n", b"")
             shown = router.send(request * 199 + LAST)
-        met = Counter(answer[-1:] for answer in shown.split(b"HTTP/1.1 200")[1:])
-        assert met == {b"a": 180, b"b": 20}
+        counts = Counter(response[-1:] for response in shown.split(b"HTTP/1.1 200")[1:])
+        assert counts == {b"a": 180, b"b": 20}
 
 
 def test_mirror_gets_its_share_without_delaying_responses() -> None:
@@ -84,18 +84,18 @@ def test_mirror_gets_its_share_without_delaying_responses() -> None:
         run_worker(table(task.port, mirror=(shadow.port, 25))) as router,
     ):
         for number in range(8):
-            answer = router.send(LAST[:-2] + b"Content-Length: 1\r\n\r\n", b"%d" % number)
-            assert answer.endswith(b"\r\n%d" % number)
+            response = router.send(LAST[:-2] + b"Content-Length: 1\r\n\r\n", b"%d" % number)
+            assert response.endswith(b"\r\n%d" % number)
         assert all(copies.acquire(timeout=TIMEOUT_S) for _ in range(2))
     assert sorted(shadow.requests, key=lambda one: one.body) == task.requests[3::4]
 
 
 def test_request_is_queued_while_all_upstreams_are_full() -> None:
-    begun, may_end = threading.Semaphore(0), threading.Semaphore(0)
+    started, may_finish = threading.Semaphore(0), threading.Semaphore(0)
 
     def slow(seen: ReceivedRequest, sock: socket.socket) -> bool:
-        begun.release()
-        may_end.acquire()
+        started.release()
+        may_finish.acquire()
         return echo(seen, sock)
 
     with (
@@ -105,12 +105,12 @@ def test_request_is_queued_while_all_upstreams_are_full() -> None:
         first, second = router.connect(), router.connect()
         with first, second:
             first.sendall(LAST)
-            begun.acquire()
+            started.acquire()
             second.sendall(LAST)
-            may_end.release()
+            may_finish.release()
             assert first.recv(65536).startswith(b"HTTP/1.1 200")
-            begun.acquire()
-            may_end.release()
+            started.acquire()
+            may_finish.release()
             assert second.recv(65536).startswith(b"HTTP/1.1 200")
         assert len(task.requests) == 2
 
@@ -136,18 +136,18 @@ def test_route_without_upstreams_sends_retry_after() -> None:
     with run_worker(
         IngressTable(version=1, routes=table().routes, pools={pool.id: pool})
     ) as router:
-        answer = router.send(LAST)
-    assert answer.startswith(b"HTTP/1.1 503")
-    assert b"Retry-After: 1\r\n" in answer
+        response = router.send(LAST)
+    assert response.startswith(b"HTTP/1.1 503")
+    assert b"Retry-After: 1\r\n" in response
 
 
 def test_proxy_protocol_is_accepted_and_sent() -> None:
-    heard: list[bytes] = []
+    received_data: list[bytes] = []
 
     def listen(sock: socket.socket) -> None:
         accepted, _ = sock.accept()
         with accepted:
-            heard.append(accepted.recv(65536))
+            received_data.append(accepted.recv(65536))
             accepted.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 
     policy = BackendPolicy(send_proxy_protocol=True)
@@ -156,9 +156,9 @@ def test_proxy_protocol_is_accepted_and_sent() -> None:
         thread.start()
         with run_worker(table(task.getsockname()[1], policy=policy)) as router:
             header = b"PROXY TCP4 192.0.2.9 192.0.2.1 5000 80\r\n"
-            answer = router.send(header[:9], header[9:] + LAST, port=router.proxied_port)
-            assert answer.startswith(b"HTTP/1.1 200 OK")
+            response = router.send(header[:9], header[9:] + LAST, port=router.proxied_port)
+            assert response.startswith(b"HTTP/1.1 200 OK")
             header = encode_proxy_header("192.0.2.9", 5000, router.proxied_port)
         thread.join()
-    assert heard[0].startswith(header + b"GET / HTTP/1.1\r\n")
-    assert b"X-Real-IP: 192.0.2.9\r\n" in heard[0]
+    assert received_data[0].startswith(header + b"GET / HTTP/1.1\r\n")
+    assert b"X-Real-IP: 192.0.2.9\r\n" in received_data[0]

@@ -46,10 +46,10 @@ def test_parsing_does_not_depend_on_how_input_is_split(data: bytes, cuts: list[i
 def test_response_is_parsed_or_rejected(lines: bytes, *, has_body: bool) -> None:
     head = b"HTTP/1.1 200 OK\r\n" + lines + b"\r\n"
     try:
-        answer = parse_response_head(head, has_body=has_body)
+        response = parse_response_head(head, has_body=has_body)
     except MalformedMessage:
         return
-    assert answer.size == len(head) + 2
+    assert response.size == len(head) + 2
 
 
 @pytest.fixture(scope="module")

@@ -72,13 +72,13 @@ def test_error_keeps_its_details_and_trailers(channel: grpc.Channel) -> None:
 
 
 def test_bidirectional_stream(channel: grpc.Channel) -> None:
-    heard: queue.Queue[bytes] = queue.Queue()
+    received_data: queue.Queue[bytes] = queue.Queue()
 
-    def asks() -> Iterator[bytes]:
+    def requests() -> Iterator[bytes]:
         for number in range(20):
             yield b"%d!" % number
-            assert heard.get(timeout=10) == (b"%d!" % number)[::-1]
+            assert received_data.get(timeout=10) == (b"%d!" % number)[::-1]
 
-    for answer in channel.stream_stream("/test.Test/Each", plain, plain)(asks(), timeout=20):
-        heard.put(answer)
-    assert heard.empty()
+    for response in channel.stream_stream("/test.Test/Each", plain, plain)(requests(), timeout=20):
+        received_data.put(response)
+    assert received_data.empty()

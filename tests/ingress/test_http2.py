@@ -23,13 +23,13 @@ RESPONSES = {
     "/chunked": sends(
         OK + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n", b"0\r\nX-Sum: 1\r\n\r\n"
     ),
-    "/until-closed": sends(OK + b"\r\nhello", b" you", then_closes=True),
+    "/until-closed": sends(OK + b"\r\nhello", b" you", close_after=True),
     "/none": sends(b"HTTP/1.1 204 No Content\r\nConnection: keep-alive\r\n\r\n"),
     "/early": sends(
         b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" + OK + b"Content-Length: 0\r\n\r\n"
     ),
     "/big": sends(OK + b"Content-Length: %d\r\n\r\n" % len(BIG) + BIG),
-    "/cut": sends(OK + b"Content-Length: 9\r\n\r\nhal", then_closes=True),
+    "/cut": sends(OK + b"Content-Length: 9\r\n\r\nhal", close_after=True),
 }
 
 

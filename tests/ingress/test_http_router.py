@@ -29,8 +29,8 @@ async def test_no_connection_is_refused_while_a_worker_is_replaced() -> None:
         await serving(stage)
         (killed,) = workers()
         killed.kill()
-        answers = await asyncio.gather(*(stage.ask("shop.example", "/cart") for _ in range(20)))
-        assert {status for status, _ in answers} == {200}
+        responses = await asyncio.gather(*(stage.ask("shop.example", "/cart") for _ in range(20)))
+        assert {status for status, _ in responses} == {200}
         assert workers() != [killed]
         assert (await stage.ingress.report()).table_version == 1
 
@@ -47,11 +47,11 @@ async def test_worker_pauses_accepting_while_out_of_descriptors() -> None:
         (worker,) = workers()
         limit_descriptors(worker, 1)
         before_s = sum(worker.cpu_times())
-        asking = asyncio.create_task(stage.ask("shop.example", "/cart"))
-        assert not (await asyncio.wait([asking], timeout=1))[0]
+        pending = asyncio.create_task(stage.ask("shop.example", "/cart"))
+        assert not (await asyncio.wait([pending], timeout=1))[0]
         assert sum(worker.cpu_times()) - before_s < 0.2
         limit_descriptors(worker, 1024)
-        assert (await asking)[0] == 200
+        assert (await pending)[0] == 200
 
 
 async def test_wildcard_address_serves_ipv4_and_ipv6() -> None:
@@ -70,12 +70,12 @@ async def test_wildcard_address_serves_ipv4_and_ipv6() -> None:
 
 
 async def test_removed_upstream_is_awaited_until_its_requests_finish() -> None:
-    asked, may_answer = asyncio.Event(), asyncio.Event()
+    request_seen, may_respond = asyncio.Event(), asyncio.Event()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
-        asked.set()
-        await may_answer.wait()
+        request_seen.set()
+        await may_respond.wait()
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nslow")
         writer.close()
 
@@ -83,14 +83,14 @@ async def test_removed_upstream_is_awaited_until_its_requests_finish() -> None:
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
         slow = Upstream(id="slow", host="127.0.0.1", port=server.sockets[0].getsockname()[1])
         await stage.ingress.install(table(1, SHOP, [slow]))
-        asking = asyncio.create_task(stage.ask("shop.example", "/cart"))
-        await asked.wait()
+        pending = asyncio.create_task(stage.ask("shop.example", "/cart"))
+        await request_seen.wait()
         await stage.ingress.answered()  # no upstream has been removed yet
         await stage.ingress.install(table(2, SHOP, [stage.upstream("a")]))
         waiting = asyncio.create_task(stage.ingress.answered())
         assert (await stage.ask("shop.example", "/cart")) == (200, "a")
         assert not waiting.done()
-        may_answer.set()
-        assert await asking == (200, "slow")
+        may_respond.set()
+        assert await pending == (200, "slow")
         await waiting
         server.close()

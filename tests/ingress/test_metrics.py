@@ -15,8 +15,8 @@ from tests.ingress.support.tasks import free_port
 
 def scrape(port: int) -> dict[tuple[str, ...], float]:
     """Return the samples, keyed by metric name and label values in label name order."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=10) as answer:
-        text = answer.read().decode()
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=10) as response:
+        text = response.read().decode()
     return {
         (sample.name, *(value for _, value in sorted(sample.labels.items()))): sample.value
         for family in text_string_to_metric_families(text)

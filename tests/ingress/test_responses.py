@@ -39,20 +39,20 @@ def reversed_echo(_seen: ReceivedRequest, sock: socket.socket) -> bool:
 
 RESPONSES = {
     "/chunked": sends(OK + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n", b"0\r\nX: 1\r\n\r\n"),
-    "/until-closed": sends(OK + b"\r\nhello", b" you", then_closes=True),
+    "/until-closed": sends(OK + b"\r\nhello", b" you", close_after=True),
     "/none": sends(b"HTTP/1.1 204 No Content\r\n\r\n"),
     "/unchanged": sends(b"HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n"),
     "/early": sends(
         b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" + OK + b"Content-Length: 0\r\n\r\n"
     ),
-    "/close": sends(OK + b"Connection: close\r\nContent-Length: 2\r\n\r\nok", then_closes=True),
+    "/close": sends(OK + b"Connection: close\r\nContent-Length: 2\r\n\r\nok", close_after=True),
     "/hop": sends(
         OK + b"Connection: X-A\r\nX-A: 1\r\nKeep-Alive: 9\r\nX-B: 2\r\nContent-Length: 0\r\n\r\n"
     ),
     "/big": sends(OK + b"Content-Length: %d\r\n\r\n" % len(BIG) + BIG),
-    "/cut": sends(OK + b"Content-Length: 9\r\n\r\nhal", then_closes=True),
-    "/garbage": sends(b"SSH-2.0-server\r\n\r\n", then_closes=True),
-    "/silent": sends(then_closes=True),
+    "/cut": sends(OK + b"Content-Length: 9\r\n\r\nhal", close_after=True),
+    "/garbage": sends(b"SSH-2.0-server\r\n\r\n", close_after=True),
+    "/silent": sends(close_after=True),
     "/strange": sends(b"HTTP/1.1 999 No Such Thing\r\nContent-Length: 0\r\n\r\n"),
     "/impossible": sends(b"HTTP/1.1 099 Too Early\r\nContent-Length: 0\r\n\r\n"),
     "/two-lengths": sends(OK + b"Content-Length: 2\r\nContent-Length: 3\r\n\r\nok!"),
@@ -75,7 +75,7 @@ def router(origin: Backend) -> Iterator[Harness]:
 
 
 @pytest.mark.parametrize(
-    ("path", "answer"),
+    ("path", "expected"),
     [
         (
             "/chunked",
@@ -95,28 +95,28 @@ def router(origin: Backend) -> Iterator[Harness]:
         ("/too-much", b"\r\n\r\nok"),
     ],
 )
-def test_response_is_forwarded_unchanged(path: str, answer: bytes, router: Harness) -> None:
-    shown = router.send(last(path))
-    assert answer in shown
-    assert path != "/too-much" or shown.endswith(answer)
+def test_response_is_forwarded_unchanged(path: str, expected: bytes, router: Harness) -> None:
+    output = router.send(last(path))
+    assert expected in output
+    assert path != "/too-much" or output.endswith(expected)
 
 
 def test_pipelined_requests_get_responses_in_order(router: Harness) -> None:
     paths = ["/none", "/chunked", "/early", "/close", "/hop", "/unchanged", "/nowhere"] * 20
-    shown = router.send(*(get(path) for path in paths), last("/"))
-    assert shown.count(b"HTTP/1.1 204") == 20
-    assert shown.count(b"HTTP/1.1 304") == 20
-    assert shown.count(b"HTTP/1.1 200") == 20 * 5 + 1
+    output = router.send(*(get(path) for path in paths), last("/"))
+    assert output.count(b"HTTP/1.1 204") == 20
+    assert output.count(b"HTTP/1.1 304") == 20
+    assert output.count(b"HTTP/1.1 200") == 20 * 5 + 1
     everything = b"".join(get(path) for path in paths) + last("/")
-    assert router.send(everything) == shown
+    assert router.send(everything) == output
 
 
 def test_many_local_replies_do_not_recurse(router: Harness) -> None:
     request = b"GET / HTTP/1.1\r\nHost: y\r\n\r\n"
-    shown = router.send(
+    output = router.send(
         request * 1000 + request.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n")
     )
-    assert shown.count(b"HTTP/1.1 404 Not Found") == 1001
+    assert output.count(b"HTTP/1.1 404 Not Found") == 1001
 
 
 def test_large_response_waits_for_a_slow_client(router: Harness) -> None:
@@ -132,8 +132,8 @@ def test_large_request_arrives_intact(router: Harness) -> None:
 
 
 def test_head_has_no_body(router: Harness) -> None:
-    shown = router.send(get("/chunked", method="HEAD"), last("/none"))
-    assert shown.startswith(OK + b"Transfer-Encoding: chunked\r\n\r\nHTTP/1.1 204")
+    output = router.send(get("/chunked", method="HEAD"), last("/none"))
+    assert output.startswith(OK + b"Transfer-Encoding: chunked\r\n\r\nHTTP/1.1 204")
 
 
 def test_http10_client_gets_a_compatible_response(router: Harness) -> None:
@@ -154,10 +154,12 @@ def test_stale_pooled_connection_is_retried(router: Harness) -> None:
 def test_an_upgraded_connection_is_a_tunnel(router: Harness, origin: Backend) -> None:
     with router.connect() as sock:
         sock.sendall(get("/tunnel", "Connection: keep-alive, Upgrade", "Upgrade: x") + b"abc")
-        came = b""
-        while not came.endswith(b"cba"):
-            came += sock.recv(65536)
-        assert came.startswith(b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n")
+        received_bytes = b""
+        while not received_bytes.endswith(b"cba"):
+            received_bytes += sock.recv(65536)
+        assert received_bytes.startswith(
+            b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n"
+        )
         sock.sendall(b"12")
         assert sock.recv(2) == b"21"
     assert origin.requests[-1].header("upgrade") == ["x"]
@@ -194,20 +196,20 @@ def test_forwarding_headers_are_set_and_cannot_be_forged(router: Harness, origin
 
 
 def test_local_reply_includes_the_request_id(router: Harness) -> None:
-    shown = router.send(b"GET / HTTP/1.1\r\nHost: y\r\nConnection: close\r\n\r\n")
-    assert shown.startswith(b"HTTP/1.1 404 Not Found\r\n")
-    name = shown.partition(b"X-Request-Id: ")[2].partition(b"\r\n")[0]
-    assert shown.endswith(b"404 Not Found\nrequest " + name + b"\n")
+    output = router.send(b"GET / HTTP/1.1\r\nHost: y\r\nConnection: close\r\n\r\n")
+    assert output.startswith(b"HTTP/1.1 404 Not Found\r\n")
+    name = output.partition(b"X-Request-Id: ")[2].partition(b"\r\n")[0]
+    assert output.endswith(b"404 Not Found\nrequest " + name + b"\n")
 
 
 def test_upstream_failure_between_head_and_small_body_is_retried() -> None:
     bodies = [b"whole", b""]
 
-    def dying(_seen: ReceivedRequest, sock: socket.socket) -> bool:
+    def crashing(_seen: ReceivedRequest, sock: socket.socket) -> bool:
         sock.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n" + bodies.pop())
         return False
 
-    with backend({"/": dying}) as task, run_worker(table(task.port)) as router:
-        came = router.send(LAST)
-    assert came.count(b"200 OK") == 1
-    assert came.endswith(b"\r\n\r\nwhole")
+    with backend({"/": crashing}) as task, run_worker(table(task.port)) as router:
+        received_bytes = router.send(LAST)
+    assert received_bytes.count(b"200 OK") == 1
+    assert received_bytes.endswith(b"\r\n\r\nwhole")

@@ -39,15 +39,15 @@ def test_upstream_is_kept_while_any_pool_contains_it() -> None:
             }
         )
 
-    site, before = RouteConfig(seed=1), IngressTable()
+    config, before = RouteConfig(seed=1), IngressTable()
     known = None
     for after in (pools(p="a"), pools(p="ab", q="a"), pools(q="a"), pools(r="a"), pools(r="b")):
-        site.update(diff_tables(before, after))
+        config.update(diff_tables(before, after))
         wanted = {one.id for pool in after.pools.values() for one in pool.upstreams}
-        assert site.upstreams.keys() == wanted
+        assert config.upstreams.keys() == wanted
         if "a" in wanted:
-            known = known or site.upstreams["a"]
-            assert site.upstreams["a"] is known
+            known = known or config.upstreams["a"]
+            assert config.upstreams["a"] is known
         before = after
     assert known is not None
     assert known.is_removed

@@ -33,12 +33,12 @@ def test_slow_request_times_out_while_others_are_served(
             sock.sendall(b"GET / HTTP/1.1\r\nHost: x\r\nX-")
         took = []
         for _ in range(50):
-            begun = time.monotonic()
+            started = time.monotonic()
             assert router.send(LAST).startswith(b"HTTP/1.1 200")
-            took.append(time.monotonic() - begun)
+            took.append(time.monotonic() - started)
         assert sorted(took)[25] < 0.1
-        told = {read_all(sock)[:12] for sock in slow}
-        assert told <= {b"HTTP/1.1 408", b""}, "who said nothing yet is told nothing"
+        status_lines = {read_all(sock)[:12] for sock in slow}
+        assert status_lines <= {b"HTTP/1.1 408", b""}, "an idle client gets no response"
 
 
 def test_route_timeout_limits_the_wait_for_a_response() -> None:
@@ -68,11 +68,11 @@ def test_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
 @shortened
 def test_queue_timeout_ends_once_the_request_is_sent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http1_downstream, "QUEUE_TIMEOUT_S", 1.0)
-    begun, may_end = threading.Semaphore(0), threading.Semaphore(0)
+    started, may_finish = threading.Semaphore(0), threading.Semaphore(0)
 
     def slow(seen: ReceivedRequest, sock: socket.socket) -> bool:
-        begun.release()
-        may_end.acquire()
+        started.release()
+        may_finish.acquire()
         return echo(seen, sock)
 
     policy = BackendPolicy(max_in_flight=1)
@@ -82,13 +82,13 @@ def test_queue_timeout_ends_once_the_request_is_sent(monkeypatch: pytest.MonkeyP
             for sock in (first, second, third):
                 sock.sendall(LAST)
                 time.sleep(0.05)
-            begun.acquire()
-            may_end.release()
+            started.acquire()
+            may_finish.release()
             assert read_all(first).startswith(b"HTTP/1.1 200")
-            begun.acquire()
+            started.acquire()
             assert read_all(third).startswith(b"HTTP/1.1 503"), "it waited for long enough"
             time.sleep(1.0)
-            may_end.release()
+            may_finish.release()
             assert read_all(second).startswith(b"HTTP/1.1 200")
 
 

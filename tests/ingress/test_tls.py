@@ -75,9 +75,9 @@ def test_requests_and_responses_pass_through_tls(
     with connect(router, "shop.example", "http/1.1", version=version) as sock:
         assert sock.selected_alpn_protocol() == "http/1.1"
         sock.sendall(head + b"\r\n" + body)
-        came = b""
-        while not came.endswith(b"\r\n\r\n" + body):
-            came += sock.recv(65536)
+        received_bytes = b""
+        while not received_bytes.endswith(b"\r\n\r\n" + body):
+            received_bytes += sock.recv(65536)
         sock.sendall(head + b"Connection: close\r\n\r\n" + body)
         assert read_all(sock).endswith(b"\r\n\r\n" + body)
     assert origin.requests[-1].header("x-forwarded-proto") == ["https"]

@@ -37,9 +37,9 @@ def router() -> Iterator[Harness]:
 
 @pytest.mark.parametrize("scheme", ["ws", "wss"])
 def test_messages_and_close_reason_pass_through(router: Harness, scheme: str) -> None:
-    anybodys = ssl._create_unverified_context() if scheme == "wss" else None
-    port = router.tls_port if anybodys else router.port
-    with connect(f"{scheme}://127.0.0.1:{port}/chat", ssl=anybodys, max_size=None) as client:
+    tls_context = ssl._create_unverified_context() if scheme == "wss" else None
+    port = router.tls_port if tls_context else router.port
+    with connect(f"{scheme}://127.0.0.1:{port}/chat", ssl=tls_context, max_size=None) as client:
         long: list[str | bytes] = ["hello", b"", b"\0" * 3_000_000]
         for message in [*long, *(f"number {n}" for n in range(1000))]:
             client.send(message)

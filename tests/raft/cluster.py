@@ -27,7 +27,7 @@ DIRECTORY = Path("/raft")
 SMALL = RaftSettings(
     snapshot_entries=50, snapshot_keep=10, segment_bytes=4096, log_ahead_bytes=1000
 )
-NOTHING_AHEAD = replace(SMALL, log_ahead_bytes=0)
+NO_PREALLOCATION = replace(SMALL, log_ahead_bytes=0)
 """Disables preallocation, so that a log file has no spare space when the disk is full."""
 
 

@@ -39,7 +39,7 @@ ENTRIES = [
 """The final contents of the log."""
 
 
-def golden_sealing() -> Encryption:
+def golden_encryption() -> Encryption:
     return Encryption(CLUSTER_ID, KEYS, random.Random(7))
 
 
@@ -58,8 +58,8 @@ class OldFile:
 
 
 def old_record(payload: bytes, offset: int, durable_bytes: int) -> bytes:
-    place = struct.pack("<QQI", offset, durable_bytes, len(payload))
-    crc = zlib.crc32(payload, zlib.crc32(place))
+    position = struct.pack("<QQI", offset, durable_bytes, len(payload))
+    crc = zlib.crc32(payload, zlib.crc32(position))
     return struct.pack("<4sIIQ", b"\xa5Rc\n", len(payload), crc, durable_bytes) + payload
 
 
@@ -74,7 +74,7 @@ def old_snapshot(index: int, term: int, state: bytes) -> bytes:
     return old_record(header.SerializeToString(), 0, 0) + state
 
 
-def ballot(term: int, voted_for: str = "") -> RaftRecord:
+def hard_state(term: int, voted_for: str = "") -> RaftRecord:
     return RaftRecord(ballot=RaftBallot(term=term, voted_for=voted_for))
 
 
@@ -85,12 +85,12 @@ def entry(command: bytes, index: int, term: int) -> RaftRecord:
 def version_1() -> dict[str, bytes]:
     """Return the contents of each version 1 file, by path."""
     first, second = OldFile(), OldFile()
-    first.write(ballot(0))
+    first.write(hard_state(0))
     first.write(entry(*ENTRIES[0]))
-    first.write(ballot(2, "b"))
+    first.write(hard_state(2, "b"))
     first.write(*(entry(b"\x00word %d" % number, number, 2) for number in range(3, 8)))
-    second.write(ballot(2, "b"))
-    second.write(RaftRecord(cut_from=7), ballot(3))
+    second.write(hard_state(2, "b"))
+    second.write(RaftRecord(cut_from=7), hard_state(3))
     second.write(entry(*ENTRIES[-1]))
     return {
         "log/log-0000000001": first.data,
@@ -100,7 +100,7 @@ def version_1() -> dict[str, bytes]:
 
 
 def write_version_3(directory: Path) -> None:
-    encryption = golden_sealing()
+    encryption = golden_encryption()
     log = RaftLog(Segments(LocalDisk(), directory / "log", 400, encryption))
     log.recover()
     log.append(*ENTRIES[0])

@@ -115,7 +115,7 @@ class ScriptedMember:
         self.network.on_frames(peer, [RaftFrame(term=term, **body).SerializeToString()])
         await asyncio.sleep(0.01)
 
-    async def hear_append(
+    async def receive_append(
         self, prev: tuple[int, int], entries: range, term: int, commit_index: int = 0
     ) -> None:
         """Receive entries from the leader, a."""
@@ -127,30 +127,30 @@ class ScriptedMember:
         )
         await self.receive("a", term, append=append)
 
-    async def hear_candidate(self, peer: str, term: int) -> None:
+    async def receive_vote_request(self, peer: str, term: int) -> None:
         request = RaftVoteRequest(last_index=100, last_term=term - 1)
         await self.receive(peer, term, vote_request=request)
 
-    async def hear_ack(self, peer: str, term: int, match_index: int) -> None:
+    async def receive_ack(self, peer: str, term: int, match_index: int) -> None:
         reply = RaftAppendReply(success=True, match_index=match_index)
         await self.receive(peer, term, append_reply=reply)
 
     async def lead(self) -> int:
         """Grant a's votes to this member so that it becomes leader, and return the term."""
-        asked = len(self.network.sent)
-        while not (requests := self._said("pre_vote_request", asked)):
+        sent_before = len(self.network.sent)
+        while not (requests := self._sent_since("pre_vote_request", sent_before)):
             await asyncio.sleep(0.05)
         round_number = requests[-1].pre_vote_request.round
         reply = RaftPreVoteReply(round=round_number, granted=True)
         await self.receive("a", requests[-1].term - 1, pre_vote_reply=reply)
-        term = int(self._said("vote_request", asked)[-1].term)
+        term = int(self._sent_since("vote_request", sent_before)[-1].term)
         await self.receive("a", term, vote_reply=RaftVoteReply())
         return term
 
     def sent(self, kind: str) -> list[tuple[str, RaftFrame]]:
         return [(peer, f) for peer, f in self.network.sent if f.WhichOneof("body") == kind]
 
-    def _said(self, kind: str, since: int) -> list[RaftFrame]:
+    def _sent_since(self, kind: str, since: int) -> list[RaftFrame]:
         frames = (frame for _, frame in self.network.sent[since:])
         return [frame for frame in frames if frame.WhichOneof("body") == kind]
 
@@ -161,10 +161,10 @@ def alone(
     """Run a scenario with one member in virtual time."""
 
     async def main(_rng: random.Random) -> None:
-        lone = ScriptedMember(seed)
+        scripted = ScriptedMember(seed)
         try:
-            await scenario(lone)
+            await scenario(scripted)
         finally:
-            await lone.stop()
+            await scripted.stop()
 
     run(main, seed)

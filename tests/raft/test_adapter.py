@@ -29,11 +29,11 @@ def test_each_copy_has_its_own_clock() -> None:
 
 
 @pytest.mark.parametrize(
-    "reach",
+    "attribute",
     ["pickle.dumps", "pickle.loads", "random.random", "time.sleep"],
 )
-def test_a_copy_can_neither_pickle_nor_sleep_nor_use_random(reach: str) -> None:
-    module, name = reach.split(".")
+def test_a_copy_can_neither_pickle_nor_sleep_nor_use_random(attribute: str) -> None:
+    module, name = attribute.split(".")
     copy = pysyncobj_loader.private_copy(lambda: 0.0)
     with pytest.raises(AssertionError):
         getattr(getattr(copy, module), name)(0)

@@ -63,15 +63,15 @@ def test_repeated_and_short_appends_leave_the_log_unchanged(
 def test_entries_are_replaced_from_the_first_conflict(
     common: list[int], data: st.DataObject
 ) -> None:
-    mine = common + [5] * data.draw(st.integers(0, 4))
-    theirs = common + [6] * data.draw(st.integers(1, 4))
-    log = make_log(mine)
+    follower_terms = common + [5] * data.draw(st.integers(0, 4))
+    leader_terms = common + [6] * data.draw(st.integers(1, 4))
+    log = make_log(follower_terms)
     prev_index = data.draw(st.integers(1, len(common) + 1))
-    sent = make_append(theirs, prev_index, 20, commit_index=99)
+    sent = make_append(leader_terms, prev_index, 20, commit_index=99)
     append, verified = without_truncation(log, sent)
     assert append.prev_index == len(common) + 1
-    assert [term for _, _, term in append.entries] == theirs[len(common) :]
-    assert append.commit_index == verified == len(theirs) + 1
+    assert [term for _, _, term in append.entries] == leader_terms[len(common) :]
+    assert append.commit_index == verified == len(leader_terms) + 1
 
 
 def test_entries_covered_by_a_snapshot_are_skipped() -> None:

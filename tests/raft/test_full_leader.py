@@ -8,7 +8,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from swarmpy.errors import StorageFull
-from tests.raft.cluster import DIRECTORY, NOTHING_AHEAD, SMALL, Cluster, Manager, simulate
+from tests.raft.cluster import DIRECTORY, NO_PREALLOCATION, SMALL, Cluster, Manager, simulate
 
 
 async def start(cluster: Cluster, names: str) -> tuple[Manager, list[Manager]]:
@@ -16,7 +16,7 @@ async def start(cluster: Cluster, names: str) -> tuple[Manager, list[Manager]]:
     leader = await cluster.leader()
     await asyncio.sleep(5)  # the leader records the members' log ids
     await cluster.settle()
-    return leader, [one for one in cluster.managers.values() if one is not leader]
+    return leader, [item for item in cluster.managers.values() if item is not leader]
 
 
 async def fill(leader: Manager) -> StorageFull:
@@ -27,17 +27,17 @@ async def fill(leader: Manager) -> StorageFull:
 
 
 def terms(cluster: Cluster) -> set[int]:
-    return {one.node.leadership.term for one in cluster.managers.values() if one.is_up}
+    return {item.node.leadership.term for item in cluster.managers.values() if item.is_up}
 
 
-@pytest.mark.parametrize("settings", [SMALL, NOTHING_AHEAD], ids=["votes fit", "nothing fits"])
+@pytest.mark.parametrize("settings", [SMALL, NO_PREALLOCATION], ids=["votes fit", "nothing fits"])
 @pytest.mark.parametrize("names", ["abc", "abcde"])
 @pytest.mark.parametrize("seed", range(3))
 def test_writes_resume_within_a_second_and_the_old_leader_catches_up(seed, names, settings):
     async def scenario(cluster: Cluster) -> None:
         full, others = await start(cluster, names)
         await fill(full)
-        await cluster.until(lambda: any(one.is_leader for one in others), limit_s=1)
+        await cluster.until(lambda: any(item.is_leader for item in others), limit_s=1)
         successor = await cluster.leader()
         for number in range(3 * settings.snapshot_entries):
             await successor.node.propose(b"%d" % number)
@@ -60,11 +60,11 @@ def test_the_error_and_the_logs_of_both_leaders_name_the_node():
             await asyncio.sleep(10)
         assert f"manager {full.name}: its disk is full" in error.message
         assert error.fields["node"] == full.name
-        events = [(one["event"], one.get("node") or one.get("peer")) for one in logs]
+        events = [(item["event"], item.get("node") or item.get("peer")) for item in logs]
         for event in ("raft_disk_full", "raft_leadership_transfer", "raft_follower_stalled"):
             assert events.count((event, full.name)) == 1
 
-    simulate(scenario, settings=NOTHING_AHEAD)
+    simulate(scenario, settings=NO_PREALLOCATION)
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -87,7 +87,7 @@ def test_a_full_member_wins_no_election_and_no_transfer(seed):
     simulate(scenario, seed=seed)
 
 
-@pytest.mark.parametrize("settings", [SMALL, NOTHING_AHEAD], ids=["votes fit", "nothing fits"])
+@pytest.mark.parametrize("settings", [SMALL, NO_PREALLOCATION], ids=["votes fit", "nothing fits"])
 @pytest.mark.parametrize(
     ("names", "also_full", "down"),
     [("a", 0, 0), ("ab", 0, 0), ("abc", 2, 0), ("abc", 1, 0), ("abc", 0, 1), ("abcde", 1, 1)],
@@ -119,10 +119,10 @@ def test_the_transfer_happens_once_a_quorum_has_space():
         await fill(full)
         await asyncio.sleep(10)
         others[0].disk.free()
-        await cluster.until(lambda: any(one.is_leader for one in others), limit_s=3)
+        await cluster.until(lambda: any(item.is_leader for item in others), limit_s=3)
         await (await cluster.leader()).node.propose(b"after")
 
-    simulate(scenario, settings=NOTHING_AHEAD)
+    simulate(scenario, settings=NO_PREALLOCATION)
 
 
 @pytest.mark.parametrize("full_count", [1, 2])
@@ -136,7 +136,7 @@ def test_members_that_cannot_store_a_vote_cause_no_election_storm(full_count):
         await asyncio.sleep(120)
         assert max(terms(cluster)) <= term + 2
 
-    simulate(scenario, settings=NOTHING_AHEAD)
+    simulate(scenario, settings=NO_PREALLOCATION)
 
 
 def test_a_full_member_leads_when_no_other_member_can():

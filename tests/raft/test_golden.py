@@ -14,7 +14,7 @@ from swarmpy.raft.storage.recovery import recover
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore
-from tests.raft.make_golden import ENTRIES, GOLDEN, MEMBERS, STATE, golden_sealing, make
+from tests.raft.make_golden import ENTRIES, GOLDEN, MEMBERS, STATE, golden_encryption, make
 
 VERSIONS = ["version-1", "version-2", "version-3"]
 
@@ -25,7 +25,7 @@ def contents(directory: Path) -> dict[str, bytes]:
 
 
 def opened(directory: Path) -> tuple[RaftLog, SnapshotStore]:
-    encryption = golden_sealing()
+    encryption = golden_encryption()
     log = RaftLog(Segments(LocalDisk(), directory / "log", 1 << 20, encryption))
     return log, SnapshotStore(LocalDisk(), directory / "snapshots", SystemClock(), 8, encryption)
 

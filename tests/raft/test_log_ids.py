@@ -19,11 +19,11 @@ async def start_three(cluster: Cluster) -> Manager:
     await cluster.start("abc")
     leader = await cluster.leader()
     await leader.node.propose(b"first")
-    await cluster.until(lambda: all(map(has_noted_all, cluster.managers.values())))
+    await cluster.until(lambda: all(map(has_all_log_ids, cluster.managers.values())))
     return leader
 
 
-def has_noted_all(manager: Manager) -> bool:
+def has_all_log_ids(manager: Manager) -> bool:
     return all(voter.log_id for voter in manager.node._log.members.values())
 
 
@@ -46,15 +46,15 @@ async def is_accepted(leader: Manager, word: bytes) -> bool:
 def test_log_ids_of_initial_members_are_recorded_and_survive_restarts() -> None:
     async def scenario(cluster: Cluster) -> None:
         await start_three(cluster)
-        noted = {name: m.node._log.log_id for name, m in cluster.managers.items()}
-        assert len({0, *noted.values()}) == 4
+        log_ids = {name: m.node._log.log_id for name, m in cluster.managers.items()}
+        assert len({0, *log_ids.values()}) == 4
         await cluster.crash_all()
         for manager in cluster.managers.values():
             await manager.start()
         leader = await cluster.leader()
         assert await is_accepted(leader, b"again")
         members = leader.node._log.members
-        assert {name: voter.log_id for name, voter in members.items()} == noted
+        assert {name: voter.log_id for name, voter in members.items()} == log_ids
 
     simulate(scenario)
 

@@ -59,17 +59,17 @@ def test_a_snapshot_transfer_completes_despite_a_partition() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
-        away = next(m for m in cluster.managers.values() if m is not leader)
-        await away.stop()
+        lagging = next(m for m in cluster.managers.values() if m is not leader)
+        await lagging.stop()
         for number in range(100):
             await leader.node.propose(f"{number} {'x' * 1000}".encode())
-        await away.start()
+        await lagging.start()
         await asyncio.sleep(0.3)
-        cluster.network.partition(leader.name, away.name)
+        cluster.network.partition(leader.name, lagging.name)
         await asyncio.sleep(10)
         cluster.network.heal()
         await cluster.settle()
-        assert away.machine.restored >= 1
+        assert lagging.machine.restored >= 1
 
     settings = RaftSettings(snapshot_entries=50, snapshot_keep=10, snapshot_chunk_bytes=500)
     simulate(scenario, settings=settings)
@@ -264,17 +264,17 @@ def test_a_restarted_manager_follows_a_leader_that_joined_while_it_was_down() ->
         await cluster.start("bcd")
         leader = await cluster.leader()
         await cluster.settle()
-        away = next(m for m in cluster.managers.values() if m is not leader)
-        await away.stop()
+        lagging = next(m for m in cluster.managers.values() if m is not leader)
+        await lagging.stop()
         newcomer = await join(cluster, "a")
         await cluster.settle()
         await leader.node.transfer_leadership()
         await cluster.until(lambda: newcomer.is_leader)
-        await away.start()
-        assert newcomer.name not in away.node.members()
+        await lagging.start()
+        assert newcomer.name not in lagging.node.members()
         await newcomer.node.propose(b"x")
         await cluster.settle()
-        assert newcomer.name in away.node.members()
+        assert newcomer.name in lagging.node.members()
 
     simulate(scenario)
 

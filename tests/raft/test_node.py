@@ -123,9 +123,9 @@ def test_a_follower_partitioned_only_from_the_leader_does_not_disrupt_it() -> No
         leader = await cluster.leader()
         await cluster.settle()
         term = leader.node.leadership.term
-        lonely = next(m for m in cluster.managers.values() if m is not leader)
+        isolated = next(m for m in cluster.managers.values() if m is not leader)
         for _ in range(10):
-            cluster.network.partition(leader.name, lonely.name)
+            cluster.network.partition(leader.name, isolated.name)
             await asyncio.sleep(1)
             cluster.network.heal()
             await asyncio.sleep(1)
@@ -276,14 +276,14 @@ def test_an_isolated_follower_does_not_disrupt_the_leader_when_it_reconnects() -
         leader = await cluster.leader()
         await cluster.settle()
         term = leader.node.leadership.term
-        lonely = next(m for m in cluster.managers.values() if m is not leader)
-        cluster.cut_off(lonely.name)
+        isolated = next(m for m in cluster.managers.values() if m is not leader)
+        cluster.cut_off(isolated.name)
         await asyncio.sleep(30)
         cluster.network.heal()
         await leader.node.propose(b"x")
         await cluster.settle()
         assert leader.is_leader
-        assert lonely.node.leadership.term == leader.node.leadership.term == term
+        assert isolated.node.leadership.term == leader.node.leadership.term == term
 
     simulate(scenario)
 
@@ -320,11 +320,11 @@ def test_leadership_is_transferred_on_request() -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
         await cluster.settle()
-        began_at = cluster.clock.monotonic()
+        started_at = cluster.clock.monotonic()
         await leader.node.transfer_leadership()
         successor = await cluster.leader()
         assert successor is not leader
-        assert cluster.clock.monotonic() - began_at < 0.5
+        assert cluster.clock.monotonic() - started_at < 0.5
         await successor.node.propose(b"x")
 
     simulate(scenario)
@@ -338,10 +338,10 @@ def test_a_leadership_transfer_commits_appended_writes_and_rejects_new_ones() ->
         loop = asyncio.get_running_loop()
         appended = loop.create_task(write(leader, "appended", 500))
         await asyncio.sleep(0.001)
-        handing = loop.create_task(leader.node.transfer_leadership())
+        transfer = loop.create_task(leader.node.transfer_leadership())
         await asyncio.sleep(0)
         queued = loop.create_task(write(leader, "queued", 50))
-        await handing
+        await transfer
         successor = await cluster.leader()
         assert successor is not leader
         assert len(await appended) == 500
@@ -353,16 +353,16 @@ def test_a_leadership_transfer_commits_appended_writes_and_rejects_new_ones() ->
 
 
 def test_appends_received_together_share_one_sync_and_one_acknowledgement() -> None:
-    async def scenario(lone: ScriptedMember) -> None:
-        await lone.start()
-        await lone.hear_append((2, 0), range(3, 4), term=1)
-        synced, acknowledged = lone.disk.synced, len(lone.sent("append_reply"))
+    async def scenario(scripted: ScriptedMember) -> None:
+        await scripted.start()
+        await scripted.receive_append((2, 0), range(3, 4), term=1)
+        synced, acknowledged = scripted.disk.synced, len(scripted.sent("append_reply"))
         appends = [encode_append(1, Append(i - 1, 1, [(b"\x00", i, 1)], 0)) for i in (4, 5, 6)]
-        lone.network.on_frames("a", appends)
+        scripted.network.on_frames("a", appends)
         await asyncio.sleep(0.01)
-        replies = [frame.append_reply for _, frame in lone.sent("append_reply")[acknowledged:]]
+        replies = [frame.append_reply for _, frame in scripted.sent("append_reply")[acknowledged:]]
         assert [reply.match_index for reply in replies] == [6]
-        assert lone.disk.synced == synced + 1
+        assert scripted.disk.synced == synced + 1
 
     alone(scenario)
 

@@ -38,15 +38,15 @@ def test_stock_loses_an_acknowledged_write_when_a_wiped_member_votes() -> None:
     stock = Stock("LFG")
     stock.elect("L")
     stock.cut_off("G")
-    outcomes = stock.say("L", "acknowledged")
+    outcomes = stock.propose("L", "acknowledged")
     stock.run()
     assert outcomes == [SUCCESS]
     stock.cut_off("L")
-    cable = type(stock.core["G"]._SyncObj__transport)
+    transport_class = type(stock.core["G"]._SyncObj__transport)
     stock.core["F"] = Stock("LFG").core["F"]
-    stock.core["F"]._SyncObj__transport = cable(stock, "F")
+    stock.core["F"]._SyncObj__transport = transport_class(stock, "F")
     stock.link("F", "G")
     stock.elect("G")
-    stock.say("G", "other")
+    stock.propose("G", "other")
     stock.run()
     assert stock.core["G"].words == ["other"], "test_log_ids.py covers this case for SwarmPy"

@@ -14,7 +14,7 @@ from swarmpy.raft.storage.snapshot_file import StoredSnapshot
 from tests.raft.cluster import Cluster, Manager, simulate
 
 STATE = bytes(range(250))
-SMALL_PIECES = RaftSettings(snapshot_entries=50, snapshot_keep=10, snapshot_chunk_bytes=200)
+SMALL_CHUNKS = RaftSettings(snapshot_entries=50, snapshot_keep=10, snapshot_chunk_bytes=200)
 
 
 def stored(state: bytes = STATE, *, index: int = 7, stored_in: int = 64) -> StoredSnapshot:
@@ -25,21 +25,21 @@ def stored(state: bytes = STATE, *, index: int = 7, stored_in: int = 64) -> Stor
     return StoredSnapshot(header, starts, lambda n: state[n * stored_in :][:stored_in], 1)
 
 
-def carry(outgoing: OutgoingSnapshot, incoming: IncomingSnapshot, pieces: int = 1000) -> int:
+def transfer(outgoing: OutgoingSnapshot, incoming: IncomingSnapshot, max_chunks: int = 1000) -> int:
     """Transfer at most `max_chunks` chunks and return how many were sent."""
-    went = 0
-    while not outgoing.is_complete and went < pieces:
+    count = 0
+    while not outgoing.is_complete and count < max_chunks:
         outgoing.sent_at = 0.0
         outgoing.seek(incoming.add_chunk(outgoing.chunk()))
-        went += 1
-    return went
+        count += 1
+    return count
 
 
 @pytest.mark.parametrize("stored_in", [1, 64, 999])
-@pytest.mark.parametrize("piece", [1, 10, 64, 100, 999])
-def test_a_snapshot_arrives_intact_for_any_chunk_size(piece: int, stored_in: int) -> None:
+@pytest.mark.parametrize("chunk_bytes", [1, 10, 64, 100, 999])
+def test_a_snapshot_arrives_intact_for_any_chunk_size(chunk_bytes: int, stored_in: int) -> None:
     incoming = IncomingSnapshot(1000)
-    carry(OutgoingSnapshot(stored(stored_in=stored_in), piece), incoming)
+    transfer(OutgoingSnapshot(stored(stored_in=stored_in), chunk_bytes), incoming)
     snapshot = incoming.finish()
     assert snapshot is not None
     assert (snapshot.index, snapshot.term, b"".join(snapshot.state)) == (7, 2, STATE)
@@ -47,14 +47,14 @@ def test_a_snapshot_arrives_intact_for_any_chunk_size(piece: int, stored_in: int
 
 def test_an_empty_snapshot_is_transferred() -> None:
     incoming = IncomingSnapshot(1000)
-    assert carry(OutgoingSnapshot(stored(b""), 10), incoming) == 1
+    assert transfer(OutgoingSnapshot(stored(b""), 10), incoming) == 1
     assert incoming.finish() is not None
 
 
 def test_another_sender_resumes_the_transfer_of_the_same_snapshot() -> None:
     incoming = IncomingSnapshot(1000)
-    carry(OutgoingSnapshot(stored(stored_in=250), 50), incoming, pieces=3)
-    assert carry(OutgoingSnapshot(stored(stored_in=100), 50), incoming) == 3
+    transfer(OutgoingSnapshot(stored(stored_in=250), 50), incoming, max_chunks=3)
+    assert transfer(OutgoingSnapshot(stored(stored_in=100), 50), incoming) == 3
     assert incoming.finish() is not None
 
 
@@ -65,7 +65,7 @@ def test_another_sender_resumes_the_transfer_of_the_same_snapshot() -> None:
 )
 def test_a_different_snapshot_restarts_the_transfer(other: StoredSnapshot) -> None:
     incoming = IncomingSnapshot(1000)
-    carry(OutgoingSnapshot(stored(), 50), incoming, pieces=3)
+    transfer(OutgoingSnapshot(stored(), 50), incoming, max_chunks=3)
     assert incoming.add_chunk(OutgoingSnapshot(other, 50).chunk()) == 50
 
 
@@ -79,7 +79,7 @@ def test_duplicate_and_out_of_order_chunks_are_ignored() -> None:
 
 
 def test_data_beyond_the_limit_or_the_declared_size_is_rejected() -> None:
-    assert carry(OutgoingSnapshot(stored(), 100), IncomingSnapshot(150), pieces=9) == 9
+    assert transfer(OutgoingSnapshot(stored(), 100), IncomingSnapshot(150), max_chunks=9) == 9
     header = RaftSnapshotHeader(index=7, state_bytes=10)
     assert IncomingSnapshot(1000).add_chunk(RaftSnapshotChunk(header=header, data=bytes(11))) == 0
 
@@ -92,25 +92,25 @@ def test_a_snapshot_with_a_wrong_checksum_is_dropped() -> None:
     assert incoming.size == 0
 
 
-async def _receiving(cluster: Cluster) -> tuple[Manager, Manager]:
+async def _start_transfer(cluster: Cluster) -> tuple[Manager, Manager]:
     """Return a leader and a manager that has received part of a snapshot from it."""
     await cluster.start("abc")
     leader = await cluster.leader()
-    away = next(m for m in cluster.managers.values() if m is not leader)
-    await away.stop()
+    lagging = next(m for m in cluster.managers.values() if m is not leader)
+    await lagging.stop()
     for number in range(100):
         await leader.node.propose(f"{number} {'x' * 1000}".encode())
     await asyncio.sleep(1)
-    await away.start()
-    await cluster.until(lambda: _received(away) > 2000)
-    return leader, away
+    await lagging.start()
+    await cluster.until(lambda: _received(lagging) > 2000)
+    return leader, lagging
 
 
 def _received(manager: Manager) -> int:
     return manager.node._member._follower._incoming.size
 
 
-async def _never_less(cluster: Cluster, manager: Manager, received: int) -> None:
+async def _wait_for_install(cluster: Cluster, manager: Manager, received: int) -> None:
     """Wait until a snapshot is installed, and assert that the transfer never restarted."""
 
     sizes = [received]
@@ -127,28 +127,28 @@ async def _never_less(cluster: Cluster, manager: Manager, received: int) -> None
 
 def test_received_chunks_survive_a_partition() -> None:
     async def scenario(cluster: Cluster) -> None:
-        leader, away = await _receiving(cluster)
-        cluster.cut_off(away.name)
+        leader, lagging = await _start_transfer(cluster)
+        cluster.cut_off(lagging.name)
         await asyncio.sleep(0.1)
-        received = _received(away)
+        received = _received(lagging)
         await asyncio.sleep(3)
-        assert received == _received(away) > 2000
+        assert received == _received(lagging) > 2000
         cluster.network.heal()
-        await _never_less(cluster, away, received)
+        await _wait_for_install(cluster, lagging, received)
         await leader.node.propose(b"last")
         await cluster.settle()
 
-    simulate(scenario, settings=SMALL_PIECES)
+    simulate(scenario, settings=SMALL_CHUNKS)
 
 
 def test_another_leader_resumes_with_the_same_snapshot() -> None:
     async def scenario(cluster: Cluster) -> None:
-        leader, away = await _receiving(cluster)
+        leader, lagging = await _start_transfer(cluster)
         await leader.crash()
-        received = _received(away)
+        received = _received(lagging)
         assert received > 2000
-        await _never_less(cluster, away, received)
+        await _wait_for_install(cluster, lagging, received)
         await cluster.leader()
         await cluster.settle()
 
-    simulate(scenario, settings=SMALL_PIECES)
+    simulate(scenario, settings=SMALL_CHUNKS)

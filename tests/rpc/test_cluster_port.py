@@ -23,23 +23,23 @@ RAFT_PROTOCOL = "swarmpy-raft/1"
 SERVER = node("server1")
 
 
-async def say_who(
+async def respond_with_peer(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, peer: Peer | None
 ) -> None:
     """Read one line and respond with the caller's node id."""
     await reader.readline()
-    writer.write(f"{peer.node_id if peer else 'stranger'}\n".encode())
+    writer.write(f"{peer.node_id if peer else 'anonymous'}\n".encode())
     await writer.drain()
 
 
 def port_of(identity: NodeIdentity) -> ClusterPort:
     port = ClusterPort(lambda: identity)
-    port.register(RAFT_PROTOCOL, on_streams(say_who))
-    port.register(JOIN_PROTOCOL, on_streams(say_who), needs_certificate=False)
+    port.register(RAFT_PROTOCOL, on_streams(respond_with_peer))
+    port.register(JOIN_PROTOCOL, on_streams(respond_with_peer), needs_certificate=False)
     return port
 
 
-async def ask(streams: tuple[asyncio.StreamReader, asyncio.StreamWriter]) -> str:
+async def who_am_i(streams: tuple[asyncio.StreamReader, asyncio.StreamWriter]) -> str:
     """Return the caller's identity as the server sees it, or "" if the server disconnects."""
     reader, writer = streams
     try:
@@ -52,31 +52,31 @@ async def ask(streams: tuple[asyncio.StreamReader, asyncio.StreamWriter]) -> str
 
 
 async def test_a_node_is_identified_by_its_certificate() -> None:
-    dialler = port_of(node("node7", NODE_ROLE_WORKER))
+    client = port_of(node("node7", NODE_ROLE_WORKER))
     async with opened(port_of(SERVER)) as address:
-        streams = streams_of(await dialler.dial(address, RAFT_PROTOCOL, "server1"))
-        assert await ask(streams) == "node7"
+        streams = streams_of(await client.dial(address, RAFT_PROTOCOL, "server1"))
+        assert await who_am_i(streams) == "node7"
 
 
 async def test_both_ends_set_tcp_nodelay() -> None:
     delays: list[int] = []
 
-    def note(writer: asyncio.StreamWriter) -> None:
+    def record_nodelay(writer: asyncio.StreamWriter) -> None:
         sock = writer.get_extra_info("socket")
         delays.append(sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY))
 
-    async def answer(
+    async def respond(
         reader: asyncio.StreamReader, writer: asyncio.StreamWriter, peer: Peer | None
     ) -> None:
-        note(writer)
-        await say_who(reader, writer, peer)
+        record_nodelay(writer)
+        await respond_with_peer(reader, writer, peer)
 
     port = ClusterPort(lambda: SERVER)
-    port.register(RAFT_PROTOCOL, on_streams(answer))
+    port.register(RAFT_PROTOCOL, on_streams(respond))
     async with opened(port) as address:
         streams = streams_of(await port_of(node("node7")).dial(address, RAFT_PROTOCOL, "server1"))
-        note(streams[1])
-        assert await ask(streams) == "node7"
+        record_nodelay(streams[1])
+        assert await who_am_i(streams) == "node7"
     assert len(delays) == 2
     assert all(delays)
 
@@ -85,7 +85,7 @@ async def test_a_joining_node_needs_no_certificate() -> None:
     async with opened(port_of(SERVER)) as address:
         reader, writer, leaf_der = await dial_join(address)
         assert ssl.DER_cert_to_PEM_cert(leaf_der).encode() == SERVER.certificate_pem
-        assert await ask((reader, writer)) == "stranger"
+        assert await who_am_i((reader, writer)) == "anonymous"
 
 
 async def test_raft_requires_a_client_certificate() -> None:
@@ -93,14 +93,14 @@ async def test_raft_requires_a_client_certificate() -> None:
         streams = streams_of(
             await open_tls(address, join_context(RAFT_PROTOCOL), RAFT_PROTOCOL, None)
         )
-        assert not await ask(streams)
+        assert not await who_am_i(streams)
 
 
 async def test_a_client_does_not_trust_a_server_of_another_swarm() -> None:
-    foreigner = port_of(node("server1", cluster_id="cluster2"))
+    foreign_port = port_of(node("server1", cluster_id="cluster2"))
     async with opened(port_of(SERVER)) as address:
         with pytest.raises(Unavailable, match="untrusted certificate"):
-            await foreigner.dial(address, RAFT_PROTOCOL, "server1")
+            await foreign_port.dial(address, RAFT_PROTOCOL, "server1")
 
 
 async def test_a_client_certificate_of_another_swarm_is_rejected() -> None:
@@ -115,7 +115,7 @@ async def test_a_client_certificate_of_another_swarm_is_rejected() -> None:
     )
     async with opened(port_of(SERVER)) as address:
         streams = streams_of(await port_of(mixed).dial(address, RAFT_PROTOCOL, "server1"))
-        assert not await ask(streams)
+        assert not await who_am_i(streams)
 
 
 async def test_dialing_verifies_the_node_id_of_the_server() -> None:
@@ -131,17 +131,17 @@ async def test_an_unregistered_protocol_is_rejected() -> None:
 
 
 async def test_new_connections_use_a_renewed_certificate() -> None:
-    shown = [SERVER]
-    port = ClusterPort(lambda: shown[-1])
-    port.register(JOIN_PROTOCOL, on_streams(say_who), needs_certificate=False)
+    identities = [SERVER]
+    port = ClusterPort(lambda: identities[-1])
+    port.register(JOIN_PROTOCOL, on_streams(respond_with_peer), needs_certificate=False)
     async with opened(port) as address:
         leaves = []
         for identity in (SERVER, node("server1")):
-            shown.append(identity)
+            identities.append(identity)
             reader, writer, leaf_der = await dial_join(address)
-            await ask((reader, writer))
+            await who_am_i((reader, writer))
             leaves.append(ssl.DER_cert_to_PEM_cert(leaf_der).encode())
-    assert leaves == [identity.certificate_pem for identity in shown[1:]]
+    assert leaves == [identity.certificate_pem for identity in identities[1:]]
 
 
 async def test_tls_1_2_is_refused() -> None:
@@ -161,9 +161,9 @@ async def test_a_handler_crash_closes_only_its_own_connection() -> None:
     port.register("crash/1", crash, needs_certificate=False)
     async with opened(port) as address:
         transport = await open_tls(address, join_context("crash/1"), "crash/1", None)
-        assert not await ask(streams_of(transport))
+        assert not await who_am_i(streams_of(transport))
         reader, writer, _ = await dial_join(address)
-        assert await ask((reader, writer)) == "stranger"
+        assert await who_am_i((reader, writer)) == "anonymous"
 
 
 async def test_the_unauthenticated_connection_limit_does_not_affect_connected_nodes(
@@ -172,14 +172,14 @@ async def test_the_unauthenticated_connection_limit_does_not_affect_connected_no
     monkeypatch.setattr(cluster_port, "UNAUTHENTICATED_MAX", 2)
     async with opened(port_of(SERVER)) as address:
         known = streams_of(await port_of(node("node7")).dial(address, RAFT_PROTOCOL, "server1"))
-        strangers = [await dial_join(address) for _ in range(2)]
+        unauthenticated = [await dial_join(address) for _ in range(2)]
         with pytest.raises(Unavailable):
             await dial_join(address)
-        assert await ask(known) == "node7"
-        for reader, writer, _ in strangers:
-            assert await ask((reader, writer)) == "stranger"
+        assert await who_am_i(known) == "node7"
+        for reader, writer, _ in unauthenticated:
+            assert await who_am_i((reader, writer)) == "anonymous"
         again = await dial_join(address)
-        assert await ask(again[:2]) == "stranger"
+        assert await who_am_i(again[:2]) == "anonymous"
 
 
 async def test_a_client_that_starts_no_handshake_is_disconnected(
@@ -206,7 +206,7 @@ async def test_the_ipv6_wildcard_address_also_accepts_ipv4() -> None:
     async with asyncio.TaskGroup() as group:
         serving = group.create_task(port.run())
         reader, writer, _ = await dial_join(f"127.0.0.1:{number}")
-        assert await ask((reader, writer)) == "stranger"
+        assert await who_am_i((reader, writer)) == "anonymous"
         serving.cancel()
     port.close()
 

@@ -33,7 +33,7 @@ Call = Callable[[Any], Awaitable[Any]]
 async def raising(path: Path, error: BaseException) -> AsyncIterator[Any]:
     """Yield a channel to a server that raises `error` in all four kinds of call."""
 
-    async def answer(_request: Any, _context: Any) -> bytes:
+    async def unary(_request: Any, _context: Any) -> bytes:
         raise error
 
     async def stream(_request: Any, _context: Any) -> AsyncIterator[bytes]:
@@ -45,8 +45,8 @@ async def raising(path: Path, error: BaseException) -> AsyncIterator[Any]:
         return b""
 
     handlers = {
-        "UnaryUnary": grpc.unary_unary_rpc_method_handler(answer),
-        "StreamUnary": grpc.stream_unary_rpc_method_handler(answer),
+        "UnaryUnary": grpc.unary_unary_rpc_method_handler(unary),
+        "StreamUnary": grpc.stream_unary_rpc_method_handler(unary),
         "UnaryStream": grpc.unary_stream_rpc_method_handler(stream),
         "StreamStream": grpc.stream_stream_rpc_method_handler(stream),
         "Silent": grpc.unary_unary_rpc_method_handler(silent),
@@ -159,12 +159,12 @@ async def test_any_grpc_tool_can_read_the_details(tmp_path: Path) -> None:
 
 
 async def test_a_long_message_is_truncated(tmp_path: Path) -> None:
-    faults = "\n".join(f"shop.yaml:{line}:1 x: ✗ wrong" for line in range(5000))
-    async with raising(tmp_path / "s", InvalidManifest(faults)) as channel:
+    errors = "\n".join(f"shop.yaml:{line}:1 x: ✗ wrong" for line in range(5000))
+    async with raising(tmp_path / "s", InvalidManifest(errors)) as channel:
         with pytest.raises(InvalidManifest) as caught, convert_grpc_errors():
             await unary_unary(channel)
     assert caught.value.message.endswith("(truncated)")
-    assert faults.startswith(caught.value.message[:MESSAGE_MAX_CHARS])
+    assert errors.startswith(caught.value.message[:MESSAGE_MAX_CHARS])
 
 
 async def test_an_exceeded_deadline_raises_timed_out(tmp_path: Path) -> None:
@@ -200,14 +200,14 @@ async def test_a_missing_socket_suggests_starting_the_daemon(tmp_path: Path) -> 
 def test_plain_grpc_status_codes_map_to_error_classes(
     code: grpc.StatusCode, kind: type[SwarmPyError]
 ) -> None:
-    nothing = grpc.aio.Metadata()
-    with pytest.raises(kind, match="it said") as caught, convert_grpc_errors():
-        raise grpc.aio.AioRpcError(code, nothing, nothing, details="it said", debug_error_string="")
+    empty = grpc.aio.Metadata()
+    with pytest.raises(kind, match="details") as caught, convert_grpc_errors():
+        raise grpc.aio.AioRpcError(code, empty, empty, details="details", debug_error_string="")
     assert type(caught.value) is kind
 
 
 def test_a_stream_closed_during_a_write_is_retryable() -> None:
-    nothing = grpc.aio.Metadata()
-    code, said = grpc.StatusCode.INTERNAL, "Internal error from Core"
+    empty = grpc.aio.Metadata()
+    code, description = grpc.StatusCode.INTERNAL, "Internal error from Core"
     with pytest.raises(Unavailable, match="closed the call"), convert_grpc_errors():
-        raise grpc.aio.AioRpcError(code, nothing, nothing, details=said, debug_error_string="")
+        raise grpc.aio.AioRpcError(code, empty, empty, details=description, debug_error_string="")

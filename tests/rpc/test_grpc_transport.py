@@ -54,8 +54,8 @@ def dial(identity: NodeIdentity, address: str) -> Any:
 
 async def who_am_i(channel: Any, **kwargs: Any) -> str:
     with convert_grpc_errors():
-        answer: bytes = await channel.unary_unary(WHO)(b"", timeout=5, **kwargs)
-    return answer.decode()
+        response: bytes = await channel.unary_unary(WHO)(b"", timeout=5, **kwargs)
+    return response.decode()
 
 
 @pytest.mark.parametrize("identity", [WORKER, MANAGER], ids=["worker", "manager"])
@@ -111,11 +111,13 @@ async def test_a_caller_without_a_certificate_is_rejected() -> None:
 
 
 @pytest.mark.parametrize(
-    ("version", "spoken"),
+    ("version", "is_accepted"),
     [(ssl.TLSVersion.TLSv1_2, False), (ssl.TLSVersion.TLSv1_3, True)],
     ids=["1.2", "1.3"],
 )
-async def test_tls_1_3_is_required(version: ssl.TLSVersion, spoken: bool, tmp_path: Path) -> None:
+async def test_tls_1_3_is_required(
+    version: ssl.TLSVersion, is_accepted: bool, tmp_path: Path
+) -> None:
     pem = tmp_path / "worker.pem"
     pem.write_bytes(WORKER.key_pem + WORKER.certificate_pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -132,7 +134,7 @@ async def test_tls_1_3_is_required(version: ssl.TLSVersion, spoken: bool, tmp_pa
             return tls.recv(9)
 
     async with served() as address:
-        if spoken:
+        if is_accepted:
             assert len(await asyncio.to_thread(first_bytes, address)) == 9
         else:
             with pytest.raises(ssl.SSLError):
@@ -151,16 +153,16 @@ def test_the_limit_to_tls_1_3_is_set_before_grpc_is_imported() -> None:
 
 
 async def test_a_renewed_certificate_is_served_without_a_restart() -> None:
-    shown = [MANAGER]
-    async with served(lambda: shown[-1]) as address:
+    identities = [MANAGER]
+    async with served(lambda: identities[-1]) as address:
         leaves = []
         for identity in (MANAGER, node("manager1")):
-            shown.append(identity)
+            identities.append(identity)
             async with dial(WORKER, address) as channel:
                 await who_am_i(channel)
             pem = await asyncio.to_thread(ssl.get_server_certificate, split_address(address))
             leaves.append(pem.encode())
-    assert leaves == [identity.certificate_pem for identity in shown[1:]]
+    assert leaves == [identity.certificate_pem for identity in identities[1:]]
 
 
 async def test_health_and_reflection_are_served() -> None:
@@ -169,8 +171,8 @@ async def test_health_and_reflection_are_served() -> None:
         assert (await check).status == health_pb2.HealthCheckResponse.SERVING
         request = reflection_pb2.ServerReflectionRequest(list_services="")
         stub = reflection_pb2_grpc.ServerReflectionStub(channel)
-        answers = [answer async for answer in stub.ServerReflectionInfo(iter([request]))]
-    names = {service.name for service in answers[0].list_services_response.service}
+        responses = [response async for response in stub.ServerReflectionInfo(iter([request]))]
+    names = {service.name for service in responses[0].list_services_response.service}
     assert {"swarmpy.v1.Control", "swarmpy.v1.Dispatcher", "grpc.health.v1.Health"} <= names
 
 

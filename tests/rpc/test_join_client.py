@@ -30,7 +30,7 @@ SECRET = b"0123456789abcdef"
 KEY, CSR = new_key_and_csr()
 TOKEN = mint(NODE_ROLE_WORKER, authority().digest, "token1", SECRET)
 
-Answer = Callable[[JoinRequest], JoinResponse]
+Responder = Callable[[JoinRequest], JoinResponse]
 
 
 def granted(request: JoinRequest) -> JoinResponse:
@@ -48,7 +48,7 @@ def granted(request: JoinRequest) -> JoinResponse:
 
 @asynccontextmanager
 async def manager(
-    answer: Answer, identity: NodeIdentity | None = None
+    respond: Responder, identity: NodeIdentity | None = None
 ) -> AsyncIterator[tuple[str, list[JoinRequest]]]:
     """Yield the address of a fake manager and the list of requests that it has received."""
     identity, seen = identity or node("manager1"), list[JoinRequest]()
@@ -58,7 +58,7 @@ async def manager(
     ) -> None:
         await write_frame(writer, JoinOffer(ca_certificate_pem=authority().ca_certificate_pem))
         seen.append(await read_frame(reader, JoinRequest))
-        await write_frame(writer, answer(seen[-1]))
+        await write_frame(writer, respond(seen[-1]))
 
     port = ClusterPort(lambda: identity)
     port.register(JOIN_PROTOCOL, on_streams(serve), needs_certificate=False)
@@ -125,10 +125,10 @@ async def test_the_secret_is_sent_only_to_a_verified_manager(
     ids=lambda error: type(error).__name__,
 )
 async def test_the_error_of_the_manager_is_raised_on_the_client(refused: SwarmPyError) -> None:
-    told = JoinResponse(
+    refusal = JoinResponse(
         error=refused.message, remedy=refused.remedy, error_class=type(refused).__name__
     )
-    async with manager(lambda _: told) as (address, _seen):
+    async with manager(lambda _: refusal) as (address, _seen):
         with pytest.raises(type(refused)) as caught:
             await join(address, TOKEN, CSR, now_ms())
     assert (caught.value.message, caught.value.remedy) == (refused.message, refused.remedy)

@@ -20,23 +20,23 @@ INSECURE = {"transport_security_type": [b"insecure"]}
 class Context:
     """A fake servicer context with the caller's authentication properties and address."""
 
-    def __init__(self, proofs: Mapping[str, list[bytes]], address: str) -> None:
-        self._proofs, self._address = proofs, address
+    def __init__(self, properties: Mapping[str, list[bytes]], address: str) -> None:
+        self._properties, self._address = properties, address
 
     def auth_context(self) -> Mapping[str, list[bytes]]:
-        return self._proofs
+        return self._properties
 
     def peer(self) -> str:
         return self._address
 
 
-def peer(proofs: Mapping[str, list[bytes]], address: str = "ipv4:10.0.0.1:5") -> Peer:
-    context: Any = Context(proofs, address)
+def peer(properties: Mapping[str, list[bytes]], address: str = "ipv4:10.0.0.1:5") -> Peer:
+    context: Any = Context(properties, address)
     return peer_of(context)
 
 
 @pytest.mark.parametrize(
-    ("proofs", "address", "expected"),
+    ("properties", "address", "expected"),
     [
         pytest.param(TLS, "ipv4:1.2.3.4:5", Peer("w1", NODE_ROLE_WORKER, "cluster1"), id="tls"),
         pytest.param(MEMORY, "memory:m1", Peer("m1", NODE_ROLE_MANAGER, "c1"), id="in memory"),
@@ -59,13 +59,13 @@ def peer(proofs: Mapping[str, list[bytes]], address: str = "ipv4:10.0.0.1:5") ->
     ],
 )
 def test_the_peer_identity_comes_from_the_transport(
-    proofs: Mapping[str, list[bytes]], address: str, expected: Peer
+    properties: Mapping[str, list[bytes]], address: str, expected: Peer
 ) -> None:
-    assert peer(proofs, address) == expected
+    assert peer(properties, address) == expected
 
 
 @pytest.mark.parametrize(
-    "proofs",
+    "properties",
     [
         pytest.param({}, id="nothing"),
         pytest.param(INSECURE, id="plain TCP"),
@@ -75,6 +75,6 @@ def test_the_peer_identity_comes_from_the_transport(
         pytest.param(TLS | {"ssl_tls_version": [b"TLSv1.2"]}, id="TLS 1.2"),
     ],
 )
-def test_an_unauthenticated_peer_is_denied(proofs: Mapping[str, list[bytes]]) -> None:
+def test_an_unauthenticated_peer_is_denied(properties: Mapping[str, list[bytes]]) -> None:
     with pytest.raises(PermissionDenied):
-        peer(proofs)
+        peer(properties)

@@ -36,10 +36,10 @@ def restored(snapshot: Iterable[bytes]) -> Store:
 
 async def write(store: Store, kind: str, task_id: str, node_id: str) -> None:
     async with store.update() as tx:
-        there = task_id in store.view.tasks
-        if kind == "delete" and there:
+        exists = task_id in store.view.tasks
+        if kind == "delete" and exists:
             tx.tasks.delete(task_id)
-        elif kind == "put" and there:
+        elif kind == "put" and exists:
             with tx.tasks.edit(task_id) as row:
                 row.node_id = node_id
                 row.slot += 1
@@ -78,13 +78,13 @@ def test_a_snapshot_is_isolated_from_concurrent_writes(
         store = LoneConsensus().new_store()
         for step in before:
             await write(store, *step)
-        as_it_was = joined(store)
+        original = joined(store)
         pieces = iter(store.as_bytes())
         read = next(pieces)
         for step in after:
             await write(store, *step)
             read += next(pieces, b"")
-        assert read + b"".join(pieces) == as_it_was
+        assert read + b"".join(pieces) == original
 
     with pytest.MonkeyPatch.context() as small:
         small.setattr("swarmpy.store.snapshot.PIECE_ROWS", piece_rows)

@@ -23,7 +23,7 @@ class TableMachine(RuleBasedStateMachine):
         super().__init__()
         self.table = Table[Task](BY_NAME["tasks"])
         self.rows: dict[str, Task] = {}
-        self.asks = False
+        self.queries_indexes = False
 
     @rule(task_id=IDS, owner=OWNERS, node=NODES)
     def put(self, task_id: str, owner: str, node: str) -> None:
@@ -42,15 +42,15 @@ class TableMachine(RuleBasedStateMachine):
         assert len(self.table) == len(self.rows)
 
     @rule()
-    def begin_to_ask(self) -> None:
-        self.asks = True
+    def start_querying(self) -> None:
+        self.queries_indexes = True
 
-    @precondition(lambda self: self.asks)
+    @precondition(lambda self: self.queries_indexes)
     @invariant()
     def each_index_finds_what_a_scan_finds(self) -> None:
         for name, value_of in (("service_id", _owner), ("node_id", _node)):
             groups = list(self.table.groups(name))
-            for value in ["", "s1", "s2", "n1", "n2", "n3", "nobody"]:
+            for value in ["", "s1", "s2", "n1", "n2", "n3", "unknown"]:
                 scan = [row for row in self.rows.values() if value_of(row) == value]
                 assert self.table.by(name, value) == scan
                 assert self.table.among(name, [value]) == ([value] if scan else [])
@@ -73,7 +73,7 @@ TestTable.settings = settings(max_examples=100, stateful_step_count=30, deadline
 def test_every_index_returns_no_rows_for_an_unknown_value(schema: Any) -> None:
     table = Table[Any](schema)
     table.put("x1", schema.row(id="x1"))
-    assert all(table.by(index, "nobody") == [] for index in schema.indexes)
+    assert all(table.by(index, "unknown") == [] for index in schema.indexes)
 
 
 def services(**names: str) -> Table[Service]:

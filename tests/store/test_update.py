@@ -132,43 +132,46 @@ async def test_a_row_cannot_be_created_twice(store: Store) -> None:
 # --- concurrent transactions
 
 
-async def decide_late(
-    store: Store, decide: Callable[[Transaction], None], meanwhile: Callable[[], Awaitable[None]]
+async def commit_after(
+    store: Store, decide: Callable[[Transaction], None], concurrent: Callable[[], Awaitable[None]]
 ) -> None:
-    """Run `write` in a transaction, and await `concurrent` before committing it."""
+    """Run `decide` in a transaction, and await `concurrent` before committing it."""
     async with store.update() as tx:
         tx.nodes.create(node("n1"))
         decide(tx)
-        await meanwhile()
+        await concurrent()
 
 
-@pytest.mark.parametrize("there", [False, True], ids=["absent", "present"])
+@pytest.mark.parametrize("exists", [False, True], ids=["absent", "present"])
 @pytest.mark.parametrize("decide", [edit_t1, delete_t1, create_t1, check_t1])
-@pytest.mark.parametrize("sooner", [edit_t1, delete_t1, create_t1])
+@pytest.mark.parametrize("concurrent_write", [edit_t1, delete_t1, create_t1])
 async def test_a_stale_transaction_is_dropped_entirely_and_raises_conflict(
     consensus: LoneConsensus,
-    there: bool,
+    exists: bool,
     decide: Callable[[Transaction], None],
-    sooner: Callable[[Transaction], None],
+    concurrent_write: Callable[[Transaction], None],
 ) -> None:
-    if any(there == (write is create_t1) and write is not check_t1 for write in (decide, sooner)):
+    if any(
+        exists == (write is create_t1) and write is not check_t1
+        for write in (decide, concurrent_write)
+    ):
         return
     store, other = consensus.new_store(), consensus.new_store()
-    if there:
+    if exists:
         await create_task(store)
     with pytest.raises(Conflict, match="tasks/t1 was modified concurrently") as conflict:
-        await decide_late(store, decide, lambda: commit(other, sooner))
+        await commit_after(store, decide, lambda: commit(other, concurrent_write))
     assert conflict.value.fields == {"table": "tasks", "id": "t1"}
     assert store.view.nodes.find("n1") is None
     assert [*store.as_bytes()] == [*other.as_bytes()]
-    assert ("t1" in store.view.tasks) == (sooner is not delete_t1)
+    assert ("t1" in store.view.tasks) == (concurrent_write is not delete_t1)
 
 
 async def test_a_conflict_is_reported_only_to_its_proposer(consensus: LoneConsensus) -> None:
     store, other = consensus.new_store(), consensus.new_store()
     await create_task(store)
     with pytest.raises(Conflict):
-        await decide_late(store, delete_t1, lambda: commit(other, delete_t1))
+        await commit_after(store, delete_t1, lambda: commit(other, delete_t1))
     await create_task(other, "t2")
     assert store._dropped == other._dropped == {}
     assert store._in_flight == other._in_flight == set()
@@ -180,8 +183,8 @@ async def test_writes_to_different_rows_do_not_conflict(
     store, other = consensus.new_store(), consensus.new_store()
     async with store.update() as tx:
         tx.tasks.create(task("t1"))
-        async with other.update() as sooner:
-            sooner.services.create(service("s1"))
+        async with other.update() as concurrent_write:
+            concurrent_write.services.create(service("s1"))
     assert store.view.tasks.find("t1")
     assert store.view.services.find("s1")
 

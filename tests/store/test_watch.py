@@ -106,6 +106,6 @@ async def test_watchers_are_woken_in_registration_order() -> None:
     with store.watching() as first, store.watching() as second:
         for number, watch in ((1, first), (2, second)):
             push = watch.push
-            watch.push = lambda *told, n=number, p=push: (woken.append(n), p(*told))  # type: ignore[method-assign,assignment,func-returns-value]
+            watch.push = lambda *arguments, n=number, p=push: (woken.append(n), p(*arguments))  # type: ignore[method-assign,assignment,func-returns-value]
         await create_task(store, "t1")
     assert woken == [1, 2]

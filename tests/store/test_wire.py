@@ -13,8 +13,8 @@ from swarmpy.store.wire import change_bytes
 def test_a_change_of_any_size_has_the_same_bytes(schema: Any) -> None:
     for size in (0, *range(118, 130), *range(16_372, 16_386), 3_000_000):
         row = schema.row(id="x" * size)
-        made = Transaction(changes=Changes(**{schema.field: [row]})).SerializeToString()
-        assert change_bytes(Transaction.CHANGES_FIELD_NUMBER, schema.field, row) == made
+        expected = Transaction(changes=Changes(**{schema.field: [row]})).SerializeToString()
+        assert change_bytes(Transaction.CHANGES_FIELD_NUMBER, schema.field, row) == expected
 
 
 def test_rows_of_an_unknown_table_are_an_error() -> None:

@@ -52,7 +52,7 @@ def test_a_logged_crash_is_a_violation() -> None:
 
 def test_a_logged_expected_error_is_not_a_violation() -> None:
     def act(_story: Story) -> None:
-        log.error("leader_duty_failed", exc_info=ExceptionGroup("", [NotLeader.ask("m2")]))
+        log.error("leader_task_failed", exc_info=ExceptionGroup("", [NotLeader.ask("m2")]))
 
     assert record_trace(act).faults == []
 

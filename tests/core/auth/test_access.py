@@ -20,7 +20,7 @@ ROLES = {
 
 
 @pytest.mark.parametrize(
-    ("role", "where", "asked", "is_allowed"),
+    ("role", "bound_in", "access", "is_allowed"),
     [
         ("shop_viewer", "shop", "get pods shop", True),
         ("shop_viewer", "shop", "delete pods shop", False),
@@ -48,10 +48,10 @@ ROLES = {
     ],
 )
 def test_a_role_grants_its_rules_in_the_namespace_of_its_binding(
-    role: str, where: str, asked: str, is_allowed: bool
+    role: str, bound_in: str, access: str, is_allowed: bool
 ) -> None:
-    bindings = [(where, RoleBindingSpec(role=role, users=[VIEWER]))]
-    verb, resource, namespace, name, *_ = [*asked.split(), "", ""]
+    bindings = [(bound_in, RoleBindingSpec(role=role, users=[VIEWER]))]
+    verb, resource, namespace, name, *_ = [*access.split(), "", ""]
     question = AccessQuestion(verb=verb, resource=resource, namespace=namespace, name=name)
     assert allows(grants_to(VIEWER, bindings, ROLES), question) is is_allowed
 

@@ -116,7 +116,7 @@ FOUND = next(iter(existing_peers(INSTALLED)))
 
 
 @pytest.mark.parametrize(
-    ("before", "heard", "states", "expected"),
+    ("before", "gossiped", "states", "expected"),
     [
         ([], [KNOWN], {"n2": GOSSIP_STATE_ALIVE}, [KNOWN]),
         ([KNOWN], [], {"n2": GOSSIP_STATE_ALIVE}, []),
@@ -135,12 +135,12 @@ FOUND = next(iter(existing_peers(INSTALLED)))
 )  # fmt: skip
 def test_which_peer_locations_are_kept(
     before: Sequence[GossipEndpoint],
-    heard: Sequence[GossipEndpoint],
+    gossiped: Sequence[GossipEndpoint],
     states: Mapping[str, GossipState.ValueType],
     expected: Sequence[GossipEndpoint],
 ) -> None:
     dead = [node_id for node_id, state in states.items() if state == GOSSIP_STATE_DEAD]
-    assert locations(after(before, heard, dead=dead)) == expected
+    assert locations(after(before, gossiped, dead=dead)) == expected
 
 
 def test_a_reassigned_address_moves_to_its_new_node() -> None:

@@ -82,7 +82,7 @@ def test_host_matches_by_name_or_wildcard(wanted: str, host: bytes, is_match: bo
 
 
 @pytest.mark.parametrize(
-    ("match", "asked"),
+    ("match", "request_fields"),
     [
         (HttpMatch(methods=["PUT", "POST"]), {"method": b"POST"}),
         (
@@ -99,9 +99,11 @@ def test_host_matches_by_name_or_wildcard(wanted: str, host: bytes, is_match: bo
     ],
     ids=["method", "header", "header by a pattern", "client", "mapped client", "client with IPv6"],
 )
-def test_method_header_and_client_conditions(match: HttpMatch, asked: dict[str, bytes]) -> None:
+def test_method_header_and_client_conditions(
+    match: HttpMatch, request_fields: dict[str, bytes]
+) -> None:
     assert found(match, HttpMatch()) == 1
-    assert found(match, HttpMatch(), **asked) == 0  # type: ignore[arg-type]
+    assert found(match, HttpMatch(), **request_fields) == 0  # type: ignore[arg-type]
 
 
 def test_first_route_in_the_table_wins() -> None:
@@ -217,8 +219,8 @@ def test_lookup_agrees_with_a_linear_scan(
     first = next(
         (i for i, m in enumerate(matches) if reference_match(m, host, path, method, client)), None
     )
-    asked = {"host": host.encode(), "path": path.encode(), "method": method.encode()}
-    assert found(*matches, client=client, **asked) == first
+    request_fields = {"host": host.encode(), "path": path.encode(), "method": method.encode()}
+    assert found(*matches, client=client, **request_fields) == first
 
 
 @given(
@@ -231,13 +233,13 @@ def test_updated_matcher_agrees_with_a_new_one(
 ) -> None:
     before = [(match, fate) for match, fate in fates if fate != "comes"]
     after = [(match, fate) for match, fate in fates if fate != "goes"]
-    asked = (host, path.encode(), b"GET", b"", "192.0.2.1")
+    request_fields = (host, path.encode(), b"GET", b"", "192.0.2.1")
     matcher = Matcher([Rule(match)] for match, _ in before)
-    matcher.find(*asked)
+    matcher.find(*request_fields)
     matcher.update(
         [place for place, (_, fate) in enumerate(before) if fate == "goes"],
         [(place, [Rule(match)]) for place, (match, fate) in enumerate(after) if fate == "comes"],
     )
-    rule = matcher.find(*asked)
+    rule = matcher.find(*request_fields)
     fresh = found(*(match for match, _ in after), host=host, path=path.encode())
     assert (rule and rule.route) == fresh

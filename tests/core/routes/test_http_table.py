@@ -214,11 +214,11 @@ ENDPOINTS = st.fixed_dictionaries(
 
 @given(st.lists(st.tuples(ROUTES, ENDPOINTS), max_size=5))
 def test_incremental_tables_and_diffs_agree_with_a_fresh_table(
-    told_in_turn: list[tuple[dict[str, Route], dict[str, ServiceEndpoints]]],
+    updates: list[tuple[dict[str, Route], dict[str, ServiceEndpoints]]],
 ) -> None:
     tables, before = TableBuilder(), IngressTable()
     routes, pools = list[HttpRoute](), dict[str, UpstreamPool]()
-    for rows, services in told_in_turn:
+    for rows, services in updates:
         table = tables.build(rows, services.values())
         fresh = ingress_table(rows.values(), services.values())
         assert table == replace(fresh, version=table.version)

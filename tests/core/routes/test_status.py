@@ -37,9 +37,9 @@ def test_backend_port_must_be_reachable_from_every_node() -> None:
 
 
 def test_newer_of_two_identical_routes_is_reported_as_shadowed() -> None:
-    asked = HttpMatch(hosts=["a.example", "b.example"], path="/x")
+    requested = HttpMatch(hosts=["a.example", "b.example"], path="/x")
     web = [to("web")]
-    old = route("old", asked, age=2, backends=web)
+    old = route("old", requested, age=2, backends=web)
     new = route("new", HttpMatch(hosts=["A.example"], path="/x"), backends=web)
     assert problems_of(old, new) == []
     assert problems_of(new, old) == ["is shadowed by route old for a.example/x"]

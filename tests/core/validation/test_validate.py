@@ -43,7 +43,7 @@ def container(**fields: object) -> Callable[[ServiceSpec], object]:
     return lambda spec: spec.task.containers[0].MergeFrom(ContainerSpec(**fields))  # type: ignore[arg-type]
 
 
-def on_a_port_of_each_node(**update: object) -> ServiceSpec:
+def global_with_host_port(**update: object) -> ServiceSpec:
     return ServiceSpec(
         endpoint=EndpointSpec(ports=[host(80)]),
         update=UpdateConfig(**update),  # type: ignore[arg-type]
@@ -82,7 +82,7 @@ def test_valid_specs_are_accepted(change: Callable[[ServiceSpec], object]) -> No
 
 
 @pytest.mark.parametrize(
-    ("change", "fault"),
+    ("change", "expected"),
     [
         (
             lambda s: setattr(s, "name", "-web"),
@@ -158,11 +158,11 @@ def test_valid_specs_are_accepted(change: Callable[[ServiceSpec], object]) -> No
             "rollback.failure_action: is rollback, but a rollback cannot be rolled back",
         ),
         (
-            lambda s: s.MergeFrom(on_a_port_of_each_node(order=UPDATE_ORDER_START_FIRST)),
+            lambda s: s.MergeFrom(global_with_host_port(order=UPDATE_ORDER_START_FIRST)),
             "update.order: would start a new task while the old one still holds host port 80/tcp",
         ),
         (
-            lambda s: s.MergeFrom(on_a_port_of_each_node(max_surge=Budget(count=1))),
+            lambda s: s.MergeFrom(global_with_host_port(max_surge=Budget(count=1))),
             "update.max_surge: would start a new task while the old one",
         ),
         (
@@ -303,11 +303,11 @@ def test_valid_specs_are_accepted(change: Callable[[ServiceSpec], object]) -> No
     ],
 )
 def test_an_error_names_its_field_and_what_was_expected(
-    change: Callable[[ServiceSpec], object], fault: str
+    change: Callable[[ServiceSpec], object], expected: str
 ) -> None:
     with pytest.raises(InvalidInput) as refused:
         validate_service(changed(change))
-    assert fault in refused.value.message
+    assert expected in refused.value.message
     assert "\n" not in refused.value.message
     assert refused.value.remedy == "correct this field and try again"
 

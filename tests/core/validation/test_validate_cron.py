@@ -36,7 +36,7 @@ def test_valid_cron_jobs_are_accepted(change: Change) -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "fault"),
+    ("change", "expected"),
     [
         (lambda s: setattr(s, "name", "a b"), "name: 'a b' is not a valid name"),
         (lambda s: setattr(s, "name", "x" * 53), "name: has 53 characters, expected at most 52"),
@@ -58,10 +58,10 @@ def test_valid_cron_jobs_are_accepted(change: Change) -> None:
         ),
     ],
 )
-def test_invalid_cron_jobs_are_rejected(change: Change, fault: str) -> None:
+def test_invalid_cron_jobs_are_rejected(change: Change, expected: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         validate_cron_job(changed(change))
-    assert fault in caught.value.message
+    assert expected in caught.value.message
     assert caught.value.remedy
 
 

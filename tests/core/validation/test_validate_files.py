@@ -13,7 +13,7 @@ from swarmpy.testing.builders import service_spec
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "expected"),
     [
         (
             ConfigSpec(name="a", data=b"1", entries={"k": b"2"}),
@@ -34,8 +34,8 @@ from swarmpy.testing.builders import service_spec
         (ConfigSpec(name="a", data=b"\xff", template=True), "data: is not UTF-8 text"),
     ],
 )
-def test_invalid_configs_are_rejected(spec: ConfigSpec, said: str) -> None:
-    with pytest.raises(InvalidInput, match=said):
+def test_invalid_configs_are_rejected(spec: ConfigSpec, expected: str) -> None:
+    with pytest.raises(InvalidInput, match=expected):
         validate_config(spec)
 
 
@@ -44,7 +44,7 @@ def live(target: str, **fields: object) -> FileReference:
 
 
 @pytest.mark.parametrize(
-    ("reference", "said"),
+    ("reference", "expected"),
     [
         (live("/motd", key="k"), "needs a directory of its own; use /config/motd"),
         (live("/etc/a", version=2), "version: cannot be pinned when on_change is live"),
@@ -53,10 +53,10 @@ def live(target: str, **fields: object) -> FileReference:
         (FileReference(name="a", target="/a", on_change=7), "on_change: is 7"),  # type: ignore[arg-type]
     ],
 )
-def test_invalid_file_references_are_rejected(reference: FileReference, said: str) -> None:
+def test_invalid_file_references_are_rejected(reference: FileReference, expected: str) -> None:
     spec = service_spec("web")
     spec.task.containers[0].configs.append(reference)
-    with pytest.raises(InvalidInput, match=said):
+    with pytest.raises(InvalidInput, match=expected):
         validate_service(spec)
 
 
@@ -65,7 +65,7 @@ def source(**fields: object) -> EnvironmentSource:
 
 
 @pytest.mark.parametrize(
-    ("of", "said"),
+    ("env_source", "expected"),
     [
         (source(variable="X"), r"environment_from\[0\].source: is missing"),
         (source(config=FileReference(name="a"), variable="A=B"), "variable: is 'A=B'"),
@@ -81,10 +81,12 @@ def source(**fields: object) -> EnvironmentSource:
         (source(config=live("")), "config.on_change: is live"),
     ],
 )
-def test_invalid_environment_sources_are_rejected(of: EnvironmentSource, said: str) -> None:
+def test_invalid_environment_sources_are_rejected(
+    env_source: EnvironmentSource, expected: str
+) -> None:
     spec = service_spec("web")
-    spec.task.containers[0].environment_from.append(of)
-    with pytest.raises(InvalidInput, match=said):
+    spec.task.containers[0].environment_from.append(env_source)
+    with pytest.raises(InvalidInput, match=expected):
         validate_service(spec)
 
 

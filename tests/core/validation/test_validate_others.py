@@ -26,7 +26,7 @@ from tests.core.scheduler.placement_builders import host, mesh, service_spec
 
 
 @pytest.mark.parametrize(
-    ("spec", "fault"),
+    ("spec", "expected"),
     [
         (NetworkSpec(name="a"), ""),
         (NetworkSpec(name="a", driver="bridge", subnet="10.0.0.0/24"), ""),
@@ -55,8 +55,8 @@ from tests.core.scheduler.placement_builders import host, mesh, service_spec
         (NetworkSpec(name="a", driver="host", subnet="10.0.0.0/24"), "but the host driver"),
     ],
 )
-def test_networks(spec: NetworkSpec, fault: str) -> None:
-    assert_refused(lambda: validate_network(spec), fault)
+def test_networks(spec: NetworkSpec, expected: str) -> None:
+    assert_refused(lambda: validate_network(spec), expected)
 
 
 @pytest.mark.parametrize("make", [ConfigSpec, SecretSpec])
@@ -70,7 +70,7 @@ GPU = Taint(key="gpu", effect=TAINT_EFFECT_NO_SCHEDULE)
 
 
 @pytest.mark.parametrize(
-    ("request_", "fault"),
+    ("request_", "expected"),
     [
         (UpdateNodeRequest(labels_add={"zone": "1"}, labels_remove=["disk"]), ""),
         (UpdateNodeRequest(availability=9), "availability: is unknown"),  # type: ignore[arg-type]
@@ -90,8 +90,8 @@ GPU = Taint(key="gpu", effect=TAINT_EFFECT_NO_SCHEDULE)
         ),
     ],
 )
-def test_node_updates(request_: UpdateNodeRequest, fault: str) -> None:
-    assert_refused(lambda: validate_node_update(request_), fault)
+def test_node_updates(request_: UpdateNodeRequest, expected: str) -> None:
+    assert_refused(lambda: validate_node_update(request_), expected)
 
 
 def depending(name: str, *on: str) -> ServiceSpec:
@@ -113,7 +113,7 @@ def publishing(name: str, *ports: PortConfig) -> ServiceSpec:
 
 
 @pytest.mark.parametrize(
-    ("spec", "fault"),
+    ("spec", "expected"),
     [
         (StackSpec(name="shop", services=[service_spec("a"), service_spec("b")]), ""),
         (StackSpec(name="shop", services=[depending("a", "b"), depending("b", "x")]), ""),
@@ -153,15 +153,15 @@ def publishing(name: str, *ports: PortConfig) -> ServiceSpec:
         (StackSpec(name="shop", source="x" * 6_000_001), "expected at most 4000000"),
     ],
 )
-def test_stacks(spec: StackSpec, fault: str) -> None:
-    assert_refused(lambda: validate_stack(spec), fault)
+def test_stacks(spec: StackSpec, expected: str) -> None:
+    assert_refused(lambda: validate_stack(spec), expected)
 
 
-def assert_refused(call: Callable[[], None], fault: str) -> None:
+def assert_refused(call: Callable[[], None], expected: str) -> None:
     """Assert that the call raises an error containing `expected`, or succeeds if that is empty."""
-    if not fault:
+    if not expected:
         call()
         return
     with pytest.raises(InvalidInput) as refused:
         call()
-    assert fault in refused.value.message
+    assert expected in refused.value.message

@@ -53,7 +53,7 @@ def test_valid_placements_are_accepted(placement: Placement) -> None:
 
 
 @pytest.mark.parametrize(
-    ("placement", "fault"),
+    ("placement", "expected"),
     [
         (Placement(strategy=9), "strategy: is 9, expected spread or binpack"),  # type: ignore[arg-type]
         (
@@ -105,12 +105,14 @@ def test_valid_placements_are_accepted(placement: Placement) -> None:
         (tolerating(key="a", stay_s=-1), "tolerations[0].stay_s: is -1 s"),
     ],
 )
-def test_an_error_names_its_field_and_what_was_expected(placement: Placement, fault: str) -> None:
+def test_an_error_names_its_field_and_what_was_expected(
+    placement: Placement, expected: str
+) -> None:
     spec = service_spec()
     spec.task.placement.CopyFrom(placement)
     with pytest.raises(InvalidInput) as refused:
         validate_service(spec)
-    assert f"task.placement.{fault}" in refused.value.message
+    assert f"task.placement.{expected}" in refused.value.message
 
 
 def test_a_global_service_cannot_use_topology_spread() -> None:

@@ -131,11 +131,11 @@ INVALID: dict[str, tuple[Change, str]] = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize(("change", "fault"), INVALID.values(), ids=INVALID.keys())
-def test_an_error_names_its_field_and_what_was_expected(change: Change, fault: str) -> None:
+@pytest.mark.parametrize(("change", "expected"), INVALID.values(), ids=INVALID.keys())
+def test_an_error_names_its_field_and_what_was_expected(change: Change, expected: str) -> None:
     with pytest.raises(InvalidInput) as refused:
         validate_service(pod(change))
-    assert fault in refused.value.message
+    assert expected in refused.value.message
 
 
 def test_pods_are_valid_unless_a_job_always_restarts() -> None:

@@ -156,16 +156,16 @@ def test_the_retransmit_limit_is_four_times_the_rounded_logarithm(alive: int, se
 
 
 @pytest.mark.parametrize(
-    ("asked", "nacks", "score"),
+    ("requested", "nacks", "score"),
     [
         pytest.param(3, 3, 0, id="all-nacks"),
         pytest.param(3, 1, 2, id="two-nacks-missing"),
         pytest.param(0, 0, 1, id="no-indirect-probes"),
     ],
 )
-def test_each_missing_nack_raises_the_health_score(asked: int, nacks: int, score: int) -> None:
+def test_each_missing_nack_raises_the_health_score(requested: int, nacks: int, score: int) -> None:
     health = LocalHealth(7)
-    health.probe_failed(asked, nacks)
+    health.probe_failed(requested, nacks)
     assert health.score == score
 
 

@@ -36,15 +36,15 @@ def echo(seen: ReceivedRequest, sock: socket.socket) -> bool:
     return True
 
 
-def sends(*pieces: bytes, then_closes: bool = False) -> Responder:
+def sends(*pieces: bytes, close_after: bool = False) -> Responder:
     """Return a responder that sends each piece in its own packet."""
 
-    def answer(_seen: ReceivedRequest, sock: socket.socket) -> bool:
+    def respond(_seen: ReceivedRequest, sock: socket.socket) -> bool:
         for piece in pieces:
             sock.sendall(piece)
-        return not then_closes
+        return not close_after
 
-    return answer
+    return respond
 
 
 @dataclass
@@ -62,8 +62,8 @@ class Backend:
             connection = h11.Connection(h11.SERVER)
             while (seen := self._next(connection, sock)) is not None:
                 self.requests.append(seen)
-                answer = self.responders.get(seen.target.partition("?")[0], echo)
-                if not answer(seen, sock):
+                respond = self.responders.get(seen.target.partition("?")[0], echo)
+                if not respond(seen, sock):
                     return
                 rest = connection.trailing_data[0]
                 connection = h11.Connection(h11.SERVER)
@@ -96,10 +96,10 @@ class Backend:
 
 
 @contextlib.contextmanager
-def backend(answers: Mapping[str, Responder] | None = None) -> Iterator[Backend]:
+def backend(responders: Mapping[str, Responder] | None = None) -> Iterator[Backend]:
     """Run an upstream for the duration of the block."""
     with socket.create_server(("127.0.0.1", 0)) as listening:
-        running = Backend(listening.getsockname()[1], answers or {})
+        running = Backend(listening.getsockname()[1], responders or {})
 
         def accept() -> None:
             with contextlib.suppress(OSError):

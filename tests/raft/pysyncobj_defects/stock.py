@@ -77,7 +77,7 @@ class Stock:
             [Node(other) for other in others],
             module.SyncObjConf(**stock_conf),
             nodeClass=Node,
-            transport=_Cable(self, name),
+            transport=_ManualTransport(self, name),
         )
 
     # --- links
@@ -130,10 +130,10 @@ class Stock:
 
     # --- client operations
 
-    def say(self, name: str, word: str) -> list[int]:
+    def propose(self, name: str, word: str) -> list[int]:
         """Propose a command. The result is appended to the returned list when it is known."""
         outcomes: list[int] = []
-        self.core[name].say(word, callback=lambda _result, error: outcomes.append(error))
+        self.core[name].propose(word, callback=lambda _result, error: outcomes.append(error))
         self.core[name]._checkCommandsToApply()
         return outcomes
 
@@ -150,7 +150,7 @@ def _words_class(module: Any) -> Any:
             super().__init__(*args, **options)
 
         @module.replicated  # type: ignore[untyped-decorator]
-        def say(self, word: str) -> None:
+        def propose(self, word: str) -> None:
             self.words.append(word)
 
         @module.replicated  # type: ignore[untyped-decorator]
@@ -161,7 +161,7 @@ def _words_class(module: Any) -> Any:
     return Words
 
 
-class _Cable(Transport):  # type: ignore[misc]
+class _ManualTransport(Transport):  # type: ignore[misc]
     ready = True
 
     def __init__(self, stock: Stock, name: str) -> None:

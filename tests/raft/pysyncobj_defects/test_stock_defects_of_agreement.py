@@ -25,13 +25,13 @@ class TestADuplicateAppendTruncatesNothing:
         assert stock.log("F")[-1] == 5
 
     def test_swarmpy_keeps_all_entries(self) -> None:
-        async def scenario(lone: ScriptedMember) -> None:
-            await lone.start()
-            await lone.hear_append((2, 0), range(3, 10), term=1)
-            assert lone.sent("append_reply")[-1][1].append_reply.match_index == 9
-            await lone.hear_append((2, 0), range(3, 6), term=1)
-            await lone.hear_append((3, 1), range(4, 4), term=1)
-            assert lone.log.last_index == lone.log.durable_index == 9
+        async def scenario(scripted: ScriptedMember) -> None:
+            await scripted.start()
+            await scripted.receive_append((2, 0), range(3, 10), term=1)
+            assert scripted.sent("append_reply")[-1][1].append_reply.match_index == 9
+            await scripted.receive_append((2, 0), range(3, 6), term=1)
+            await scripted.receive_append((3, 1), range(4, 4), term=1)
+            assert scripted.log.last_index == scripted.log.durable_index == 9
 
         alone(scenario)
 
@@ -40,7 +40,7 @@ class TestAnAcknowledgementCountsInItsOwnTermOnly:
     def test_stock_counts_one_of_an_earlier_term(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
-        stock.say("L", "x")
+        stock.propose("L", "x")
         stock.cut("L", "F")
         stock.core["L"]._SyncObj__setState(0)
         stock.elect("L")
@@ -51,13 +51,13 @@ class TestAnAcknowledgementCountsInItsOwnTermOnly:
         assert stock.log("F")[-1] == 2
 
     def test_swarmpy_ignores_it(self) -> None:
-        async def scenario(lone: ScriptedMember) -> None:
-            await lone.start()
-            term = await lone.lead()
-            await lone.hear_ack("a", term - 1, lone.log.last_index)
-            assert lone.node._member.replication.durable()["a"] == 0
-            await lone.hear_ack("a", term, lone.log.last_index)
-            assert lone.node._member.replication.durable()["a"] == lone.log.last_index
+        async def scenario(scripted: ScriptedMember) -> None:
+            await scripted.start()
+            term = await scripted.lead()
+            await scripted.receive_ack("a", term - 1, scripted.log.last_index)
+            assert scripted.node._member.replication.durable()["a"] == 0
+            await scripted.receive_ack("a", term, scripted.log.last_index)
+            assert scripted.node._member.replication.durable()["a"] == scripted.log.last_index
 
         alone(scenario)
 
@@ -114,7 +114,7 @@ class TestMembersChangeOneAtATime:
         for name in "EDCB":
             stock.core["A"]._applyCommand(dumps(["rem", name]), None, 2)
         stock.core["A"]._checkCommandsToApply()
-        outcomes = stock.say("A", "x")
+        outcomes = stock.propose("A", "x")
         stock.core["A"].doTick(0)
         stock.elect("B")
         assert outcomes == [SUCCESS]
@@ -142,7 +142,7 @@ class TestLeadershipIsTransferredUnderLoad:
     def test_stock_refuses_while_writes_are_in_flight(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
-        stock.say("L", "x")
+        stock.propose("L", "x")
         outcomes: list[int] = []
         stock.core["L"].transferLeadership(callback=lambda _result, error: outcomes.append(error))
         assert outcomes == [REQUEST_DENIED]

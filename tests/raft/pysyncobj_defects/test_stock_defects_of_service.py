@@ -36,7 +36,7 @@ class TestALeaderThatWasPausedServesNothingStale:
         stock.elect("L")
         stock.cut_off("L")
         stock.elect("G")
-        outcomes = stock.say("G", "new")
+        outcomes = stock.propose("G", "new")
         stock.run()
         assert outcomes == [SUCCESS]
         assert stock.core["L"]._isLeader()
@@ -67,7 +67,7 @@ class TestAWriteSupersededByASnapshotCompletes:
         stock = Stock("LFG")
         stock.elect("L")
         stock.cut_off("L")
-        outcomes = stock.say("L", "lost")
+        outcomes = stock.propose("L", "lost")
         dump: tuple[object, ...] = (None, (b"\x01", 10, 2), (b"\x01", 9, 2), [])
         serializer = stock.core["L"]._SyncObj__serializer
         serializer.setTransmissionData = lambda _data: True
@@ -100,7 +100,7 @@ class TestAWriteSupersededByASnapshotCompletes:
         simulate(scenario)
 
 
-class Picky(RecordingStateMachine):
+class FailingStateMachine(RecordingStateMachine):
     """A state machine that violates its contract by raising in `apply`."""
 
     def __init__(self) -> None:
@@ -121,7 +121,7 @@ class TestAFailingEntryIsNotRetriedForever:
         core._checkCommandsToApply()
         stock.deliver("L", "F")
         stock.deliver("F", "L")
-        later = stock.say("L", "later")
+        later = stock.propose("L", "later")
         for _ in range(5):
             with pytest.raises(ValueError, match="bad input"):
                 core.doTick(0)
@@ -129,18 +129,18 @@ class TestAFailingEntryIsNotRetriedForever:
         assert later == []
 
     def test_swarmpy_stops_with_the_error(self) -> None:
-        async def scenario(lone: ScriptedMember) -> None:
-            lone.machine = machine = Picky()
-            await lone.start({"b": "b:4242"})
-            while not lone.node.leadership.is_self:
+        async def scenario(scripted: ScriptedMember) -> None:
+            scripted.machine = machine = FailingStateMachine()
+            await scripted.start({"b": "b:4242"})
+            while not scripted.node.leadership.is_self:
                 await asyncio.sleep(0.05)
-            serving = asyncio.get_running_loop().create_task(lone.node.propose(b"x"))
+            serving = asyncio.get_running_loop().create_task(scripted.node.propose(b"x"))
             with pytest.raises(ValueError, match="bad input"):
-                await lone.running
+                await scripted.running
             assert machine.calls == 1
             with pytest.raises(OutcomeUnknown):
                 await serving
-            lone.running = asyncio.get_running_loop().create_task(asyncio.sleep(0))
+            scripted.running = asyncio.get_running_loop().create_task(asyncio.sleep(0))
 
         alone(scenario)
 
@@ -155,7 +155,7 @@ class TestAnEntryIsAppliedOnceWhateverItsProposerDoes:
         raised: list[bool] = []
         stock = Stock("LFG")
         stock.elect("L")
-        stock.core["L"].say("once", callback=raises_once)
+        stock.core["L"].propose("once", callback=raises_once)
         with pytest.raises(RuntimeError):
             stock.run()
         stock.run()
@@ -188,7 +188,7 @@ class TestALargeEntryIsReplicatedIntact:
     def test_stock_finishes_one_chunk_early_and_raises(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
-        stock.say("L", "\n" * 100_000)
+        stock.propose("L", "\n" * 100_000)
         with pytest.raises(SyntaxError):
             stock.deliver("L", "F")
 
@@ -225,11 +225,11 @@ class TestNothingFromThePortIsUnpickled:
 
     @pytest.mark.parametrize("data", [PICKLED, zlib.compress(PICKLED)], ids=["plain", "compressed"])
     def test_swarmpy_drops_it(self, data: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
-        async def scenario(lone: ScriptedMember) -> None:
-            await lone.start()
-            lone.network.on_frames("stranger", [data])
+        async def scenario(scripted: ScriptedMember) -> None:
+            await scripted.start()
+            scripted.network.on_frames("stranger", [data])
             await asyncio.sleep(0.1)
-            assert not lone.running.done()
+            assert not scripted.running.done()
 
         opened: list[bytes] = []
         monkeypatch.setattr(pysyncobj.pickle, "loads", opened.append)
@@ -246,10 +246,10 @@ class TestAFrameHasALimit:
         assert len(connection._TcpConnection__readBuffer) == 1004
 
     async def test_swarmpy_closes_the_link(self) -> None:
-        ours, theirs = socket.socketpair()
+        ours, leader_terms = socket.socketpair()
         ours.setblocking(False)
-        with theirs:
-            theirs.send(self.HEADER + bytes(1000))
+        with leader_terms:
+            leader_terms.send(self.HEADER + bytes(1000))
             loop = asyncio.get_running_loop()
             transport, _ = await loop.create_connection(asyncio.Protocol, sock=ours)
             with pytest.raises(InvalidInput, match="longer than"):

@@ -28,7 +28,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning")
 
 
 @pytest.fixture(autouse=True)
-def let_go_of_files() -> Iterator[None]:
+def close_leaked_files() -> Iterator[None]:
     """Close leaked files now, while the warning is ignored, instead of during a later test."""
     yield
     gc.collect()
@@ -71,15 +71,15 @@ class TestAVoteIsDurableBeforeItIsGiven:
         ids=["one vote per term with sync", "two votes without sync"],
     )
     def test_votes_across_a_power_failure(self, log_class: type[RaftLog], most: int) -> None:
-        async def scenario(lone: ScriptedMember) -> None:
-            lone.disk.sync_s = 1.0
-            await lone.start(log_class=log_class)
-            await lone.hear_candidate("a", term=5)
-            given = [peer for peer, _ in lone.sent("vote_reply")]
-            await lone.crash()
-            await lone.start()
-            await lone.hear_candidate("c", term=5)
-            given += [peer for peer, _ in lone.sent("vote_reply")]
+        async def scenario(scripted: ScriptedMember) -> None:
+            scripted.disk.sync_s = 1.0
+            await scripted.start(log_class=log_class)
+            await scripted.receive_vote_request("a", term=5)
+            given = [peer for peer, _ in scripted.sent("vote_reply")]
+            await scripted.crash()
+            await scripted.start()
+            await scripted.receive_vote_request("c", term=5)
+            given += [peer for peer, _ in scripted.sent("vote_reply")]
             votes.append(len(given))
 
         votes: list[int] = []
@@ -103,7 +103,7 @@ class TestNothingIsCommittedThatIsNotInTheLog:
             stock.deliver(follower, "L")
         assert stock.core["L"]._isLeader()
         stock.cut_off("L")
-        outcomes = stock.say("L", "x")
+        outcomes = stock.propose("L", "x")
         stock.core["L"].doTick(0)
         assert outcomes == [SUCCESS]
 

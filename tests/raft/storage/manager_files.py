@@ -42,7 +42,7 @@ KEYS = DataKeys({1: bytes(range(32))})
 WORD_BYTES = 40
 
 
-def sealing_of(cluster_id: str = "swarm1", keys: DataKeys = KEYS, seed: int = 1) -> Encryption:
+def encryption_of(cluster_id: str = "swarm1", keys: DataKeys = KEYS, seed: int = 1) -> Encryption:
     return Encryption(cluster_id, keys, random.Random(seed))
 
 
@@ -90,7 +90,7 @@ class ManagerFiles:
         return max(path for path in self.files if path.parent == SNAPSHOTS)
 
     def records(self, path: Path) -> list[Record]:
-        header = read_header(self.files[path], path, sealing_of())
+        header = read_header(self.files[path], path, encryption_of())
         assert header is not None
         return list(intact_records(self.files[path], len(header.data)))
 
@@ -163,7 +163,7 @@ def start(files: dict[Path, bytes], encryption: Encryption | None = None) -> Sta
         disk.make_dir(directory)
     for path, data in files.items():
         disk.replace(path, data)
-    encryption = encryption or sealing_of(seed=2)
+    encryption = encryption or encryption_of(seed=2)
     log = RaftLog(Segments(disk, LOG, 600, encryption))
     snapshot = recover(log, SnapshotStore(disk, SNAPSHOTS, clock, 300, encryption), keep=5)
     words = b"".join(snapshot.state).decode().split("\n") if snapshot else []
@@ -179,7 +179,7 @@ def start(files: dict[Path, bytes], encryption: Encryption | None = None) -> Sta
 def _made(
     cluster_id: str, keys: tuple[tuple[int, bytes], ...], ahead_bytes: int = 0
 ) -> dict[Path, bytes]:
-    return asyncio.run(_make(sealing_of(cluster_id, DataKeys(dict(keys))), ahead_bytes))
+    return asyncio.run(_make(encryption_of(cluster_id, DataKeys(dict(keys))), ahead_bytes))
 
 
 async def _make(encryption: Encryption, ahead_bytes: int) -> dict[Path, bytes]:
@@ -213,7 +213,7 @@ class _Now:
 
 
 def whole(encryption: Encryption | None = None) -> ManagerFiles:
-    encryption = encryption or sealing_of()
+    encryption = encryption or encryption_of()
     made = _made(encryption.cluster_id, tuple(encryption.keys.keys.items()))
     return ManagerFiles(dict(made))
 
@@ -256,7 +256,7 @@ def upgraded() -> ManagerFiles:
         disk.make_dir(directory)
     for path, data in old().files.items():
         disk.replace(path, data)
-    encryption = sealing_of(seed=3)
+    encryption = encryption_of(seed=3)
     log = RaftLog(Segments(disk, LOG, 600, encryption))
     recover(log, SnapshotStore(disk, SNAPSHOTS, clock, 300, encryption), keep=5)
     log.append(b"\x00" + word(DURABLE + 1).encode(), DURABLE + 1, 1)

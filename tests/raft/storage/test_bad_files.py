@@ -31,8 +31,8 @@ from tests.raft.storage.manager_files import (
     ManagerFiles,
     Start,
     ahead,
+    encryption_of,
     old,
-    sealing_of,
     start,
     trimmed,
     upgraded,
@@ -53,13 +53,13 @@ class Case:
     """
 
     id: str
-    happens: Callable[[ManagerFiles], object]
-    says: str = ""
+    damage: Callable[[ManagerFiles], object]
+    error: str = ""
     names: Callable[[ManagerFiles], Path] = lambda files: files.last
     """The file that the error must name."""
     up_to: int = ALL
-    made: Callable[[], ManagerFiles] = trimmed
-    encryption: Encryption = field(default_factory=sealing_of)
+    make_files: Callable[[], ManagerFiles] = trimmed
+    encryption: Encryption = field(default_factory=encryption_of)
 
 
 def first(files: ManagerFiles) -> Path:
@@ -78,15 +78,15 @@ def directory(path: Path) -> Callable[[ManagerFiles], Path]:
     return lambda _files: path
 
 
-def flipped(which: Callable[[ManagerFiles], Path], record: int, at: int) -> Callable[..., object]:
+def flipped(select: Callable[[ManagerFiles], Path], record: int, at: int) -> Callable[..., object]:
     """Return a function that flips a bit `at` bytes from the start (or end) of a record."""
 
-    def happens(files: ManagerFiles) -> None:
-        path = which(files)
-        there = files.records(path)[record]
-        files.flip(path, (there.end if at < 0 else there.offset) + at)
+    def damage(files: ManagerFiles) -> None:
+        path = select(files)
+        target = files.records(path)[record]
+        files.flip(path, (target.end if at < 0 else target.offset) + at)
 
-    return happens
+    return damage
 
 
 def last(files: ManagerFiles) -> Path:
@@ -94,16 +94,16 @@ def last(files: ManagerFiles) -> Path:
 
 
 def cut_at(
-    which: Callable[[ManagerFiles], Path], record: int, at: int = 0
+    select: Callable[[ManagerFiles], Path], record: int, at: int = 0
 ) -> Callable[[ManagerFiles], object]:
     """Return a function that truncates a file `at` bytes from the start (or end) of a record."""
 
-    def happens(files: ManagerFiles) -> None:
-        path = which(files)
-        there = files.records(path)[record]
-        files.truncate(path, (there.end if at < 0 else there.offset) + at)
+    def damage(files: ManagerFiles) -> None:
+        path = select(files)
+        target = files.records(path)[record]
+        files.truncate(path, (target.end if at < 0 else target.offset) + at)
 
-    return happens
+    return damage
 
 
 def flip(at: int) -> Callable[[bytearray], None]:
@@ -115,12 +115,12 @@ def flip(at: int) -> Callable[[bytearray], None]:
 
 def durable_behind(files: ManagerFiles, offset: int) -> bytes:
     """Return a valid record for `offset` that marks all earlier bytes as durable."""
-    header = read_header(files.files[files.last], files.last, sealing_of())
+    header = read_header(files.files[files.last], files.last, encryption_of())
     assert header is not None
     return encode_record(header.cipher, RecordKind.BATCH, 99, b"", offset, offset)
 
 
-def chunk_made_the_end(files: ManagerFiles) -> None:
+def mark_chunk_as_end(files: ManagerFiles) -> None:
     def change(data: bytearray) -> None:
         data[792] = RecordKind.END
 
@@ -149,13 +149,13 @@ HEADERS = [
     Case("future version first", lambda f: f.forge_version(f.logs[0], 9), "version 9", first),
     Case(
         "foreign cluster",
-        lambda f: f.files.update(whole(sealing_of("swarm2")).files),
+        lambda f: f.files.update(whole(encryption_of("swarm2")).files),
         "belongs to swarm swarm2, but this manager belongs to swarm1",
         directory(SNAPSHOTS),
     ),
     Case(
         "one file of a foreign cluster",
-        lambda f: f.files.update({f.last: whole(sealing_of("swarm2")).files[f.last]}),
+        lambda f: f.files.update({f.last: whole(encryption_of("swarm2")).files[f.last]}),
         "{name} belongs to swarm swarm2, but this manager belongs to swarm1",
     ),
     Case(
@@ -163,19 +163,19 @@ HEADERS = [
         lambda _f: None,
         "{name} was encrypted with a data key 1 that differs",
         snapshot,
-        encryption=sealing_of(keys=OTHER_KEYS),
+        encryption=encryption_of(keys=OTHER_KEYS),
     ),
     Case(
         "one file of another manager",
-        lambda f: f.files.update({f.last: whole(sealing_of(keys=OTHER_KEYS)).files[f.last]}),
+        lambda f: f.files.update({f.last: whole(encryption_of(keys=OTHER_KEYS)).files[f.last]}),
         "{name} was encrypted with a data key 1 that differs",
     ),
     Case(
-        "key that is not there",
-        lambda f: f.files.update({f.last: whole(sealing_of(keys=NEWER_KEYS)).files[f.last]}),
+        "missing key",
+        lambda f: f.files.update({f.last: whole(encryption_of(keys=NEWER_KEYS)).files[f.last]}),
         "{name} was encrypted with data key 2, which this manager does not have",
     ),
-    Case("older key still there", lambda _f: None, encryption=sealing_of(keys=NEWER_KEYS)),
+    Case("older key still available", lambda _f: None, encryption=encryption_of(keys=NEWER_KEYS)),
 ]
 
 RECORDS = [
@@ -189,7 +189,7 @@ RECORDS = [
     Case("bit of a record's body checksum", flipped(last, 2, 28), f"{DAMAGED}{SECOND}"),
     Case("bit of a ciphertext", flipped(last, 2, 40), f"{DAMAGED}{SECOND}"),
     Case("bit of a tag", flipped(last, 2, -1), f"{DAMAGED}{SECOND}"),
-    Case("bit in a file before", flipped(middle, 2, 40), f"{DAMAGED}{SECOND}", middle),
+    Case("bit in an earlier file", flipped(middle, 2, 40), f"{DAMAGED}{SECOND}", middle),
     Case("bit in the last durable head", flipped(last, -2, 5), f"{DAMAGED}{FOURTH}"),
     Case("bit in the last durable ciphertext", flipped(last, -2, 50), f"{DAMAGED}{FOURTH}"),
     Case("bit in the last head", flipped(last, -1, 5), f"{DAMAGED}{FIFTH}"),
@@ -211,7 +211,7 @@ RECORDS = [
         f"{TAMPERED}{SECOND}",
     ),
     Case(
-        "record copied behind the end",
+        "record copied after the end",
         lambda f: f.append(f.last, f.bytes_of(f.last, f.records(f.last)[2])),
         f"{DAMAGED}{END}",
     ),
@@ -255,95 +255,117 @@ ENDS = [
     Case("cut in a head", cut_at(last, 3, 10), up_to=38),
     Case("cut after a head", cut_at(last, 3, HEAD_BYTES), up_to=38),
     Case("cut in a body", cut_at(last, 3, 60), up_to=38),
-    Case("cut in what was not synced", cut_at(last, -1, 60), up_to=DURABLE),
+    Case("cut in unsynced data", cut_at(last, -1, 60), up_to=DURABLE),
     Case("cut by its last byte", cut_at(last, -1, -1), up_to=DURABLE),
-    Case("cut by what was not synced", cut_at(last, -1), up_to=DURABLE),
-    Case("what was not synced never written", lambda f: f.zero(f.last, FIFTH, END), up_to=DURABLE),
+    Case("cut by unsynced data", cut_at(last, -1), up_to=DURABLE),
+    Case("unsynced data never written", lambda f: f.zero(f.last, FIFTH, END), up_to=DURABLE),
     Case(
         "its last sector never written",
         lambda f: f.zero(f.last, FIFTH + 6, END),
         f"{DAMAGED}{FIFTH}",
     ),
-    Case("zeros behind the end", lambda f: f.append(f.last, bytes(4096)), up_to=ALL),
-    Case("a few bytes behind the end", lambda f: f.append(f.last, GARBAGE[:20]), up_to=ALL),
-    Case("garbage behind the end", lambda f: f.append(f.last, GARBAGE), f"{DAMAGED}{END}"),
-    Case("file before cut in a record", cut_at(middle, 3, 60), f"{DAMAGED}{THIRD}", middle),
+    Case("zeros after the end", lambda f: f.append(f.last, bytes(4096)), up_to=ALL),
+    Case("a few bytes after the end", lambda f: f.append(f.last, GARBAGE[:20]), up_to=ALL),
+    Case("garbage after the end", lambda f: f.append(f.last, GARBAGE), f"{DAMAGED}{END}"),
+    Case("earlier file cut in a record", cut_at(middle, 3, 60), f"{DAMAGED}{THIRD}", middle),
     Case(
-        "file before cut between records",
+        "earlier file cut between records",
         cut_at(middle, 3),
         f"{{name}} has {THIRD} bytes but had {END}",
         middle,
     ),
-    Case("empty file before", lambda f: f.truncate(f.middle, 0), DAMAGED + "0", middle),
-    Case("zeros behind a file before", lambda f: f.append(f.middle, bytes(99)), f"{END}", middle),
-    Case("garbage behind a file before", lambda f: f.append(f.middle, GARBAGE), f"{END}", middle),
+    Case("empty earlier file", lambda f: f.truncate(f.middle, 0), DAMAGED + "0", middle),
+    Case("zeros behind an earlier file", lambda f: f.append(f.middle, bytes(99)), f"{END}", middle),
+    Case("garbage behind an earlier file", lambda f: f.append(f.middle, GARBAGE), f"{END}", middle),
 ]
 
 AHEAD = [
-    Case("ahead: nothing", lambda _f: None, made=ahead),
-    Case("ahead: cut in the zeros", lambda f: f.truncate(f.last, END + 700), made=ahead),
-    Case("ahead: cut in a body", cut_at(last, -1, 60), up_to=DURABLE, made=ahead),
+    Case("preallocated: nothing", lambda _f: None, make_files=ahead),
     Case(
-        "ahead: what was not synced never written",
+        "preallocated: cut in the zeros", lambda f: f.truncate(f.last, END + 700), make_files=ahead
+    ),
+    Case("preallocated: cut in a body", cut_at(last, -1, 60), up_to=DURABLE, make_files=ahead),
+    Case(
+        "preallocated: unsynced data never written",
         lambda f: f.zero(f.last, FIFTH, END),
         up_to=DURABLE,
-        made=ahead,
+        make_files=ahead,
     ),
     Case(
-        "ahead: half a sector never written",
+        "preallocated: half a sector never written",
         lambda f: f.zero(f.last, FIFTH + 6, END),
         f"{DAMAGED}{FIFTH}",
-        made=ahead,
+        make_files=ahead,
     ),
     Case(
-        "ahead: zeros in a durable head",
+        "preallocated: zeros in a durable head",
         lambda f: f.zero(f.last, FOURTH, FOURTH + HEAD_BYTES),
         f"{DAMAGED}{FOURTH}",
-        made=ahead,
+        make_files=ahead,
     ),
     Case(
-        "ahead: zeros from a durable record on",
+        "preallocated: zeros from a durable record on",
         lambda f: f.zero(f.last, FOURTH, END),
         up_to=DURABLE - 1,
-        made=ahead,
+        make_files=ahead,
     ),
     Case(
-        "ahead: zeroed record between",
+        "preallocated: zeroed record between",
         lambda f: f.zero(f.last, SECOND, THIRD),
         f"{DAMAGED}{SECOND}",
-        made=ahead,
+        make_files=ahead,
     ),
     Case(
-        "ahead: record behind zeros that knows them to be durable",
+        "preallocated: record after zeros that marks them as durable",
         lambda f: f.put(f.last, END + 900, durable_behind(f, END + 900)),
         f"{DAMAGED}{END}",
-        made=ahead,
+        make_files=ahead,
     ),
     Case(
-        "ahead: garbage at the end",
+        "preallocated: garbage at the end",
         lambda f: f.put(f.last, END, GARBAGE[:20]),
         f"{DAMAGED}{END}",
-        made=ahead,
+        make_files=ahead,
     ),
-    Case("ahead: bit in the last head", flipped(last, -1, 5), f"{DAMAGED}{FIFTH}", made=ahead),
-    Case("ahead: bit of the last length", flipped(last, -1, 7), f"{DAMAGED}{FIFTH}", made=ahead),
-    Case("ahead: bit in the last body", flipped(last, -1, 50), f"{DAMAGED}{FIFTH}", made=ahead),
-    Case("ahead: bit in the last tag", flipped(last, -1, -1), f"{DAMAGED}{FIFTH}", made=ahead),
     Case(
-        "ahead: zeros behind a file before",
+        "preallocated: bit in the last head",
+        flipped(last, -1, 5),
+        f"{DAMAGED}{FIFTH}",
+        make_files=ahead,
+    ),
+    Case(
+        "preallocated: bit of the last length",
+        flipped(last, -1, 7),
+        f"{DAMAGED}{FIFTH}",
+        make_files=ahead,
+    ),
+    Case(
+        "preallocated: bit in the last body",
+        flipped(last, -1, 50),
+        f"{DAMAGED}{FIFTH}",
+        make_files=ahead,
+    ),
+    Case(
+        "preallocated: bit in the last tag",
+        flipped(last, -1, -1),
+        f"{DAMAGED}{FIFTH}",
+        make_files=ahead,
+    ),
+    Case(
+        "preallocated: zeros behind an earlier file",
         lambda f: f.append(f.middle, bytes(5000)),
         f"{END}",
         middle,
-        made=ahead,
+        make_files=ahead,
     ),
 ]
 
 FILES = [
     Case("nothing", lambda _f: None),
-    Case("nothing, with the whole log", lambda _f: None, made=whole),
+    Case("nothing, with the whole log", lambda _f: None, make_files=whole),
     Case("two files swapped", lambda f: f.swap(f.logs[1], f.logs[2]), "was written as", middle),
     Case(
-        "file doubled",
+        "file duplicated",
         lambda f: f.copy(f.last, LOG / "log-0000000009"),
         "{name} was written as log-0000000008",
     ),
@@ -369,13 +391,13 @@ FILES = [
     Case("newest files missing", lambda f: f.remove(*f.logs[1:]), "had file 4", directory(LOG)),
     Case("no log", lambda f: f.remove(*f.logs), "{name} had file 4", directory(LOG)),
     Case(
-        "file of the version before put behind",
+        "older format after a newer one",
         lambda f: f.files.update(
             {LOG / "log-0000000009": version_1()["log/log-0000000002"]},
         ),
         "{name} has format version 1 but follows a newer format",
     ),
-    Case("other names beside", lambda f: f.copy(f.last, LOG / "log-0000000009.new")),
+    Case("unrelated files", lambda f: f.copy(f.last, LOG / "log-0000000009.new")),
 ]
 
 SNAPSHOT = [
@@ -385,9 +407,9 @@ SNAPSHOT = [
         "the Raft log begins at entry 12, and no complete snapshot in {name}",
         directory(SNAPSHOTS),
     ),
-    Case("no snapshot, with the whole log", lambda f: f.remove(f.snapshot), made=whole),
+    Case("no snapshot, with the whole log", lambda f: f.remove(f.snapshot), make_files=whole),
     Case("empty snapshot", lambda f: f.truncate(f.snapshot, 0), NO_SNAPSHOT, snapshot),
-    Case("empty one, with the whole log", lambda f: f.truncate(f.snapshot, 0), made=whole),
+    Case("empty one, with the whole log", lambda f: f.truncate(f.snapshot, 0), make_files=whole),
     Case("snapshot cut in its header", lambda f: f.truncate(f.snapshot, 30), NO_SNAPSHOT, snapshot),
     Case("snapshot cut in a chunk", cut_at(snapshot, 1, 99), NO_SNAPSHOT, snapshot),
     Case("snapshot cut between chunks", cut_at(snapshot, 2), NO_SNAPSHOT, snapshot),
@@ -398,7 +420,7 @@ SNAPSHOT = [
     Case("bit of a chunk", flipped(snapshot, 1, 99), NO_SNAPSHOT, snapshot),
     Case("bit of a chunk's tag", flipped(snapshot, 1, -1), NO_SNAPSHOT, snapshot),
     Case("bit of its end record", flipped(snapshot, -1, 40), NO_SNAPSHOT, snapshot),
-    Case("bit of a chunk, with the whole log", flipped(snapshot, 1, 99), made=whole),
+    Case("bit of a chunk, with the whole log", flipped(snapshot, 1, 99), make_files=whole),
     Case("garbage behind it", lambda f: f.append(f.snapshot, GARBAGE), NO_SNAPSHOT, snapshot),
     Case("zeroed page of it", lambda f: f.zero(f.snapshot, 512, 1024), NO_SNAPSHOT, snapshot),
     Case(
@@ -430,27 +452,27 @@ SNAPSHOT = [
         snapshot,
     ),
     Case(
-        "chunk made to be the end",
-        chunk_made_the_end,
+        "chunk marked as the end",
+        mark_chunk_as_end,
         TAMPERED + "789",
         snapshot,
     ),
     Case(
-        "snapshot of the future",
+        "snapshot with a future version",
         lambda f: f.forge_version(f.snapshot, 4),
         "{name} has format version 4",
         snapshot,
     ),
     Case(
         "snapshot of a foreign cluster",
-        lambda f: f.files.update({f.snapshot: whole(sealing_of("swarm2")).files[f.snapshot]}),
+        lambda f: f.files.update({f.snapshot: whole(encryption_of("swarm2")).files[f.snapshot]}),
         "{name} belongs to swarm swarm2",
         snapshot,
     ),
     Case(
         "snapshot of another manager",
         lambda f: f.files.update(
-            {f.snapshot: whole(sealing_of(keys=OTHER_KEYS)).files[f.snapshot]}
+            {f.snapshot: whole(encryption_of(keys=OTHER_KEYS)).files[f.snapshot]}
         ),
         "{name} was encrypted with a data key 1 that differs",
         snapshot,
@@ -468,36 +490,60 @@ SNAPSHOT = [
 ]
 
 VERSION_1 = [
-    Case("version 1: nothing", lambda _f: None, made=old, up_to=DURABLE),
-    Case("version 1: cut", lambda f: f.truncate(f.last, 700), made=old, up_to=DURABLE - 1),
-    Case("version 1: garbage", lambda f: f.append(f.last, GARBAGE), made=old, up_to=DURABLE),
-    Case("version 1: zeros", lambda f: f.append(f.last, bytes(99)), made=old, up_to=DURABLE),
-    Case("version 1: empty last file", lambda f: f.truncate(f.last, 0), DAMAGED + "0", made=old),
-    Case("version 1: torn last file", lambda f: f.truncate(f.last, 20), made=old, up_to=30),
-    Case("version 3 after 1: nothing", lambda _f: None, made=upgraded),
-    Case("version 3 after 1: cut", lambda f: f.truncate(f.last, 0), DAMAGED + "0", made=upgraded),
-    Case("version 3 after 1: header", lambda f: f.flip(f.last, 9), DAMAGED + "0", made=upgraded),
-    Case("version 3 after 1: magic", lambda f: f.flip(f.last, 0), DAMAGED + "0", made=upgraded),
+    Case("version 1: nothing", lambda _f: None, make_files=old, up_to=DURABLE),
+    Case("version 1: cut", lambda f: f.truncate(f.last, 700), make_files=old, up_to=DURABLE - 1),
+    Case("version 1: garbage", lambda f: f.append(f.last, GARBAGE), make_files=old, up_to=DURABLE),
+    Case("version 1: zeros", lambda f: f.append(f.last, bytes(99)), make_files=old, up_to=DURABLE),
+    Case(
+        "version 1: empty last file", lambda f: f.truncate(f.last, 0), DAMAGED + "0", make_files=old
+    ),
+    Case("version 1: torn last file", lambda f: f.truncate(f.last, 20), make_files=old, up_to=30),
+    Case("version 3 after 1: nothing", lambda _f: None, make_files=upgraded),
+    Case(
+        "version 3 after 1: cut",
+        lambda f: f.truncate(f.last, 0),
+        DAMAGED + "0",
+        make_files=upgraded,
+    ),
+    Case(
+        "version 3 after 1: header", lambda f: f.flip(f.last, 9), DAMAGED + "0", make_files=upgraded
+    ),
+    Case(
+        "version 3 after 1: magic", lambda f: f.flip(f.last, 0), DAMAGED + "0", make_files=upgraded
+    ),
     Case(
         "version 3 after 1: zeros",
         lambda f: f.zero(f.last, 0, len(f.files[f.last])),
         DAMAGED + "0",
-        made=upgraded,
+        make_files=upgraded,
     ),
     Case(
         "version 3 after 1: file before cut",
         lambda f: f.truncate(f.logs[1], 645),
         "{name} has 645 bytes but had 714",
         lambda f: f.logs[1],
-        made=upgraded,
+        make_files=upgraded,
     ),
-    Case("version 1: bit", lambda f: f.flip(f.last, 100), DAMAGED, made=old),
-    Case("version 1: first bit", lambda f: f.flip(f.last, 0), DAMAGED, made=old),
-    Case("version 1: bit before", lambda f: f.flip(f.logs[0], 999), DAMAGED, first, made=old),
-    Case("version 1: cut before", lambda f: f.truncate(f.logs[0], 999), DAMAGED, first, made=old),
-    Case("version 1: no snapshot", lambda f: f.remove(f.snapshot), made=old, up_to=DURABLE),
-    Case("version 1: snapshot cut", lambda f: f.truncate(f.snapshot, 99), made=old, up_to=DURABLE),
-    Case("version 1: snapshot bit", lambda f: f.flip(f.snapshot, 99), made=old, up_to=DURABLE),
+    Case("version 1: bit", lambda f: f.flip(f.last, 100), DAMAGED, make_files=old),
+    Case("version 1: first bit", lambda f: f.flip(f.last, 0), DAMAGED, make_files=old),
+    Case("version 1: bit before", lambda f: f.flip(f.logs[0], 999), DAMAGED, first, make_files=old),
+    Case(
+        "version 1: cut before",
+        lambda f: f.truncate(f.logs[0], 999),
+        DAMAGED,
+        first,
+        make_files=old,
+    ),
+    Case("version 1: no snapshot", lambda f: f.remove(f.snapshot), make_files=old, up_to=DURABLE),
+    Case(
+        "version 1: snapshot cut",
+        lambda f: f.truncate(f.snapshot, 99),
+        make_files=old,
+        up_to=DURABLE,
+    ),
+    Case(
+        "version 1: snapshot bit", lambda f: f.flip(f.snapshot, 99), make_files=old, up_to=DURABLE
+    ),
 ]
 
 CASES = [*HEADERS, *RECORDS, *ENDS, *AHEAD, *FILES, *SNAPSHOT, *VERSION_1]
@@ -505,11 +551,11 @@ CASES = [*HEADERS, *RECORDS, *ENDS, *AHEAD, *FILES, *SNAPSHOT, *VERSION_1]
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.id)
 def test_bad_files_are_repaired_or_refused_with_the_reason(case: Case) -> None:
-    files = case.made()
-    case.happens(files)
-    if case.says:
-        says = case.says.replace("{name}", str(case.names(files)))
-        with pytest.raises(StorageCorrupt, match=re.escape(says)) as refusal:
+    files = case.make_files()
+    case.damage(files)
+    if case.error:
+        error = case.error.replace("{name}", str(case.names(files)))
+        with pytest.raises(StorageCorrupt, match=re.escape(error)) as refusal:
             start(files.files, case.encryption)
         assert str(case.names(files)) in refusal.value.message
         assert refusal.value.remedy
@@ -532,16 +578,16 @@ def outcome(files: ManagerFiles) -> Start | StorageCorrupt:
 
 @settings(deadline=None, max_examples=400)
 @given(
-    made=st.sampled_from([trimmed, whole, ahead, old, upgraded]),
+    make_files=st.sampled_from([trimmed, whole, ahead, old, upgraded]),
     file=st.integers(0, 20),
     at=st.integers(0, 1 << 16),
     bit=st.integers(0, 7) | st.none(),
 )
-@example(made=trimmed, file=6, at=0, bit=0)
+@example(make_files=trimmed, file=6, at=0, bit=0)
 def test_no_single_bit_flip_or_truncation_yields_a_wrong_entry(
-    made: Callable[[], ManagerFiles], file: int, at: int, bit: int | None
+    make_files: Callable[[], ManagerFiles], file: int, at: int, bit: int | None
 ) -> None:
-    files = made()
+    files = make_files()
     path = sorted(files.files)[file % len(files.files)]
     offset = at % len(files.files[path])
     if bit is None:
@@ -550,9 +596,9 @@ def test_no_single_bit_flip_or_truncation_yields_a_wrong_entry(
         files.flip(path, offset, bit)
     came_up = outcome(files)
     if isinstance(came_up, StorageCorrupt):
-        named = path.parents[1] if made in {old, upgraded} else path
+        named = path.parents[1] if make_files in {old, upgraded} else path
         assert str(named) in came_up.message
         return
     assert came_up.words == words_up_to(len(came_up.words) + 1)
-    is_end_of_log = path == files.last and (bit is None or made is old)
+    is_end_of_log = path == files.last and (bit is None or make_files is old)
     assert is_end_of_log or len(came_up.words) + 1 >= DURABLE

@@ -11,7 +11,7 @@ from swarmpy.errors import StorageCorrupt, StorageFull
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.encryption import FileCipher
 from swarmpy.raft.storage.records import RecordKind, encode_record
-from tests.raft.cluster import DIRECTORY, NOTHING_AHEAD, SMALL, Cluster, Manager, simulate
+from tests.raft.cluster import DIRECTORY, NO_PREALLOCATION, SMALL, Cluster, Manager, simulate
 
 
 @pytest.mark.parametrize("names", ["a", "abc"], ids=["alone", "with followers"])
@@ -35,7 +35,7 @@ def test_a_full_disk_rejects_writes_until_space_is_freed(names: str) -> None:
         await cluster.settle()
         assert leader.machine.words == ["before", "after"]
 
-    simulate(scenario, settings=NOTHING_AHEAD)
+    simulate(scenario, settings=NO_PREALLOCATION)
 
 
 def test_a_manager_that_starts_on_a_full_disk_serves_once_space_is_freed() -> None:
@@ -53,7 +53,7 @@ def test_a_manager_that_starts_on_a_full_disk_serves_once_space_is_freed() -> No
         await (await cluster.leader()).node.propose(b"after")
         assert manager.machine.words == ["before", "after"]
 
-    simulate(scenario, settings=NOTHING_AHEAD)
+    simulate(scenario, settings=NO_PREALLOCATION)
 
 
 def test_a_follower_with_a_full_disk_acknowledges_nothing_and_catches_up_later() -> None:
@@ -74,7 +74,7 @@ def test_a_follower_with_a_full_disk_acknowledges_nothing_and_catches_up_later()
         await written
         await cluster.settle()
 
-    simulate(scenario, settings=NOTHING_AHEAD)
+    simulate(scenario, settings=NO_PREALLOCATION)
 
 
 def test_a_full_disk_causes_no_new_term_and_no_second_leader() -> None:
@@ -91,7 +91,7 @@ def test_a_full_disk_causes_no_new_term_and_no_second_leader() -> None:
             manager.disk.free()
         await (await cluster.leader()).node.propose(b"x")
 
-    simulate(scenario, settings=NOTHING_AHEAD)
+    simulate(scenario, settings=NO_PREALLOCATION)
 
 
 def test_a_full_disk_accepts_writes_that_fit_in_preallocated_space() -> None:
@@ -168,7 +168,7 @@ def test_a_torn_tail_is_truncated_and_acknowledged_writes_survive(kind: str) -> 
         await manager.start()
         assert (await cluster.leader()).machine.words[-1] == "more"
 
-    simulate(scenario, settings=NOTHING_AHEAD)
+    simulate(scenario, settings=NO_PREALLOCATION)
 
 
 @pytest.mark.parametrize("which", [0, -1], ids=["first file", "last file"])

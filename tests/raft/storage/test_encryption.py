@@ -17,7 +17,7 @@ from swarmpy.raft.storage.records import RecordKind, encode_record, intact_recor
 from swarmpy.testing.faulty_disk import FaultyDisk
 from tests.raft.cluster import (
     DIRECTORY,
-    NOTHING_AHEAD,
+    NO_PREALLOCATION,
     Cluster,
     Manager,
     make_encryption,
@@ -144,7 +144,7 @@ def test_the_nonce_of_a_failed_write_is_not_reused() -> None:
         assert numbers == sorted(set(numbers))
         assert numbers[-1] - numbers[-2] == 4
 
-    simulate(scenario, settings=NOTHING_AHEAD)
+    simulate(scenario, settings=NO_PREALLOCATION)
 
 
 @given(

@@ -20,7 +20,7 @@ from tests.raft.transport.loopback import LoopbackPort
 PROTOCOL = "swarmpy-raft/1"
 
 
-class End:
+class Endpoint:
     """A manager's network endpoint, which records what it receives."""
 
     def __init__(self, node_id: str, role: NodeRole.ValueType = NODE_ROLE_MANAGER) -> None:
@@ -40,7 +40,7 @@ class End:
         return bool(self.links) and self.links[-1][1]
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[End]:
+    async def running(self) -> AsyncIterator[Endpoint]:
         await self.network.start()
         async with self.port.listening() as self.address:
             running = asyncio.get_running_loop().create_task(self.network.run())
@@ -53,9 +53,9 @@ class End:
 
 
 @asynccontextmanager
-async def ends(*names: str) -> AsyncIterator[list[End]]:
+async def endpoints(*names: str) -> AsyncIterator[list[Endpoint]]:
     async with AsyncExitStack() as stack:
-        yield [await stack.enter_async_context(End(name).running()) for name in names]
+        yield [await stack.enter_async_context(Endpoint(name).running()) for name in names]
 
 
 async def until(condition: Callable[[], bool]) -> None:
@@ -64,9 +64,9 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.005)
 
 
-def introduce(*all_ends: End) -> None:
-    for end in all_ends:
-        end.network.set_peers({other.node_id: other.address for other in all_ends})
+def set_as_peers(*all_endpoints: Endpoint) -> None:
+    for end in all_endpoints:
+        end.network.set_peers({other.node_id: other.address for other in all_endpoints})
 
 
 @pytest.fixture(autouse=True)
@@ -76,8 +76,8 @@ def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_frames_of_any_size_arrive_whole_and_in_order() -> None:
-    async with ends("a", "b") as (a, b):
-        introduce(a, b)
+    async with endpoints("a", "b") as (a, b):
+        set_as_peers(a, b)
         await until(lambda: a.is_linked and b.is_linked)
         sizes = [0, 1, 65_536, 3_000_000]
         for size in sizes:
@@ -89,8 +89,8 @@ async def test_frames_of_any_size_arrive_whole_and_in_order() -> None:
 
 
 async def test_the_greater_id_dials() -> None:
-    async with ends("a", "b") as (a, b):
-        introduce(a, b)
+    async with endpoints("a", "b") as (a, b):
+        set_as_peers(a, b)
         await until(lambda: a.is_linked and b.is_linked)
         await asyncio.sleep(0.15)
         assert (a.port.dialled, b.port.dialled) == (0, 1)
@@ -99,7 +99,7 @@ async def test_the_greater_id_dials() -> None:
 
 @pytest.mark.parametrize("newcomer", ["z", "0"], ids=["greater id", "smaller id"])
 async def test_a_manager_without_peers_accepts_links_from_managers(newcomer: str) -> None:
-    async with ends("m", newcomer) as (member, new):
+    async with endpoints("m", newcomer) as (member, new):
         member.network.set_peers({newcomer: new.address})
         await until(lambda: member.is_linked and new.is_linked)
         assert new.network.send("m", b"hello")
@@ -107,8 +107,8 @@ async def test_a_manager_without_peers_accepts_links_from_managers(newcomer: str
 
 
 async def test_simultaneous_dials_result_in_one_link() -> None:
-    async with ends("a", "b") as (a, b):
-        introduce(a, b)
+    async with endpoints("a", "b") as (a, b):
+        set_as_peers(a, b)
         await until(lambda: a.is_linked and b.is_linked)
         reader, writer = streams_of(await a.port.dial(b.address, PROTOCOL, "b"))
         assert await reader.read() == b""
@@ -118,8 +118,8 @@ async def test_simultaneous_dials_result_in_one_link() -> None:
 
 
 async def test_a_broken_link_is_reestablished() -> None:
-    async with ends("a", "b") as (a, b):
-        introduce(a, b)
+    async with endpoints("a", "b") as (a, b):
+        set_as_peers(a, b)
         await until(lambda: a.is_linked and b.is_linked)
         a.network._links["b"].abort()
         await until(lambda: ("b", False) in a.links and a.is_linked and b.is_linked)
@@ -127,8 +127,8 @@ async def test_a_broken_link_is_reestablished() -> None:
 
 
 async def test_a_removed_peer_is_disconnected_and_rejected() -> None:
-    async with ends("a", "b") as (a, b):
-        introduce(a, b)
+    async with endpoints("a", "b") as (a, b):
+        set_as_peers(a, b)
         await until(lambda: a.is_linked and b.is_linked)
         a.network.set_peers({})
         await until(lambda: not b.is_linked)
@@ -139,8 +139,8 @@ async def test_a_removed_peer_is_disconnected_and_rejected() -> None:
 
 
 async def test_a_worker_is_refused() -> None:
-    async with ends("a") as (a,):
-        worker = End("w", NODE_ROLE_WORKER)
+    async with endpoints("a") as (a,):
+        worker = Endpoint("w", NODE_ROLE_WORKER)
         reader, writer = streams_of(await worker.port.dial(a.address, PROTOCOL, "a"))
         assert await reader.read() == b""
         await close_connection(writer)
@@ -148,8 +148,8 @@ async def test_a_worker_is_refused() -> None:
 
 
 async def test_an_oversized_frame_closes_the_link() -> None:
-    async with ends("a") as (a,):
-        reader, writer = streams_of(await End("b").port.dial(a.address, PROTOCOL, "a"))
+    async with endpoints("a") as (a,):
+        reader, writer = streams_of(await Endpoint("b").port.dial(a.address, PROTOCOL, "a"))
         writer.write(LENGTH.pack(0xFFFFFFFF))
         assert await reader.read() == b""
         await close_connection(writer)
@@ -157,8 +157,8 @@ async def test_an_oversized_frame_closes_the_link() -> None:
 
 
 async def test_the_send_buffer_is_bounded_if_a_peer_does_not_read() -> None:
-    async with ends("a") as (a,):
-        reader, writer = streams_of(await End("b").port.dial(a.address, PROTOCOL, "a"))
+    async with endpoints("a") as (a,):
+        reader, writer = streams_of(await Endpoint("b").port.dial(a.address, PROTOCOL, "a"))
         await until(lambda: a.is_linked)
         frame = bytes(1 << 20)
         sent = 0
