@@ -45,15 +45,6 @@ class _Assignment:
     """True if it starts on the line on which a quoted value ends."""
 
 
-def read_dotenv(text: str, file: str) -> dict[str, str | None]:
-    """Return name -> value without substituting variables; None for a name without a value.
-
-    Raises:
-        InvalidManifest: a line is invalid.
-    """
-    return {entry.name: _unescape(entry, dollar="$") for entry in _parse(text, file)}
-
-
 def load_dotenv(
     text: str,
     file: str,
@@ -73,7 +64,7 @@ def load_dotenv(
     """
     expander = Expander(layered(outer, values), problems, budget)
     for entry in _parse(text, file):
-        value = _unescape(entry, dollar="$$")
+        value = _unescape(entry)
         budget.charge(entry.place, values=2)
         if value is None:
             if entry.follows_quote:
@@ -167,8 +158,8 @@ def _invalid_line(place: SourcePosition, line: str) -> InvalidManifest:
     return InvalidManifest(printable(f"{place}: expected NAME=value, found {line[:40]!r}"))
 
 
-def _unescape(entry: _Assignment, dollar: str) -> str | None:
-    """Return the value with its escapes resolved. An escaped dollar sign becomes `dollar`."""
+def _unescape(entry: _Assignment) -> str | None:
+    """Return the value with its escapes resolved. An escaped dollar sign becomes `$$`."""
 
     def replace(match: re.Match[str]) -> str:
         escaped = match[1]
@@ -177,6 +168,6 @@ def _unescape(entry: _Assignment, dollar: str) -> str | None:
         if escaped.startswith("0"):
             is_byte = re.fullmatch("0[0-3][0-7]{2}", escaped)
             return chr(int(escaped, 8)) if is_byte else f"\\{escaped[1:]}"
-        return dollar if escaped == "$" else _ESCAPES.get(escaped, match[0])
+        return "$$" if escaped == "$" else _ESCAPES.get(escaped, match[0])
 
     return _ESCAPE.sub(replace, entry.value) if entry.quote and entry.value else entry.value

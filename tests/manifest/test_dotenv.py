@@ -1,7 +1,15 @@
 import pytest
 
 from swarmpy.errors import InvalidManifest
-from swarmpy.manifest.dotenv import read_dotenv
+from swarmpy.manifest.dotenv import load_dotenv
+from swarmpy.manifest.limits import ExpansionBudget
+from swarmpy.manifest.problems import Problems
+
+
+def read_dotenv(text, file):
+    values = {}
+    load_dotenv(text, file, values, {}, problems=Problems(), budget=ExpansionBudget())
+    return values
 
 
 def test_lines_quotes_comments_and_bare_names() -> None:
@@ -19,7 +27,6 @@ F=
         "B": "two words",
         "C": "single $X # kept",
         "D": 'line\nbreak "quoted"',
-        "E": None,
         "F": "",
     }
 
