@@ -43,7 +43,7 @@ def container(**fields: object) -> Callable[[ServiceSpec], object]:
     return lambda spec: spec.task.containers[0].MergeFrom(ContainerSpec(**fields))  # type: ignore[arg-type]
 
 
-def on_a_port_of_each_node(**update: object) -> ServiceSpec:
+def global_with_host_port(**update: object) -> ServiceSpec:
     return ServiceSpec(
         endpoint=EndpointSpec(ports=[host(80)]),
         update=UpdateConfig(**update),  # type: ignore[arg-type]
@@ -77,12 +77,12 @@ def test_a_plain_service_is_valid() -> None:
         lambda spec: spec.replicated_job.SetInParent(),
     ],
 )
-def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> None:
+def test_valid_specs_are_accepted(change: Callable[[ServiceSpec], object]) -> None:
     validate_service(changed(change))
 
 
 @pytest.mark.parametrize(
-    ("change", "fault"),
+    ("change", "expected"),
     [
         (
             lambda s: setattr(s, "name", "-web"),
@@ -158,11 +158,11 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
             "rollback.failure_action: is rollback, but a rollback cannot be rolled back",
         ),
         (
-            lambda s: s.MergeFrom(on_a_port_of_each_node(order=UPDATE_ORDER_START_FIRST)),
+            lambda s: s.MergeFrom(global_with_host_port(order=UPDATE_ORDER_START_FIRST)),
             "update.order: would start a new task while the old one still holds host port 80/tcp",
         ),
         (
-            lambda s: s.MergeFrom(on_a_port_of_each_node(max_surge=Budget(count=1))),
+            lambda s: s.MergeFrom(global_with_host_port(max_surge=Budget(count=1))),
             "update.max_surge: would start a new task while the old one",
         ),
         (
@@ -303,11 +303,11 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
     ],
 )
 def test_an_error_names_its_field_and_what_was_expected(
-    change: Callable[[ServiceSpec], object], fault: str
+    change: Callable[[ServiceSpec], object], expected: str
 ) -> None:
     with pytest.raises(InvalidInput) as refused:
         validate_service(changed(change))
-    assert fault in refused.value.message
+    assert expected in refused.value.message
     assert "\n" not in refused.value.message
     assert refused.value.remedy == "correct this field and try again"
 
@@ -325,13 +325,13 @@ def test_all_errors_are_reported_at_once() -> None:
     ]
 
 
-def test_very_many_errors_are_counted() -> None:
+def test_errors_beyond_the_limit_are_only_counted() -> None:
     spec = changed(container(cap_add=["x"] * (ERRORS_SHOWN_MAX + 5)))
     with pytest.raises(InvalidInput, match="and 5 more"):
         validate_service(spec)
 
 
-def test_an_update_keeps_name_and_mode() -> None:
+def test_an_update_cannot_change_the_name_or_mode() -> None:
     old = service_spec()
     validate_service_update(old, service_spec(image="nginx:2", replicas=5))
     with pytest.raises(InvalidInput, match="name: cannot change from 'web' to 'db'"):

@@ -1,5 +1,6 @@
-"""What stock pysyncobj 0.3.17 gets wrong about who leads and what is agreed on: shown on it,
-and shown not to happen here.
+"""Election and replication defects of unmodified ("stock") pysyncobj 0.3.17.
+
+Each class reproduces one defect and checks that SwarmPy does not have it.
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ from tests.raft.pysyncobj_defects.stock import REQUEST_DENIED, SUCCESS, Stock, d
 from tests.raft.scripted_member import ScriptedMember, alone
 
 
-class TestAnAppendThatComesAgainTakesNothingBack:
-    def test_stock_cuts_entries_that_it_has_acknowledged(self) -> None:
+class TestADuplicateAppendTruncatesNothing:
+    def test_stock_truncates_acknowledged_entries(self) -> None:
         stock = Stock("LF")
         stock.receive("F", "L", stock_append(1, 9))
         acknowledged = stock.queues["F", "L"][-1]["next_node_idx"] - 1
@@ -23,14 +24,14 @@ class TestAnAppendThatComesAgainTakesNothingBack:
         assert acknowledged == 9
         assert stock.log("F")[-1] == 5
 
-    def test_here_all_of_them_stay(self) -> None:
-        async def scenario(lone: ScriptedMember) -> None:
-            await lone.start()
-            await lone.hear_append((2, 0), range(3, 10), term=1)
-            assert lone.sent("append_reply")[-1][1].append_reply.match_index == 9
-            await lone.hear_append((2, 0), range(3, 6), term=1)
-            await lone.hear_append((3, 1), range(4, 4), term=1)
-            assert lone.log.last_index == lone.log.durable_index == 9
+    def test_swarmpy_keeps_all_entries(self) -> None:
+        async def scenario(scripted: ScriptedMember) -> None:
+            await scripted.start()
+            await scripted.receive_append((2, 0), range(3, 10), term=1)
+            assert scripted.sent("append_reply")[-1][1].append_reply.match_index == 9
+            await scripted.receive_append((2, 0), range(3, 6), term=1)
+            await scripted.receive_append((3, 1), range(4, 4), term=1)
+            assert scripted.log.last_index == scripted.log.durable_index == 9
 
         alone(scenario)
 
@@ -39,7 +40,7 @@ class TestAnAcknowledgementCountsInItsOwnTermOnly:
     def test_stock_counts_one_of_an_earlier_term(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
-        stock.say("L", "x")
+        stock.propose("L", "x")
         stock.cut("L", "F")
         stock.core["L"]._SyncObj__setState(0)
         stock.elect("L")
@@ -49,19 +50,19 @@ class TestAnAcknowledgementCountsInItsOwnTermOnly:
         assert held["F"] == 3
         assert stock.log("F")[-1] == 2
 
-    def test_here_it_does_not_count(self) -> None:
-        async def scenario(lone: ScriptedMember) -> None:
-            await lone.start()
-            term = await lone.lead()
-            await lone.hear_ack("a", term - 1, lone.log.last_index)
-            assert lone.node._member.replication.durable()["a"] == 0
-            await lone.hear_ack("a", term, lone.log.last_index)
-            assert lone.node._member.replication.durable()["a"] == lone.log.last_index
+    def test_swarmpy_ignores_it(self) -> None:
+        async def scenario(scripted: ScriptedMember) -> None:
+            await scripted.start()
+            term = await scripted.lead()
+            await scripted.receive_ack("a", term - 1, scripted.log.last_index)
+            assert scripted.node._member.replication.durable()["a"] == 0
+            await scripted.receive_ack("a", term, scripted.log.last_index)
+            assert scripted.node._member.replication.durable()["a"] == scripted.log.last_index
 
         alone(scenario)
 
 
-class TestAManagerThatResumesDeposesNobody:
+class TestAResumedManagerDoesNotDisruptTheLeader:
     def test_stock_raises_the_term_and_the_leader_steps_down(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
@@ -69,7 +70,7 @@ class TestAManagerThatResumesDeposesNobody:
         stock.deliver("F", "L")
         assert not stock.core["L"]._isLeader()
 
-    def test_here_the_leader_leads_on_in_its_term(self) -> None:
+    def test_swarmpy_keeps_the_leader_and_the_term(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             leader = await cluster.leader()
@@ -93,7 +94,7 @@ class TestALeaderWithoutAMajorityStepsDownWithinAnElectionTimeout:
         stock.core["L"].doTick(0)
         assert stock.core["L"]._isLeader()
 
-    def test_here_it_does(self) -> None:
+    def test_swarmpy_steps_down(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             leader = await cluster.leader()
@@ -106,20 +107,20 @@ class TestALeaderWithoutAMajorityStepsDownWithinAnElectionTimeout:
 
 
 class TestMembersChangeOneAtATime:
-    def test_stock_lets_a_lonely_leader_remove_all_others_and_acknowledges_a_write(self) -> None:
+    def test_stock_lets_an_isolated_leader_remove_all_others_and_acknowledge_a_write(self) -> None:
         stock = Stock("ABCDE", dynamicMembershipChange=True)
         stock.elect("A")
         stock.cut_off("A")
         for name in "EDCB":
             stock.core["A"]._applyCommand(dumps(["rem", name]), None, 2)
         stock.core["A"]._checkCommandsToApply()
-        outcomes = stock.say("A", "x")
+        outcomes = stock.propose("A", "x")
         stock.core["A"].doTick(0)
         stock.elect("B")
         assert outcomes == [SUCCESS]
         assert stock.core["A"]._isLeader()
 
-    def test_here_a_lonely_leader_changes_and_writes_nothing(self) -> None:
+    def test_swarmpy_commits_nothing_on_an_isolated_leader(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abcde")
             leader = await cluster.leader()
@@ -137,17 +138,17 @@ class TestMembersChangeOneAtATime:
         simulate(scenario)
 
 
-class TestTheLeadIsHandedOverUnderLoad:
-    def test_stock_denies_it_while_anything_is_under_way(self) -> None:
+class TestLeadershipIsTransferredUnderLoad:
+    def test_stock_refuses_while_writes_are_in_flight(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
-        stock.say("L", "x")
+        stock.propose("L", "x")
         outcomes: list[int] = []
         stock.core["L"].transferLeadership(callback=lambda _result, error: outcomes.append(error))
         assert outcomes == [REQUEST_DENIED]
 
     @pytest.mark.parametrize("seed", range(3))
-    def test_here_it_is_done_within_an_election_timeout(self, seed: int) -> None:
+    def test_swarmpy_transfers_within_an_election_timeout(self, seed: int) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             leader = await cluster.leader()
