@@ -101,7 +101,7 @@ def test_drain_warns_about_local_volumes_and_the_task_waits_for_its_node(swarm: 
     refused = swarm.run("node", "drain", node)
 
     assert refused.returncode == 1
-    assert f"volume stateful_data-stateful_db-1 is on {node} alone" in refused.stderr
+    assert f"volume stateful_data-stateful_db-1 exists only on {node}" in refused.stderr
     swarm.must("node", "drain", "--force", node)
     until(lambda: "stateful_db-1" not in running(swarm), SOON_S, "its task stops")
     why = swarm.must("why", "stateful_db-1")
