@@ -10,7 +10,7 @@ import pytest
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import NET, Host
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(400), pytest.mark.long]
 
 STACK = """
 services:

@@ -17,8 +17,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.request import urlopen
 
+import pytest
+
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
+
+pytestmark = pytest.mark.long
 
 PORT = 18080
 WORKERS = (2, 3, 4)

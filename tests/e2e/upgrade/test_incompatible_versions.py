@@ -8,7 +8,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.release.checkout import ROOT, environment_for
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.timeout(240), pytest.mark.long]
 
 
 @pytest.fixture(scope="module")

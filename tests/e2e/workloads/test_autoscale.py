@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
+
+pytestmark = pytest.mark.long
 
 CPU_LOAD_SCRIPT = """
 import os, sys, time

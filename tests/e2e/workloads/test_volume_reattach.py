@@ -12,7 +12,7 @@ from tests.e2e.cluster import until
 from tests.e2e.local_swarm import docker, local_swarm
 from tests.e2e.loopback import loopback_swarm
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.timeout(300), pytest.mark.long]
 
 WAIT_S = 60
 STACK = """
