@@ -20,23 +20,36 @@ class Column:
     """Only with `-o wide`."""
 
 
+def no_views(_swarm: ClusterView) -> Iterable[Object]:
+    """The `views` of a kind that exists only as stored objects."""
+    return ()
+
+
 @dataclass(frozen=True, slots=True)
 class ResourceType:
     name: str
     """The `kind` of a manifest, such as "Deployment"."""
     plural: str
     api_version: str
-    objects: Callable[[ClusterView], Iterable[Object]]
+    views: Callable[[ClusterView], Iterable[Object]]
+    """Computes objects from the swarm's own. A stored object hides the view with its name."""
     columns: tuple[Column, ...]
     short_names: tuple[str, ...] = ()
     has_namespace: bool = True
     in_all: bool = False
     """Whether `get all` shows it."""
+    is_stored: bool = True
+    """Whether clients can store objects of this kind. If not, there are only views."""
+
+    def objects(self, swarm: ClusterView) -> Iterable[Object]:
+        """Return all objects of this kind."""
+        return self.views(swarm)
 
     @property
     def tables(self) -> tuple[str, ...]:
         """Return the store tables that its objects are built from."""
-        return RESOURCES[self.plural].tables
+        resource = RESOURCES.get(self.plural)
+        return resource.tables if resource and self.group in resource.groups else ("stacks",)
 
     @property
     def group(self) -> str:

@@ -29,6 +29,7 @@ from swarmpy.kubernetes.encode.network_policy import NETWORK_POLICY_COLUMNS, net
 from swarmpy.kubernetes.encode.node import ROLE_LABEL, namespaces, nodes
 from swarmpy.kubernetes.encode.pod import pods
 from swarmpy.kubernetes.encode.services import services
+from swarmpy.kubernetes.encode.stored_kinds import STORED_KINDS
 from swarmpy.kubernetes.encode.volume import CLAIM_COLUMNS, VOLUME_COLUMNS, claims, volumes
 from swarmpy.kubernetes.encode.workload import (
     daemon_sets,
@@ -297,6 +298,7 @@ KINDS = (
         NODE_COLUMNS,
         ("no",),
         has_namespace=False,
+        is_stored=False,
     ),
     ResourceType(
         "Namespace",
@@ -314,7 +316,9 @@ KINDS = (
         events,
         EVENT_COLUMNS,
         ("ev",),
+        is_stored=False,
     ),
+    *STORED_KINDS,
 )
 
 

@@ -1,0 +1,73 @@
+"""The built-in kinds that have no counterpart among the swarm's own objects.
+
+To serve another kind, add a line to `STORED_KINDS`. Pass `views=` if the swarm also computes
+objects of that kind. Discovery, OpenAPI, tables, watches and all writes follow from the entry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.columns import AGE, NAME, NO_VALUE, field_text
+from swarmpy.kubernetes.encode.kind import Column, ResourceType, no_views
+
+
+def stored_kind(
+    path: str,
+    *columns: Column,
+    short_names: tuple[str, ...] = (),
+    has_namespace: bool = True,
+    views: Callable[[ClusterView], Iterable[Object]] = no_views,
+) -> ResourceType:
+    """Return the type for "API_VERSION KIND PLURAL", with `columns` between NAME and AGE."""
+    api_version, kind, plural = path.split()
+    all_columns = (NAME, *columns, AGE)
+    return ResourceType(kind, plural, api_version, views, all_columns, short_names, has_namespace)
+
+
+def field_column(header: str, path: str, default: str = NO_VALUE) -> Column:
+    """Return a column that shows the field at a dotted path."""
+    return Column(header, lambda obj, _: field_text(obj, *path.split("."), default=default))
+
+
+def _quota_usage(quota: Object, _now_s: float) -> str:
+    used = quota.get("status", {}).get("used", {})
+    hard = quota.get("spec", {}).get("hard", {})
+    return ", ".join(f"{name}: {used.get(name, 0)}/{hard[name]}" for name in sorted(hard))
+
+
+STORED_KINDS = (
+    stored_kind("v1 LimitRange limitranges", short_names=("limits",)),
+    stored_kind(
+        "v1 ResourceQuota resourcequotas", Column("USAGE", _quota_usage), short_names=("quota",)
+    ),
+    stored_kind(
+        "coordination.k8s.io/v1 Lease leases", field_column("HOLDER", "spec.holderIdentity", "")
+    ),
+    stored_kind(
+        "storage.k8s.io/v1 StorageClass storageclasses",
+        field_column("PROVISIONER", "provisioner"),
+        field_column("RECLAIMPOLICY", "reclaimPolicy"),
+        field_column("VOLUMEBINDINGMODE", "volumeBindingMode"),
+        short_names=("sc",),
+        has_namespace=False,
+    ),
+    stored_kind(
+        "networking.k8s.io/v1 IngressClass ingressclasses",
+        field_column("CONTROLLER", "spec.controller"),
+        has_namespace=False,
+    ),
+    stored_kind(
+        "scheduling.k8s.io/v1 PriorityClass priorityclasses",
+        field_column("VALUE", "value"),
+        Column("GLOBAL-DEFAULT", lambda obj, _: str(obj.get("globalDefault", False)).lower()),
+        short_names=("pc",),
+        has_namespace=False,
+    ),
+    stored_kind(
+        "apiextensions.k8s.io/v1 CustomResourceDefinition customresourcedefinitions",
+        short_names=("crd", "crds"),
+        has_namespace=False,
+    ),
+)
