@@ -9,8 +9,11 @@ from swarmpy.pb.control_pb2 import (
     ApplyObjectsRequest,
     ApplyObjectsResponse,
     DeleteObjectsRequest,
+    KubernetesWrite,
     ObjectName,
     StackChange,
+    WriteKubernetesObjectsRequest,
+    WriteKubernetesObjectsResponse,
 )
 
 
@@ -34,3 +37,24 @@ class ObjectCalls(Calls):
         request = DeleteObjectsRequest(objects=objects, dry_run=dry_run)
         response = await self._connection.write(lambda c: c.DeleteObjects, request)
         return list(response.changes)
+
+    async def write_kubernetes_objects(
+        self,
+        writes: Iterable[KubernetesWrite],
+        *,
+        dry_run: bool = False,
+        reason: str = "",
+        native_deletes: Iterable[ObjectName] = (),
+    ) -> WriteKubernetesObjectsResponse:
+        """Store and delete Kubernetes objects, all or none, and return a result for each write.
+
+        Raises:
+            Clash: an object does not have the expected version; read it again and retry.
+            AlreadyExists: version 0 was expected, or another object has the same native name.
+            InvalidInput, PermissionDenied: an object is refused.
+            WrongState: a manager runs a version that cannot store Kubernetes objects.
+        """
+        request = WriteKubernetesObjectsRequest(
+            writes=writes, dry_run=dry_run, reason=reason, native_deletes=native_deletes
+        )
+        return await self._connection.write(lambda c: c.WriteKubernetesObjects, request)

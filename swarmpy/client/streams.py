@@ -12,10 +12,12 @@ from typing import TypeAlias
 from swarmpy.client.calls import Calls
 from swarmpy.client.connection import PATIENCE_S, delays, may_pass
 from swarmpy.core.container.log_cursor import LogCursor
+from swarmpy.core.model.kubernetes_object import TABLE as KUBERNETES_TABLE
 from swarmpy.errors import DaemonUnreachable, NoLeader, NotFound, Unavailable
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     ExecClientFrame,
+    KubernetesFilter,
     LogsRequest,
     LogsResponse,
     PortForwardFrame,
@@ -29,6 +31,7 @@ from swarmpy.pb.objects_pb2 import (
     Config,
     CronJob,
     Event,
+    KubernetesObject,
     LoadBalancer,
     Network,
     NetworkPolicy,
@@ -62,6 +65,7 @@ Row: TypeAlias = (
     | Volume
     | Stack
     | Event
+    | KubernetesObject
 )
 
 STDIN_BYTES = 32 * 1024
@@ -95,17 +99,27 @@ class StreamCalls(Calls):
         service: str = "",
         stack: str = "",
         reads: Sequence[AccessQuestion] = (),
+        kubernetes: KubernetesFilter | None = None,
     ) -> AsyncGenerator[Changes, None]:
         """Yield the current state, then every change. A lost connection causes a resync.
 
         `tables` are "services", "tasks", "nodes", "events" and so on; the default is all. An
         account sees only what it may read. `reads` lists permissions that it must have.
 
+        Stored Kubernetes objects are included only if `tables` names "kubernetes_objects" or
+        `kubernetes` selects some. Secrets among them are redacted unless `reads` covers them.
+
         Raises:
             PermissionDenied: one of `reads` is not allowed.
             Unavailable: no manager responds any longer.
         """
-        request = WatchRequest(tables=tables, service=service, stack=stack, reads=reads)
+        if KUBERNETES_TABLE in tables:
+            # Older managers refuse the table's name but ignore the filter. No name would mean all.
+            tables = [table for table in tables if table != KUBERNETES_TABLE] or ["stacks"]
+            kubernetes = kubernetes or KubernetesFilter()
+        request = WatchRequest(
+            tables=tables, service=service, stack=stack, reads=reads, kubernetes=kubernetes
+        )
         backoff = delays()
         reopenings = 0
         while True:

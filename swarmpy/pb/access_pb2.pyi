@@ -226,12 +226,15 @@ class AccessQuestion(_message.Message):
     RESOURCE_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
+    GROUP_FIELD_NUMBER: _builtins.int
     verb: _builtins.str
     resource: _builtins.str
     namespace: _builtins.str
     """empty: all namespaces, or cluster scope"""
     name: _builtins.str
     """empty: any object"""
+    group: _builtins.str
+    """API group of a custom resource; empty: that of the built-in resource"""
     def __init__(
         self,
         *,
@@ -239,10 +242,11 @@ class AccessQuestion(_message.Message):
         resource: _builtins.str = ...,
         namespace: _builtins.str = ...,
         name: _builtins.str = ...,
+        group: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "resource", b"resource", "verb", b"verb"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "name", b"name", "namespace", b"namespace", "resource", b"resource", "verb", b"verb"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

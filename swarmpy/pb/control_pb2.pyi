@@ -2700,6 +2700,146 @@ class DeleteObjectsResponse(_message.Message):
 Global___DeleteObjectsResponse: _TypeAlias = DeleteObjectsResponse  # noqa: Y015
 
 @_typing.final
+class WriteKubernetesObjectsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WRITES_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    NATIVE_DELETES_FIELD_NUMBER: _builtins.int
+    dry_run: _builtins.bool
+    """only report the results"""
+    reason: _builtins.str
+    """recorded with each revision"""
+    @_builtins.property
+    def writes(self) -> _containers.RepeatedCompositeFieldContainer[Global___KubernetesWrite]:
+        """at most one for each object"""
+
+    @_builtins.property
+    def native_deletes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ObjectName]:
+        """objects that have no stored Kubernetes object"""
+
+    def __init__(
+        self,
+        *,
+        writes: _abc.Iterable[Global___KubernetesWrite] | None = ...,
+        dry_run: _builtins.bool = ...,
+        reason: _builtins.str = ...,
+        native_deletes: _abc.Iterable[Global___ObjectName] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "native_deletes", b"native_deletes", "reason", b"reason", "writes", b"writes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WriteKubernetesObjectsRequest: _TypeAlias = WriteKubernetesObjectsRequest  # noqa: Y015
+
+@_typing.final
+class KubernetesWrite(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    JSON_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    SUBRESOURCE_FIELD_NUMBER: _builtins.int
+    DELETE_FIELD_NUMBER: _builtins.int
+    ORPHAN_FIELD_NUMBER: _builtins.int
+    group: _builtins.str
+    kind: _builtins.str
+    namespace: _builtins.str
+    """empty: cluster-scoped"""
+    name: _builtins.str
+    json: _builtins.bytes
+    """the whole object after defaulting; empty for a deletion"""
+    version: _builtins.int
+    """The version that was read, or 0 if there was no stored object. Unset: any version."""
+    subresource: _builtins.str
+    """"scale" or "status": only that part may change"""
+    delete: _builtins.bool
+    orphan: _builtins.bool
+    """for a deletion: keep the objects that this one owns"""
+    def __init__(
+        self,
+        *,
+        group: _builtins.str = ...,
+        kind: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        json: _builtins.bytes = ...,
+        version: _builtins.int | None = ...,
+        subresource: _builtins.str = ...,
+        delete: _builtins.bool = ...,
+        orphan: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_version", b"_version", "version", b"version"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_version", b"_version", "delete", b"delete", "group", b"group", "json", b"json", "kind", b"kind", "name", b"name", "namespace", b"namespace", "orphan", b"orphan", "subresource", b"subresource", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__version: _TypeAlias = _typing.Literal["version"]  # noqa: Y015
+    _WhichOneofArgType__version: _TypeAlias = _typing.Literal["_version", b"_version"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__version) -> _WhichOneofReturnType__version | None: ...
+
+Global___KubernetesWrite: _TypeAlias = KubernetesWrite  # noqa: Y015
+
+@_typing.final
+class WriteKubernetesObjectsResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESULTS_FIELD_NUMBER: _builtins.int
+    NATIVE_CHANGES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___KubernetesWriteResult]:
+        """in the order of the writes"""
+
+    @_builtins.property
+    def native_changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackChange]:
+        """the outcome of native_deletes"""
+
+    def __init__(
+        self,
+        *,
+        results: _abc.Iterable[Global___KubernetesWriteResult] | None = ...,
+        native_changes: _abc.Iterable[Global___StackChange] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["native_changes", b"native_changes", "results", b"results"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WriteKubernetesObjectsResponse: _TypeAlias = WriteKubernetesObjectsResponse  # noqa: Y015
+
+@_typing.final
+class KubernetesWriteResult(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ACTION_FIELD_NUMBER: _builtins.int
+    OBJECT_FIELD_NUMBER: _builtins.int
+    action: _builtins.str
+    """"created", "updated", "unchanged", "removed", "terminating" or "missing" """
+    @_builtins.property
+    def object(self) -> _objects_pb2.KubernetesObject:
+        """unset if missing; the last state, redacted, if deleted"""
+
+    def __init__(
+        self,
+        *,
+        action: _builtins.str = ...,
+        object: _objects_pb2.KubernetesObject | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["object", b"object"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "object", b"object"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KubernetesWriteResult: _TypeAlias = KubernetesWriteResult  # noqa: Y015
+
+@_typing.final
 class CertifyAccountRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -3094,6 +3234,7 @@ class WatchRequest(_message.Message):
     SERVICE_FIELD_NUMBER: _builtins.int
     STACK_FIELD_NUMBER: _builtins.int
     READS_FIELD_NUMBER: _builtins.int
+    KUBERNETES_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """restricts the watch to this service and its tasks"""
     stack: _builtins.str
@@ -3106,6 +3247,10 @@ class WatchRequest(_message.Message):
     def reads(self) -> _containers.RepeatedCompositeFieldContainer[_access_pb2.AccessQuestion]:
         """required permissions; empty: filter by the caller's permissions"""
 
+    @_builtins.property
+    def kubernetes(self) -> Global___KubernetesFilter:
+        """Also watch these Kubernetes objects. Secrets are redacted unless `reads` covers them."""
+
     def __init__(
         self,
         *,
@@ -3113,14 +3258,41 @@ class WatchRequest(_message.Message):
         service: _builtins.str = ...,
         stack: _builtins.str = ...,
         reads: _abc.Iterable[_access_pb2.AccessQuestion] | None = ...,
+        kubernetes: Global___KubernetesFilter | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["kubernetes", b"kubernetes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["reads", b"reads", "service", b"service", "stack", b"stack", "tables", b"tables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kubernetes", b"kubernetes", "reads", b"reads", "service", b"service", "stack", b"stack", "tables", b"tables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___WatchRequest: _TypeAlias = WatchRequest  # noqa: Y015
+
+@_typing.final
+class KubernetesFilter(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KINDS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    """omits the objects of other namespaces; empty: all namespaces"""
+    @_builtins.property
+    def kinds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """"Deployment"; empty: all kinds"""
+
+    def __init__(
+        self,
+        *,
+        kinds: _abc.Iterable[_builtins.str] | None = ...,
+        namespace: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kinds", b"kinds", "namespace", b"namespace"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KubernetesFilter: _TypeAlias = KubernetesFilter  # noqa: Y015
 
 @_typing.final
 class WatchChange(_message.Message):
@@ -3144,6 +3316,7 @@ class WatchChange(_message.Message):
     ACCOUNT_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
     ROLE_BINDING_FIELD_NUMBER: _builtins.int
+    KUBERNETES_OBJECT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def node(self) -> _objects_pb2.Node: ...
     @_builtins.property
@@ -3180,6 +3353,8 @@ class WatchChange(_message.Message):
     def role(self) -> _objects_pb2.Role: ...
     @_builtins.property
     def role_binding(self) -> _objects_pb2.RoleBinding: ...
+    @_builtins.property
+    def kubernetes_object(self) -> _objects_pb2.KubernetesObject: ...
     def __init__(
         self,
         *,
@@ -3201,12 +3376,13 @@ class WatchChange(_message.Message):
         account: _objects_pb2.Account | None = ...,
         role: _objects_pb2.Role | None = ...,
         role_binding: _objects_pb2.RoleBinding | None = ...,
+        kubernetes_object: _objects_pb2.KubernetesObject | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "config", b"config", "cron_job", b"cron_job", "event", b"event", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "removed", b"removed", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "row", b"row", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "config", b"config", "cron_job", b"cron_job", "event", b"event", "kubernetes_object", b"kubernetes_object", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "removed", b"removed", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "row", b"row", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "config", b"config", "cron_job", b"cron_job", "event", b"event", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "removed", b"removed", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "row", b"row", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "config", b"config", "cron_job", b"cron_job", "event", b"event", "kubernetes_object", b"kubernetes_object", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "removed", b"removed", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "row", b"row", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_row: _TypeAlias = _typing.Literal["node", "service", "task", "network", "config", "secret", "stack", "event", "removed", "cron_job", "volume", "load_balancer", "route", "network_policy", "revision", "account", "role", "role_binding"]  # noqa: Y015
+    _WhichOneofReturnType_row: _TypeAlias = _typing.Literal["node", "service", "task", "network", "config", "secret", "stack", "event", "removed", "cron_job", "volume", "load_balancer", "route", "network_policy", "revision", "account", "role", "role_binding", "kubernetes_object"]  # noqa: Y015
     _WhichOneofArgType_row: _TypeAlias = _typing.Literal["row", b"row"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_row) -> _WhichOneofReturnType_row | None: ...
 

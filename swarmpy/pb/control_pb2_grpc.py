@@ -387,6 +387,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.DeleteObjectsRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.DeleteObjectsResponse.FromString,
                 _registered_method=True)
+        self.WriteKubernetesObjects = channel.unary_unary(
+                '/swarmpy.v1.Control/WriteKubernetesObjects',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsResponse.FromString,
+                _registered_method=True)
         self.CertifyAccount = channel.unary_unary(
                 '/swarmpy.v1.Control/CertifyAccount',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.CertifyAccountRequest.SerializeToString,
@@ -904,6 +909,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def WriteKubernetesObjects(self, request, context):
+        """Atomically stores and deletes Kubernetes objects. Watch reads them.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def CertifyAccount(self, request, context):
         """Issues a client certificate for an account and records its serial number.
         """
@@ -1370,6 +1382,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.DeleteObjects,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.DeleteObjectsRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.DeleteObjectsResponse.SerializeToString,
+            ),
+            'WriteKubernetesObjects': grpc.unary_unary_rpc_method_handler(
+                    servicer.WriteKubernetesObjects,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsResponse.SerializeToString,
             ),
             'CertifyAccount': grpc.unary_unary_rpc_method_handler(
                     servicer.CertifyAccount,
@@ -3347,6 +3364,33 @@ class Control:
             '/swarmpy.v1.Control/DeleteObjects',
             swarmpy_dot_pb_dot_control__pb2.DeleteObjectsRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.DeleteObjectsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WriteKubernetesObjects(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/WriteKubernetesObjects',
+            swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -113,6 +113,8 @@ class ControlStub:
     """Atomically creates or updates objects in any stacks. Other objects are left unchanged."""
     DeleteObjects: _grpc.UnaryUnaryMultiCallable[_control_pb2.DeleteObjectsRequest, _control_pb2.DeleteObjectsResponse]
     """Atomically deletes objects in any stacks."""
+    WriteKubernetesObjects: _grpc.UnaryUnaryMultiCallable[_control_pb2.WriteKubernetesObjectsRequest, _control_pb2.WriteKubernetesObjectsResponse]
+    """Atomically stores and deletes Kubernetes objects. Watch reads them."""
     CertifyAccount: _grpc.UnaryUnaryMultiCallable[_control_pb2.CertifyAccountRequest, _control_pb2.CertifyAccountResponse]
     """Issues a client certificate for an account and records its serial number."""
     CheckAccess: _grpc.UnaryUnaryMultiCallable[_control_pb2.CheckAccessRequest, _control_pb2.CheckAccessResponse]
@@ -224,6 +226,8 @@ class ControlAsyncStub(ControlStub):
     """Atomically creates or updates objects in any stacks. Other objects are left unchanged."""
     DeleteObjects: _aio.UnaryUnaryMultiCallable[_control_pb2.DeleteObjectsRequest, _control_pb2.DeleteObjectsResponse]  # type: ignore[assignment]
     """Atomically deletes objects in any stacks."""
+    WriteKubernetesObjects: _aio.UnaryUnaryMultiCallable[_control_pb2.WriteKubernetesObjectsRequest, _control_pb2.WriteKubernetesObjectsResponse]  # type: ignore[assignment]
+    """Atomically stores and deletes Kubernetes objects. Watch reads them."""
     CertifyAccount: _aio.UnaryUnaryMultiCallable[_control_pb2.CertifyAccountRequest, _control_pb2.CertifyAccountResponse]  # type: ignore[assignment]
     """Issues a client certificate for an account and records its serial number."""
     CheckAccess: _aio.UnaryUnaryMultiCallable[_control_pb2.CheckAccessRequest, _control_pb2.CheckAccessResponse]  # type: ignore[assignment]
@@ -752,6 +756,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.DeleteObjectsResponse, _abc.Awaitable[_control_pb2.DeleteObjectsResponse]]:
         """Atomically deletes objects in any stacks."""
+
+    @_abc_1.abstractmethod
+    def WriteKubernetesObjects(
+        self,
+        request: _control_pb2.WriteKubernetesObjectsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.WriteKubernetesObjectsResponse, _abc.Awaitable[_control_pb2.WriteKubernetesObjectsResponse]]:
+        """Atomically stores and deletes Kubernetes objects. Watch reads them."""
 
     @_abc_1.abstractmethod
     def CertifyAccount(

@@ -2264,3 +2264,168 @@ class Certificate(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Certificate: _TypeAlias = Certificate  # noqa: Y015
+
+@_typing.final
+class KubernetesObject(_message.Message):
+    """A Kubernetes object as it was written, after defaulting. Its uid is `id`, and its resourceVersion
+    is `version`. Native objects are derived from it.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
+    FORMAT_FIELD_NUMBER: _builtins.int
+    GROUP_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    RESOURCE_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    JSON_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    DELETED_AT_MS_FIELD_NUMBER: _builtins.int
+    OWNER_IDS_FIELD_NUMBER: _builtins.int
+    AUTHORS_FIELD_NUMBER: _builtins.int
+    OBSERVED_GENERATION_FIELD_NUMBER: _builtins.int
+    WAITING_FIELD_NUMBER: _builtins.int
+    DERIVED_FIELD_NUMBER: _builtins.int
+    DERIVED_HASH_FIELD_NUMBER: _builtins.int
+    TEMPLATE_HASH_FIELD_NUMBER: _builtins.int
+    TOMBSTONE_FIELD_NUMBER: _builtins.int
+    REDACTED_FIELD_NUMBER: _builtins.int
+    MIGRATED_FROM_MS_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    version: _builtins.int
+    created_at_ms: _builtins.int
+    updated_at_ms: _builtins.int
+    format: _builtins.int
+    """version of the encoding of `json`; 1"""
+    group: _builtins.str
+    """"apps"; empty: the core group"""
+    kind: _builtins.str
+    """"Deployment" """
+    resource: _builtins.str
+    """"deployments" """
+    namespace: _builtins.str
+    """empty: cluster-scoped"""
+    name: _builtins.str
+    json: _builtins.bytes
+    """without the metadata that the other fields hold"""
+    generation: _builtins.int
+    """counts changes outside metadata and status, from 1"""
+    deleted_at_ms: _builtins.int
+    """deletionTimestamp: it waits for finalizers or, if a claim, its pods"""
+    observed_generation: _builtins.int
+    """the generation that the native objects were derived from"""
+    waiting: _builtins.str
+    """why it has not taken full effect; empty: it has"""
+    derived_hash: _builtins.str
+    """of the derivation that was last applied"""
+    template_hash: _builtins.str
+    """of the task template in that derivation"""
+    tombstone: _builtins.bool
+    """The object is deleted and must not be shown. The row remains, without `json`, until workloads
+    no longer use the objects in `derived`.
+    """
+    redacted: _builtins.bool
+    """in responses only: a Secret whose values are omitted"""
+    migrated_from_ms: _builtins.int
+    """creation time of the native object that it was migrated from"""
+    @_builtins.property
+    def owner_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the uids in its ownerReferences"""
+
+    @_builtins.property
+    def authors(self) -> _containers.RepeatedCompositeFieldContainer[Global___KubernetesAuthor]:
+        """Derived objects are written with the permissions of each of these users."""
+
+    @_builtins.property
+    def derived(self) -> _containers.RepeatedCompositeFieldContainer[Global___DerivedObject]:
+        """the native objects that it owns, the main one first"""
+
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        version: _builtins.int = ...,
+        created_at_ms: _builtins.int = ...,
+        updated_at_ms: _builtins.int = ...,
+        format: _builtins.int = ...,
+        group: _builtins.str = ...,
+        kind: _builtins.str = ...,
+        resource: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        json: _builtins.bytes = ...,
+        generation: _builtins.int = ...,
+        deleted_at_ms: _builtins.int = ...,
+        owner_ids: _abc.Iterable[_builtins.str] | None = ...,
+        authors: _abc.Iterable[Global___KubernetesAuthor] | None = ...,
+        observed_generation: _builtins.int = ...,
+        waiting: _builtins.str = ...,
+        derived: _abc.Iterable[Global___DerivedObject] | None = ...,
+        derived_hash: _builtins.str = ...,
+        template_hash: _builtins.str = ...,
+        tombstone: _builtins.bool = ...,
+        redacted: _builtins.bool = ...,
+        migrated_from_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authors", b"authors", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "derived", b"derived", "derived_hash", b"derived_hash", "format", b"format", "generation", b"generation", "group", b"group", "id", b"id", "json", b"json", "kind", b"kind", "migrated_from_ms", b"migrated_from_ms", "name", b"name", "namespace", b"namespace", "observed_generation", b"observed_generation", "owner_ids", b"owner_ids", "redacted", b"redacted", "resource", b"resource", "template_hash", b"template_hash", "tombstone", b"tombstone", "updated_at_ms", b"updated_at_ms", "version", b"version", "waiting", b"waiting"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KubernetesObject: _TypeAlias = KubernetesObject  # noqa: Y015
+
+@_typing.final
+class KubernetesAuthor(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    """empty: an unrestricted administrator"""
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """impersonated groups"""
+
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+        groups: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KubernetesAuthor: _TypeAlias = KubernetesAuthor  # noqa: Y015
+
+@_typing.final
+class DerivedObject(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """as in ObjectName: "service", "load balancer", ..."""
+    name: _builtins.str
+    """full name: "shop_web" """
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DerivedObject: _TypeAlias = DerivedObject  # noqa: Y015

@@ -77,6 +77,7 @@ class Changes(_message.Message):
     ACCOUNT_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
     ROLE_BINDING_FIELD_NUMBER: _builtins.int
+    KUBERNETES_OBJECT_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def cluster(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.Cluster]: ...
@@ -123,6 +124,8 @@ class Changes(_message.Message):
     @_builtins.property
     def role_binding(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.RoleBinding]: ...
     @_builtins.property
+    def kubernetes_object(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.KubernetesObject]: ...
+    @_builtins.property
     def removed(self) -> _containers.RepeatedCompositeFieldContainer[Global___RowVersion]: ...
     def __init__(
         self,
@@ -149,11 +152,12 @@ class Changes(_message.Message):
         account: _abc.Iterable[_objects_pb2.Account] | None = ...,
         role: _abc.Iterable[_objects_pb2.Role] | None = ...,
         role_binding: _abc.Iterable[_objects_pb2.RoleBinding] | None = ...,
+        kubernetes_object: _abc.Iterable[_objects_pb2.KubernetesObject] | None = ...,
         removed: _abc.Iterable[Global___RowVersion] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "cron_job", b"cron_job", "event", b"event", "join_token", b"join_token", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "registry_credential", b"registry_credential", "removed", b"removed", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_revision", b"stack_revision", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "cron_job", b"cron_job", "event", b"event", "join_token", b"join_token", "kubernetes_object", b"kubernetes_object", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "registry_credential", b"registry_credential", "removed", b"removed", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_revision", b"stack_revision", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

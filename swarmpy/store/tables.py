@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.kubernetes_object import key_of
 from swarmpy.core.model.labels import first_label, label_strings
 from swarmpy.core.model.references import files_of
 from swarmpy.core.routes.status import match_keys
@@ -20,6 +21,7 @@ from swarmpy.pb.objects_pb2 import (
     CronJob,
     Event,
     JoinToken,
+    KubernetesObject,
     LoadBalancer,
     Network,
     NetworkPolicy,
@@ -62,6 +64,7 @@ Row: TypeAlias = (
     | Role
     | RoleBinding
     | Certificate
+    | KubernetesObject
 )
 
 ValuesOf: TypeAlias = Callable[[Any], Collection[str]]
@@ -187,6 +190,20 @@ SCHEMAS: tuple[Schema, ...] = (
         "registry_credential",
         RegistryCredential,
         {"registry": lambda row: (row.registry,)},
+    ),
+    Schema(
+        "kubernetes_objects",
+        "kubernetes_object",
+        KubernetesObject,
+        {
+            "key": lambda row: (key_of(row),),
+            "kind": lambda row: (f"{row.group}/{row.kind}",),
+            "namespace": lambda row: (row.namespace,),
+            "owner_id": lambda row: set(row.owner_ids),
+            "derived": lambda row: {f"{item.kind}/{item.name}" for item in row.derived},
+            "waiting": lambda row: ("yes",) if row.waiting or row.deleted_at_ms else (),
+        },
+        frozenset({"key", "kind", "namespace"}),
     ),
     Schema("join_tokens", "join_token", JoinToken, {}),
     Schema("events", "event", Event, {"object_id": lambda event: (event.object_id,)}),

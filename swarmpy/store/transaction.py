@@ -147,6 +147,7 @@ class Transaction:
     stacks: TableWriter[pb.Stack]
     stack_revisions: TableWriter[pb.StackRevision]
     registry_credentials: TableWriter[pb.RegistryCredential]
+    kubernetes_objects: TableWriter[pb.KubernetesObject]
     join_tokens: TableWriter[pb.JoinToken]
     events: TableWriter[pb.Event]
 

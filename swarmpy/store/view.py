@@ -13,6 +13,7 @@ from swarmpy.pb.objects_pb2 import (
     CronJob,
     Event,
     JoinToken,
+    KubernetesObject,
     LoadBalancer,
     Network,
     NetworkPolicy,
@@ -60,6 +61,7 @@ class View:
         self.stacks = Table[Stack](BY_NAME["stacks"])
         self.stack_revisions = Table[StackRevision](BY_NAME["stack_revisions"])
         self.registry_credentials = Table[RegistryCredential](BY_NAME["registry_credentials"])
+        self.kubernetes_objects = Table[KubernetesObject](BY_NAME["kubernetes_objects"])
         self.join_tokens = Table[JoinToken](BY_NAME["join_tokens"])
         self.events = Table[Event](BY_NAME["events"])
 

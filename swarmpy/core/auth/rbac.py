@@ -22,11 +22,16 @@ USER_PREFIX = "system:serviceaccount:"
 GROUP = "system:serviceaccounts"
 SUPERUSERS = "system:masters"
 
-_CLUSTER_SCOPED = {"nodes", "persistentvolumes"}
+_CLUSTER_SCOPED = {
+    "nodes", "persistentvolumes", "storageclasses", "ingressclasses", "priorityclasses",
+    "customresourcedefinitions",
+}  # fmt: skip
+_READ_ONLY = ["endpoints", "endpointslices", "limitranges", "resourcequotas"]
+"""Writing these would let an account lift its own limits or redirect traffic."""
 _SHARED = [
     name
     for name, item in RESOURCES.items()
-    if ACCESS not in item.groups and name not in {*_CLUSTER_SCOPED, "secrets"}
+    if ACCESS not in item.groups and name not in {*_CLUSTER_SCOPED, *_READ_ONLY, "secrets"}
 ]
 _EDIT = [
     AccessRule(
@@ -34,11 +39,12 @@ _EDIT = [
         groups=[ANY],
         resources=[*_SHARED, "secrets", "pods/log", "pods/exec", "pods/portforward", "*/scale"],
     ),
+    AccessRule(verbs=READ, groups=[ANY], resources=_READ_ONLY),
     AccessRule(verbs=[USE], groups=[ANY], resources=["networks", "registrycredentials"]),
 ]
 BUILT_IN_ROLES: Mapping[str, Sequence[AccessRule]] = {
     "cluster-admin": [AccessRule(verbs=[ANY], groups=[ANY], resources=[ANY])],
-    "view": [AccessRule(verbs=READ, groups=[ANY], resources=[*_SHARED, "pods/log"])],
+    "view": [AccessRule(verbs=READ, groups=[ANY], resources=[*_SHARED, *_READ_ONLY, "pods/log"])],
     "edit": _EDIT,
     "admin": _EDIT,
 }
@@ -129,10 +135,11 @@ def allows(grants: Iterable[Grant], question: AccessQuestion) -> bool:
 
 def _rule_matches(rule: AccessRule, question: AccessQuestion) -> bool:
     resource, slash, part = question.resource.partition("/")
+    groups = (question.group,) if question.group else groups_of(resource)
     resources = {ANY, question.resource, *([f"{ANY}/{part}"] if slash else ())}
     return (
         not {ANY, question.verb}.isdisjoint(rule.verbs)
-        and not {ANY, *groups_of(resource)}.isdisjoint(rule.groups)
+        and not {ANY, *groups}.isdisjoint(rule.groups)
         and not resources.isdisjoint(rule.resources)
         and (not rule.names or question.name in rule.names)
     )
@@ -160,7 +167,7 @@ def describe_request(question: AccessQuestion) -> str:
 def rule_for(question: AccessQuestion) -> str:
     """Return the rule that would allow the request, in manifest syntax."""
     rule = {
-        "apiGroups": groups_of(question.resource)[0],
+        "apiGroups": question.group or groups_of(question.resource)[0],
         "resources": question.resource,
         "verbs": question.verb,
     }

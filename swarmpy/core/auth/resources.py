@@ -48,6 +48,15 @@ RESOURCES: Mapping[str, Resource] = {
     "clusterrolebindings": Resource((ACCESS,), ("role_bindings",)),
     "nodes": Resource((CORE,), ("nodes",)),
     "namespaces": Resource((CORE,), ("stacks",)),
+    "endpoints": Resource((CORE,), (*_TASKS, "load_balancers", "nodes")),
+    "endpointslices": Resource(("discovery.k8s.io",), (*_TASKS, "load_balancers", "nodes")),
+    "leases": Resource(("coordination.k8s.io",), ("stacks",)),
+    "limitranges": Resource((CORE,), ("stacks",)),
+    "resourcequotas": Resource((CORE,), ("stacks",)),
+    "storageclasses": Resource(("storage.k8s.io",), ("stacks",)),
+    "ingressclasses": Resource((NETWORKING,), ("stacks",)),
+    "priorityclasses": Resource(("scheduling.k8s.io",), ("stacks",)),
+    "customresourcedefinitions": Resource(("apiextensions.k8s.io",), ("stacks",)),
     "events": Resource((CORE, "events.k8s.io"), (*_TASKS, "nodes", "events")),
 }
 

@@ -24,6 +24,7 @@ from swarmpy.manager.api.tasks import Explain, Tasks, Usage
 from swarmpy.manager.api.volumes import Volumes
 from swarmpy.manager.api.watch import Events, Watch
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.kubernetes.write import KubernetesObjects
 from swarmpy.manager.leader import LeaderState
 
 
@@ -35,7 +36,7 @@ def control_handlers(
         *(handler(ctx) for handler in (Clusters, Tokens, Services, Rollouts, CronJobs, Tasks)),
         *(handler(ctx) for handler in (Configs, Secrets, Registries, Networks, LoadBalancers)),
         *(handler(ctx) for handler in (Volumes, Stacks, Images)),
-        *(handler(ctx) for handler in (Objects, Accounts, PortForward)),
+        *(handler(ctx) for handler in (Objects, KubernetesObjects, Accounts, PortForward)),
         *(handler(ctx) for handler in (Explain, Rebalance, Watch, Events)),
         *(handler(ctx, leader_state) for handler in (Nodes, Logs, Exec, Usage, Routes)),
         Audit(ctx, transport),

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from swarmpy.core.auth.rbac import READ
+from swarmpy.core.model import kubernetes_object
 from swarmpy.core.model.events import event_matches
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.files import without_data
@@ -18,6 +20,7 @@ from swarmpy.pb.control_pb2 import (
     WatchChange,
     WatchRequest,
 )
+from swarmpy.pb.objects_pb2 import KubernetesObject
 from swarmpy.store.view import View
 from swarmpy.store.watch import Commit, RowChange
 
@@ -89,6 +92,14 @@ class WatchFilter:
     def __init__(self, view: View, request: WatchRequest) -> None:
         """Raises NotFound when the service or stack does not exist."""
         self.tables = tuple(request.tables) or tuple(FIELD_OF)
+        if request.HasField("kubernetes"):
+            self.tables += (kubernetes_object.TABLE,)
+        self._kubernetes = request.kubernetes
+        self._secret_reads = [
+            item
+            for item in request.reads
+            if item.resource == "secrets" and not item.group and item.verb in READ
+        ]
         self._stack_id = view.stacks.resolve(request.stack).id if request.stack else ""
         self._services: set[str] = set()
         if request.service:
@@ -106,7 +117,7 @@ class WatchFilter:
         for table in self.tables:
             for row in view.table(table):
                 if self._matches(view, table, row):
-                    yield _to_change(table, row)
+                    yield self._to_change(table, row)
 
     def _changes(self, view: View, changes: Iterable[RowChange]) -> Iterator[WatchChange]:
         for change in changes:
@@ -115,9 +126,13 @@ class WatchFilter:
             if change.new is None:
                 yield WatchChange(removed=RemovedRow(table=change.table, id=change.id))
             else:
-                yield _to_change(change.table, change.new)
+                yield self._to_change(change.table, change.new)
 
     def _matches(self, view: View, table: str, row: Any) -> bool:
+        if table == kubernetes_object.TABLE:
+            kinds, namespace = self._kubernetes.kinds, self._kubernetes.namespace
+            is_in_scope = not namespace or row.namespace in {"", namespace}
+            return is_in_scope and (not kinds or row.kind in kinds)
         if not self._is_filtered:
             return True
         match table:
@@ -141,9 +156,18 @@ class WatchFilter:
             self._services.add(service_id)
         return service_id in self._services
 
+    def _to_change(self, table: str, row: Any) -> WatchChange:
+        if table == kubernetes_object.TABLE:
+            shown = row if self._reads_values(row) else kubernetes_object.redact(row)
+            return WatchChange(kubernetes_object=shown)
+        if table == "secrets":
+            row = without_data(row)
+        fields: dict[str, Any] = {FIELD_OF[table]: row}
+        return WatchChange(**fields)
 
-def _to_change(table: str, row: Any) -> WatchChange:
-    if table == "secrets":
-        row = without_data(row)
-    fields: dict[str, Any] = {FIELD_OF[table]: row}
-    return WatchChange(**fields)
+    def _reads_values(self, row: KubernetesObject) -> bool:
+        """Return whether the request names this Secret, so that the read was audited."""
+        return any(
+            item.namespace in {"", row.namespace} and item.name in {"", row.name}
+            for item in self._secret_reads
+        )

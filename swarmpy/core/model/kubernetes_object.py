@@ -1,0 +1,94 @@
+"""Converts between a Kubernetes object and the row that stores it."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from typing import Any, Final, Protocol, TypeAlias
+
+from swarmpy.pb.objects_pb2 import KubernetesObject
+
+Object: TypeAlias = dict[str, Any]
+
+TABLE: Final = "kubernetes_objects"
+FORMAT: Final = 1
+"""The version of the encoding of `KubernetesObject.json`."""
+LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
+SERVER_SET_METADATA: Final = frozenset({
+    "uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp",
+    "deletionGracePeriodSeconds", "selfLink",
+})  # fmt: skip
+"""Metadata that comes from the row's fields. It is ignored in a written object."""
+
+
+class Named(Protocol):
+    """A row or a write."""
+
+    group: str
+    kind: str
+    namespace: str
+    name: str
+
+
+def object_key(group: str, kind: str, namespace: str, name: str) -> str:
+    """Return the value of the table's "key" index."""
+    return f"{group}/{kind}/{namespace}/{name}"
+
+
+def key_of(item: Named) -> str:
+    return object_key(item.group, item.kind, item.namespace, item.name)
+
+
+def display_name(item: Named) -> str:
+    """Return a name for messages: "deployment.apps/web"."""
+    return f"{item.kind.lower()}{'.' if item.group else ''}{item.group}/{item.name}"
+
+
+def is_secret(item: Named) -> bool:
+    return item.kind == "Secret" and not item.group
+
+
+def encode_object(obj: Object) -> bytes:
+    """Return the canonical JSON of an object, without the metadata that the server sets."""
+    metadata = {
+        key: value for key, value in obj["metadata"].items() if key not in SERVER_SET_METADATA
+    }
+    return json.dumps(
+        {**obj, "metadata": metadata}, sort_keys=True, separators=(",", ":"), allow_nan=False
+    ).encode()
+
+
+def object_of(row: KubernetesObject) -> Object:
+    """Return a new copy of the stored object, with the metadata that the server sets."""
+    obj: Object = json.loads(row.json)
+    metadata = obj["metadata"]
+    metadata.update(uid=row.id, resourceVersion=str(row.version), generation=row.generation)
+    if created_at_ms := row.migrated_from_ms or row.created_at_ms:
+        metadata["creationTimestamp"] = _timestamp(created_at_ms)
+    if row.deleted_at_ms:
+        metadata["deletionTimestamp"] = _timestamp(row.deleted_at_ms)
+        metadata["deletionGracePeriodSeconds"] = 0
+    return obj
+
+
+def redact(row: KubernetesObject) -> KubernetesObject:
+    """Return a Secret's row with null for each value. Other rows are returned as they are.
+
+    Annotations are omitted, because kubectl and other tools copy the whole object into one. Hashes
+    are omitted, because they would confirm a guessed value.
+    """
+    if not is_secret(row):
+        return row
+    copy = KubernetesObject()
+    copy.CopyFrom(row)
+    copy.redacted, copy.derived_hash = True, ""
+    if row.json:
+        obj = json.loads(row.json)
+        obj["data"] = dict.fromkeys({**(obj.get("data") or {}), **(obj.pop("stringData", 0) or {})})
+        obj["metadata"].pop("annotations", None)
+        copy.json = encode_object(obj)
+    return copy
+
+
+def _timestamp(at_ms: int) -> str:
+    return f"{datetime.fromtimestamp(at_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -1,0 +1,110 @@
+"""The Kubernetes logic that a manager needs. The daemon injects `swarmpy.kubernetes.backend`.
+
+The manager stores objects, authorizes writes, applies derivations and deletes what is no longer
+derived. The backend knows the schemas and the translations, and all its functions are pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from swarmpy.core.model.kubernetes_object import Object, key_of, object_key
+from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.control_pb2 import ApplyObjectsRequest
+from swarmpy.pb.objects_pb2 import KubernetesObject
+from swarmpy.store.view import View
+
+
+class ObjectSet:
+    """The stored Kubernetes objects, including the changes of the write that is being decided.
+
+    `object_of(row)` decodes a row. A row that is being written has its old `version`, or 0, so a
+    cache must be keyed by `row.json`.
+    """
+
+    def __init__(
+        self, view: View, written: Mapping[str, KubernetesObject | None] | None = None
+    ) -> None:
+        self.view = view
+        """The native objects, without the changes of the write."""
+        self.written = dict(written or {})
+        """Key -> the new row, or None if it is deleted."""
+
+    def get(self, group: str, kind: str, namespace: str, name: str) -> KubernetesObject | None:
+        key = object_key(group, kind, namespace, name)
+        if key in self.written:
+            return self.written[key]
+        rows = self.view.kubernetes_objects.by("key", key)
+        return next((row for row in rows if not row.tombstone), None)
+
+    def list(
+        self, group: str, kind: str, namespace: str | None = None
+    ) -> Sequence[KubernetesObject]:
+        """Return the objects of a kind, sorted by namespace and name. None means all namespaces."""
+        stored = self.view.kubernetes_objects.by("kind", f"{group}/{kind}")
+        rows = [row for row in stored if not row.tombstone and key_of(row) not in self.written]
+        rows += (
+            row for row in self.written.values() if row and (row.group, row.kind) == (group, kind)
+        )
+        return sorted((row for row in rows if namespace in {None, row.namespace}), key=key_of)
+
+
+@dataclass(frozen=True, slots=True)
+class Derivation:
+    """The native objects that one stored object should have."""
+
+    request: ApplyObjectsRequest | None = None
+    """Everything that the object owns. What it owned before and is missing here is removed. None
+    leaves its native objects as they are. No two objects may derive the same native object, so the
+    effects of an autoscaler, a budget or a Service on a workload belong in the workload's request.
+    """
+    waiting: str = ""
+    """Why the object has not taken full effect: 'secret "db" not found'. It is also recorded as a
+    warning event, and must not contain a Secret's value.
+    """
+    reason: str = "Waiting"
+    """The reason of that event."""
+    warnings: Sequence[str] = ()
+    """Returned to the client that writes the object."""
+    requires: Sequence[AccessQuestion] = ()
+    """Additional permissions that its authors need, such as `get` on a Secret whose values the
+    request contains.
+    """
+
+
+class KubernetesBackend(Protocol):
+    def resource_of(self, group: str, kind: str, objects: ObjectSet) -> tuple[str, bool]:
+        """Return a kind's plural name and whether it is namespaced.
+
+        Raises:
+            InvalidInput: objects of this kind cannot be stored.
+        """
+
+    def admit(self, obj: Object, old: Object | None, objects: ObjectSet) -> Object:
+        """Validate an object and return what to store. `objects` does not include it yet.
+
+        Raises:
+            InvalidInput, PermissionDenied: it is refused.
+        """
+
+    def derive(self, row: KubernetesObject, objects: ObjectSet) -> Derivation:
+        """Return the native objects of a stored object.
+
+        It is called when the object is written, and again when any Kubernetes object or native
+        spec changes in its namespace or at cluster scope. A result is applied if it has changed.
+
+        Raises:
+            InvalidInput: the object is invalid whatever else exists. A write of it is refused.
+        """
+
+    def unmigrated(self, view: View, namespace: str) -> Iterable[Object]:
+        """Return the objects that ApplyObjects created in a namespace and that have no row yet."""
+
+    def reflect(self, row: KubernetesObject, before: View, after: View) -> Object | None:
+        """Return the object with the changes that a native command made to its derived objects.
+
+        Each view holds only those objects and their stack. None means that the native objects can
+        no longer be described by the row, which is then dropped.
+        """
