@@ -16,6 +16,8 @@ from swarmpy.errors import Conflict, NotLeader
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.manager.auth.admission import admit
+from swarmpy.manager.kubernetes.interface import KubernetesBackend
+from swarmpy.manager.kubernetes.native_changes import reflect_native_changes
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.audit_pb2 import AuditEntry
@@ -101,6 +103,8 @@ class ManagerContext:
     """None on a node without a container engine."""
     audit: AuditLog | None = None
     """None in simulations: nothing is recorded."""
+    kubernetes: KubernetesBackend | None = None
+    """None: Kubernetes objects cannot be written, and stored ones are not reconciled."""
     _writes: WriteSequencer = field(default_factory=WriteSequencer)
 
     @property
@@ -177,7 +181,10 @@ class ManagerContext:
 
         def decide_as_leader(tx: Transaction) -> T:
             self.require_leader()
-            return admit(tx, decide)
+            result = admit(tx, decide)
+            if self.kubernetes is not None:
+                reflect_native_changes(self.kubernetes, tx)
+            return result
 
         for _ in range(WRITE_ATTEMPTS - 1):
             with suppress(Conflict):

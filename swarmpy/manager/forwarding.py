@@ -42,7 +42,7 @@ from swarmpy.manager.server import (
     Send,
     invoke,
 )
-from swarmpy.manager.version_gate import require_upgraded
+from swarmpy.manager.version_gate import STORE_KUBERNETES_OBJECTS, require_upgraded
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, impersonation_in
 from swarmpy.rpc.grpc_errors import error_of, is_outcome_unknown
@@ -117,6 +117,9 @@ class ControlForwarder:
             impersonated = impersonation_in(metadata)
             try:
                 if leader != LOCAL:
+                    is_enabled = any(one.kubernetes_format for one in self._ctx.store.view.clusters)
+                    if method.name == "WriteKubernetesObjects" and not is_enabled:
+                        self._require_upgraded_leader(STORE_KUBERNETES_OBJECTS)
                     on_behalf = (
                         (FOR_ACCOUNT, account_id),
                         (FOR_CREDENTIAL, certificate.encode()),
@@ -144,9 +147,12 @@ class ControlForwarder:
 
     def _impersonation_metadata(self, impersonated: Impersonation) -> tuple[str, str]:
         """Return the metadata for the leader. Raises WrongState if the leader would ignore it."""
-        leader = self._ctx.store.view.nodes.find(self._ctx.consensus.leadership.leader_id or "")
-        require_upgraded([] if leader is None else [leader], "impersonate a user")
+        self._require_upgraded_leader("impersonate a user")
         return IMPERSONATE, impersonated.encode()
+
+    def _require_upgraded_leader(self, operation: str) -> None:
+        leader = self._ctx.store.view.nodes.find(self._ctx.consensus.leadership.leader_id or "")
+        require_upgraded([] if leader is None else [leader], operation)
 
     async def _serve_locally(
         self, method: Method, request: Any, send: Send, caller: ResponseWriter

@@ -27,6 +27,7 @@ from swarmpy.manager.controllers.registry import ORCHESTRATION_CONTROLLERS, PLAC
 from swarmpy.manager.dispatcher.liveness import LivenessMonitor
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.dispatcher.statuses import StatusBatcher
+from swarmpy.manager.kubernetes.controller import KubernetesController
 from swarmpy.task_group import TaskGroup
 
 CONTROLLERS: tuple[type[Controller], ...] = (
@@ -76,6 +77,9 @@ class LeaderState:
             group.create_task(FileVersionReaper(ctx).run(), name="outdated files")
             group.create_task(HostCertificateIssuer(ctx).run(), name="host certificates")
             group.create_task(AcmeIssuer(ctx).run(), name="acme certificates")
+            if ctx.kubernetes is not None:
+                kubernetes = KubernetesController(ctx, ctx.kubernetes)
+                group.create_task(kubernetes.run(), name="kubernetes objects")
 
     def close(self) -> None:
         """Abort every stream that depends on this leadership term."""

@@ -29,6 +29,7 @@ from swarmpy.manager.dispatcher.agents import SessionHandler
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.dispatcher.streams import AgentStreams
 from swarmpy.manager.forwarding import ControlForwarder
+from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.leader import CONTROLLERS, LeaderState
 from swarmpy.manager.server import (
     Behaviour,
@@ -73,13 +74,14 @@ class Manager:
         on_store_loop: StoreLoopRunner = run_inline,
         images: ImageResolver | None = None,
         audit: AuditLog | None = None,
+        kubernetes: KubernetesBackend | None = None,
     ) -> None:
         """`rng` generates join token secrets, so it must be a `random.SystemRandom` in production.
         `on_store_loop` is needed when another event loop serves the cluster port.
         """
         settings = settings or ManagerSettings()
         self._ctx = ManagerContext(
-            store, consensus, clock, ids, rng, neighbours, settings, images, audit
+            store, consensus, clock, ids, rng, neighbours, settings, images, audit, kubernetes
         )
         self._transport = transport
         self._controllers = controllers

@@ -155,6 +155,7 @@ class Cluster(_message.Message):
     GOSSIP_KEYS_FIELD_NUMBER: _builtins.int
     ACME_KEY_PEM_FIELD_NUMBER: _builtins.int
     CA_ROTATION_FIELD_NUMBER: _builtins.int
+    KUBERNETES_FORMAT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -166,6 +167,8 @@ class Cluster(_message.Message):
     """while spec.autolock is set; only GetUnlockKey returns it"""
     acme_key_pem: _builtins.bytes
     """the swarm's ACME account key; never returned by the control API"""
+    kubernetes_format: _builtins.int
+    """Set by the first KubernetesObject, to its format. Older managers can then no longer join."""
     @_builtins.property
     def spec(self) -> _specs_pb2.ClusterSpec: ...
     @_builtins.property
@@ -195,10 +198,11 @@ class Cluster(_message.Message):
         gossip_keys: _types_pb2.GossipKeyRing | None = ...,
         acme_key_pem: _builtins.bytes = ...,
         ca_rotation: Global___CaRotation | None = ...,
+        kubernetes_format: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ca_rotation", b"ca_rotation", "gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "gossip_keys", b"gossip_keys", "id", b"id", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2273,6 +2277,26 @@ class KubernetesObject(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class FieldHashesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -2293,6 +2317,7 @@ class KubernetesObject(_message.Message):
     DERIVED_FIELD_NUMBER: _builtins.int
     DERIVED_HASH_FIELD_NUMBER: _builtins.int
     TEMPLATE_HASH_FIELD_NUMBER: _builtins.int
+    FIELD_HASHES_FIELD_NUMBER: _builtins.int
     TOMBSTONE_FIELD_NUMBER: _builtins.int
     REDACTED_FIELD_NUMBER: _builtins.int
     MIGRATED_FROM_MS_FIELD_NUMBER: _builtins.int
@@ -2345,6 +2370,10 @@ class KubernetesObject(_message.Message):
     def derived(self) -> _containers.RepeatedCompositeFieldContainer[Global___DerivedObject]:
         """the native objects that it owns, the main one first"""
 
+    @_builtins.property
+    def field_hashes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """of the fields of its main spec in that derivation"""
+
     def __init__(
         self,
         *,
@@ -2368,13 +2397,14 @@ class KubernetesObject(_message.Message):
         derived: _abc.Iterable[Global___DerivedObject] | None = ...,
         derived_hash: _builtins.str = ...,
         template_hash: _builtins.str = ...,
+        field_hashes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         tombstone: _builtins.bool = ...,
         redacted: _builtins.bool = ...,
         migrated_from_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authors", b"authors", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "derived", b"derived", "derived_hash", b"derived_hash", "format", b"format", "generation", b"generation", "group", b"group", "id", b"id", "json", b"json", "kind", b"kind", "migrated_from_ms", b"migrated_from_ms", "name", b"name", "namespace", b"namespace", "observed_generation", b"observed_generation", "owner_ids", b"owner_ids", "redacted", b"redacted", "resource", b"resource", "template_hash", b"template_hash", "tombstone", b"tombstone", "updated_at_ms", b"updated_at_ms", "version", b"version", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authors", b"authors", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "derived", b"derived", "derived_hash", b"derived_hash", "field_hashes", b"field_hashes", "format", b"format", "generation", b"generation", "group", b"group", "id", b"id", "json", b"json", "kind", b"kind", "migrated_from_ms", b"migrated_from_ms", "name", b"name", "namespace", b"namespace", "observed_generation", b"observed_generation", "owner_ids", b"owner_ids", "redacted", b"redacted", "resource", b"resource", "template_hash", b"template_hash", "tombstone", b"tombstone", "updated_at_ms", b"updated_at_ms", "version", b"version", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

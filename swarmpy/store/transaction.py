@@ -111,6 +111,10 @@ class TableWriter(Generic[M]):
         rows = self._changed.items()
         return [(self._before.get(row_id), row) for row_id, row in rows if row is not None]
 
+    def removed(self) -> list[M]:
+        """Return the stored rows that are removed."""
+        return [self._before[row_id] for row_id, row in self._changed.items() if row is None]
+
     def write_set(self) -> WriteSet:
         """Return the transaction's write set for this table."""
         rows = [*self._before.values(), *filter(None, self._changed.values())]

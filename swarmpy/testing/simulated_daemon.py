@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from swarmpy.agent.agent import Agent
 from swarmpy.errors import SwarmPyError
 from swarmpy.ids import IdSource
+from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.manager import Manager
 from swarmpy.pb.dispatcher_pb2 import JoinQuorumRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
@@ -142,6 +143,7 @@ class Daemon:
             ids=self._ids,
             rng=self._rng,
             neighbours=self._neighbours,
+            kubernetes=Backend(),
         )
         self.store, self.raft = store, raft
         server = await transport.serve(f"{host.name}:{API_PORT}", manager.register)

@@ -15,6 +15,7 @@ import grpc
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import RpcServer
+from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
 from swarmpy.manager.server import Context
@@ -129,6 +130,7 @@ class Managers:
             controllers=(),
             identify_peer=_identify_peer,
             audit=self.audit_logs.get(node_id),
+            kubernetes=Backend(),
         )
         server = grpc.aio.server(interceptors=[ErrorInterceptor()])
         manager.register(server)

@@ -29,6 +29,7 @@ from swarmpy.pb.control_pb2 import (
     DeleteObjectsRequest,
     ExecClientFrame,
     WatchRequest,
+    WriteKubernetesObjectsRequest,
 )
 
 ADMINISTRATOR: Final = "system:admin"
@@ -79,6 +80,9 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
     if questions:
         entry.verb = printable(questions[0].verb)
     names = _objects_of_checks(questions) if questions else _objects(kind, request, name_of)
+    if isinstance(request, WriteKubernetesObjectsRequest):
+        entry.verb = "delete" if all(write.delete for write in request.writes) else "apply"
+        names = _kubernetes_objects(request)
     entry.objects.extend(map(printable, islice(names, OBJECTS_MAX)))
     if omitted := sum(1 for _ in names):
         entry.objects.append(f"and {omitted} more")
@@ -123,6 +127,13 @@ def _objects(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator
                     yield from (
                         f"{kind}/{item.name}" for item in (value if field.is_repeated else [value])
                     )
+
+
+def _kubernetes_objects(request: WriteKubernetesObjectsRequest) -> Iterator[str]:
+    for write in request.writes:
+        prefix = f"{write.namespace}_" if write.namespace else ""
+        yield f"{write.kind.lower()}/{prefix}{write.name}"
+    yield from _objects("", DeleteObjectsRequest(objects=request.native_deletes), str)
 
 
 def _specs_in(holder: Any) -> Iterator[str]:

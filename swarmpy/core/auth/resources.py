@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from swarmpy.core.model.service import kind_of
-from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.objects_pb2 import KubernetesObject, Service
 
 CORE, APPS, BATCH, EXTENSIONS = "", "apps", "batch", "extensions"
 NETWORKING, ACCESS = "networking.k8s.io", "rbac.authorization.k8s.io"
@@ -64,3 +65,18 @@ RESOURCES: Mapping[str, Resource] = {
 def resource_of(service: Service) -> str:
     """Return the Kubernetes resource of a service, such as "deployments"."""
     return f"{kind_of(service).lower()}s"
+
+
+def is_built_in(group: str, resource: str) -> bool:
+    return resource in RESOURCES and group in RESOURCES[resource].groups
+
+
+def object_permission(verb: str, row: KubernetesObject, subresource: str = "") -> AccessQuestion:
+    """Return the permission to apply a verb to a stored Kubernetes object."""
+    return AccessQuestion(
+        verb=verb,
+        group="" if is_built_in(row.group, row.resource) else row.group,
+        resource=f"{row.resource}/{subresource}" if subresource else row.resource,
+        namespace=row.namespace,
+        name=row.name,
+    )

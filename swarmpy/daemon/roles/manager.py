@@ -28,6 +28,7 @@ from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.errors import NoLeader, NotLeader, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Disk
+from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
 from swarmpy.observe.audit_log import AuditLog
@@ -122,6 +123,7 @@ class ManagerRole:
             on_store_loop=self._raft_loop.run_on_main,
             images=None if settings.runtime == "process" else self._images,
             audit=self._audit,
+            kubernetes=Backend(),
         )
         self._port.register(
             JOIN_PROTOCOL, on_streams(self._manager.join_server.handle), needs_certificate=False

@@ -9,6 +9,9 @@ from swarmpy.kubernetes.machinery.errors import Cause, forbidden, invalid
 from swarmpy.kubernetes.machinery.quantity import parse_quantity
 from swarmpy.kubernetes.machinery.schema import Object, get_path
 
+MIGRATED = "swarmpy.io/migrated"
+"""Marks an object that was rebuilt from native ones. Its immutable fields may be inexact."""
+
 _IMMUTABLE: Mapping[str, str] = {
     **dict.fromkeys(("Deployment", "ReplicaSet", "DaemonSet"), "spec.selector"),
     **dict.fromkeys(("RoleBinding", "ClusterRoleBinding"), "roleRef"),
@@ -37,7 +40,8 @@ _VOLUME_NON_SOURCE = (
 
 def check_update(old: Object, new: Object) -> list[Cause]:
     """Return the changes that Kubernetes rejects. Both objects must be defaulted."""
-    kind = new["kind"]
+    is_migrated = MIGRATED in (get_path(old, "metadata.annotations") or {})
+    kind = "" if is_migrated else new["kind"]
     group = new["apiVersion"].rpartition("/")[0]
     if "." in group and not group.endswith(".k8s.io"):
         kind = ""  # a custom resource may reuse the name of a built-in kind

@@ -158,14 +158,7 @@ class Objects:
         """
 
         def decide(tx: Transaction) -> list[StackChange]:
-            changes = StackChanges(self._ctx, tx, request.reason)
-            for network in request.networks:
-                validate_network(network)
-                changes.ensure_network(network)
-            applied = _apply_cluster_roles(changes, request)
-            applied += [
-                change for spec in request.stacks for change in _apply_stack(changes, spec, request)
-            ]
+            applied = apply_request(StackChanges(self._ctx, tx, request.reason), request)
             _check_mode(request, applied)
             return applied
 
@@ -192,18 +185,42 @@ class Objects:
         return DeleteObjectsResponse(changes=await self._ctx.write(decide))
 
 
-def _apply_cluster_roles(changes: StackChanges, request: ApplyObjectsRequest) -> list[StackChange]:
-    """Apply the request's cluster-wide roles and role bindings."""
-    roles, bindings = request.roles, request.role_bindings
-    validate_roles(roles, bindings)
-    spec = StackSpec(roles=roles, role_bindings=bindings)
-    if not spec.ByteSize():
-        return []
-    return [*changes.apply(spec, "", lambda _kind, _name: False).changes]
+def apply_request(
+    changes: StackChanges,
+    request: ApplyObjectsRequest,
+    dropped: Collection[tuple[str, str]] = (),
+    dropped_from: Collection[str] = (),
+) -> list[StackChange]:
+    """Write the objects of a request, and return the change for each.
+
+    `dropped` lists the kinds and names of objects to remove in the same plan, and `dropped_from`
+    the ids of their stacks. Volumes, and configs and secrets that are in use, are not removed.
+    """
+    for network in request.networks:
+        validate_network(network)
+        changes.ensure_network(network)
+
+    def is_dropped(kind: str, name: str) -> bool:
+        return (kind, name) in dropped
+
+    validate_roles(request.roles, request.role_bindings)
+    cluster_wide = StackSpec(roles=request.roles, role_bindings=request.role_bindings)
+    applied: list[StackChange] = []
+    if cluster_wide.ByteSize() or "" in dropped_from:
+        applied += changes.apply(cluster_wide, "", is_dropped).changes
+    for spec in request.stacks:
+        applied += _apply_stack(changes, spec, request, dropped)
+    planned = {"", *(changes.ensure_stack(spec.name).id for spec in request.stacks)}
+    for stack_id in sorted(set(dropped_from) - planned):
+        changes.apply(StackSpec(), stack_id, is_dropped)
+    return applied
 
 
 def _apply_stack(
-    changes: StackChanges, given: StackSpec, request: ApplyObjectsRequest
+    changes: StackChanges,
+    given: StackSpec,
+    request: ApplyObjectsRequest,
+    dropped: Collection[tuple[str, str]],
 ) -> Iterator[StackChange]:
     """Apply the objects of one stack, and yield the change for each object in the request."""
     stack = changes.ensure_stack(given.name)
@@ -213,14 +230,20 @@ def _apply_stack(
     spec.CopyFrom(given)
     rows = {row.spec.name: row for row in changes.tx.view.services.by("stack_id", stack.id)}
     keep_service_policies(spec, rows, request.unsized)
+    for service, defined in zip(spec.services, given.services, strict=True):
+        for field, noun in FIELDS.items():
+            if not defined.HasField(field) and (noun, getattr(service, field).name) in dropped:
+                service.ClearField(field)
     embedded_changes = apply_service_policies(
         spec, rows, [item for item in request.care if item.stack == given.name]
     )
     validate_stack(spec)
     routes = {route.name for route in given.routes}
-    planned = changes.apply(
-        spec, stack.id, lambda kind, name: kind == "route" and is_further_part(name, routes)
-    )
+
+    def should_remove(kind: str, name: str) -> bool:
+        return (kind, name) in dropped or (kind == "route" and is_further_part(name, routes))
+
+    planned = changes.apply(spec, stack.id, should_remove)
     implicit_services = {item.name for item in spec.services} - {
         item.name for item in given.services
     }

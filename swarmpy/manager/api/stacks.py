@@ -66,18 +66,23 @@ class StackChanges:
             row = Network(id=self.ctx.ids.new_id(), spec=spec)
             self.created_networks.append(self.tx.networks.create(row))
 
+    def find_stack(self, name: str) -> Stack | None:
+        """Return the named stack, which this transaction may have created."""
+        created = [row for old, row in self.tx.stacks.written() if not old and row.name == name]
+        return next(iter(created or self.tx.view.stacks.by("name", name)), None)
+
     def ensure_stack(self, name: str) -> Stack:
         """Return the named stack, creating it if needed. Raises InUse while it is being removed."""
-        named = self.tx.view.stacks.by("name", name)
-        if not named:
+        stack = self.find_stack(name)
+        if stack is None:
             row = Stack(id=self.ctx.ids.new_id(), name=name, labels={NAME_LABEL: name})
             return self.tx.stacks.create(row)
-        if named[0].removing:
+        if stack.removing:
             raise InUse(
                 f"stack {name!r} is still being removed",
                 remedy=f"deploy again after the removal has finished: swarmpy stack ps {name}",
             )
-        return named[0]
+        return stack
 
     def apply(
         self,

@@ -23,7 +23,7 @@ from swarmpy.manager.auth.pod_security import enforce_pod_security, task_templat
 from swarmpy.manager.auth.rules import requirements
 from swarmpy.manager.auth.scope import Cluster, Requirement, Scope
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest, UpdateServiceRequest
-from swarmpy.pb.objects_pb2 import CronJob, Service, Stack
+from swarmpy.pb.objects_pb2 import CronJob, KubernetesAuthor, Service, Stack
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
@@ -50,6 +50,8 @@ class AccountCall:
     """Returns the account's permissions in a view. Raises PermissionDenied if the call is
     denied.
     """
+    author: KubernetesAuthor
+    """The user whose permissions these are."""
 
 
 CALLER: ContextVar[AccountCall | None] = ContextVar("caller", default=None)

@@ -45,7 +45,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.dispatcher.session import effective_role
 from swarmpy.manager.events import node_display_name, record_node_event
-from swarmpy.manager.version_gate import is_upgraded
+from swarmpy.manager.version_gate import is_upgraded, require_can_manage
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.join_pb2 import JoinOffer, JoinRequest, JoinResponse, QuorumMember
@@ -128,6 +128,8 @@ class Enrollment:
         ctx = self._ctx
         node_id = ctx.ids.new_id()
         role = usable_token(ctx.store.view, request, ctx.now_ms).role
+        if role == NODE_ROLE_MANAGER:
+            require_can_manage(ctx.store.view, "the joining node", request.protocols)
         require_compatible(
             protocols_with_leader(is_manager=role == NODE_ROLE_MANAGER),
             ("the joining node", from_wire(request.protocols)),

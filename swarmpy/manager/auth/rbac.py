@@ -22,9 +22,10 @@ from swarmpy.core.auth.rbac import (
     grants_to,
     needed_to_impersonate,
 )
-from swarmpy.core.auth.resources import RESOURCES, resource_of
+from swarmpy.core.auth.resources import RESOURCES, object_permission, resource_of
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.kubernetes_object import is_secret
 from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.manager.api.file_versions import resolve_versions
 from swarmpy.manager.api.lookup import find_target, find_task
@@ -45,12 +46,15 @@ from swarmpy.pb.objects_pb2 import (
     Account,
     Config,
     Event,
+    KubernetesAuthor,
+    KubernetesObject,
     Node,
     NodeDescription,
     NodeStatus,
     Revision,
     Role,
     RoleBinding,
+    Route,
     Secret,
     Service,
     Stack,
@@ -95,15 +99,16 @@ def namespace_of(view: View, row: Any) -> str:
     match row:
         case Stack():
             return row.name
-        case Node():
-            return ""
+        case KubernetesObject() | Node():
+            return getattr(row, "namespace", "")
         case Role() | RoleBinding() if not row.stack_id:
             return ""
         case Task() | Revision():
             service = view.services.find(row.service_id)
             return "" if service is None else namespace_of(view, service)
         case Event():
-            subject = view.tasks.find(row.object_id) or view.services.find(row.object_id)
+            tables = (view.tasks, view.services, view.kubernetes_objects)
+            subject = next(filter(None, (table.find(row.object_id) for table in tables)), None)
             return "" if subject is None else namespace_of(view, subject)
         case _:
             return Namespaces(view).of_object(row)
@@ -228,6 +233,8 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "CheckAccess": lambda _view, _request: (),
     "Watch": lambda _view, request: request.reads,
     "ApplyObjects": _for_apply,
+    # Its permissions depend on the objects' definitions: see manager/kubernetes/permissions.py.
+    "WriteKubernetesObjects": lambda _view, _request: (),
     "DeleteObjects": _for_delete,
     "GetService": _on_service("get"),
     "ListRevisions": _on_service("get"),
@@ -348,15 +355,16 @@ async def authorize_call(
         rights.require(required_permissions(view, method.name, parsed))
         return rights
 
-    authorize(view)
-    CALLER.set(AccountCall(parsed, authorize))
+    groups = subject.impersonated.groups if subject.impersonated else ()
+    author = KubernetesAuthor(user=authorize(view).user, groups=groups)
+    CALLER.set(AccountCall(parsed, authorize, author))
     ACTOR.set(subject.actor(view))
     if method.name != "Watch":
         return request, send
 
     async def send_readable(batch: WatchBatch) -> None:
         view = ctx.store.view
-        await send(filter_batch(view, subject.rights(view), batch))
+        await send(filter_batch(view, subject.rights(view), batch, parsed.reads))
 
     return request, send_readable
 
@@ -372,11 +380,16 @@ def _require_account(view: View, account_id: str) -> Account:
     return account
 
 
-def filter_batch(view: View, rights: Authorizer, batch: WatchBatch) -> WatchBatch:
+def filter_batch(
+    view: View, rights: Authorizer, batch: WatchBatch, reads: Sequence[AccessQuestion] = ()
+) -> WatchBatch:
     """Filter a watch batch for an account.
 
     It gets the objects whose Kubernetes resources it may read. Workloads that it needs only as
     related objects are included without their container specs.
+
+    Raises:
+        PermissionDenied: the batch has Secret values, and one of the watch's `reads` was revoked.
     """
 
     @cache
@@ -393,26 +406,49 @@ def filter_batch(view: View, rights: Authorizer, batch: WatchBatch) -> WatchBatc
         field = change.WhichOneof("row")
         if field is None or field == "removed":
             visible.changes.append(change)  # an id alone reveals nothing
-            continue
-        table, row = BY_FIELD[field].name, getattr(change, field)
-        namespace = namespace_of(view, row)
-        if table == "stacks":
-            if any(grant.namespace in {"", namespace} for grant in rights.grants):
+        elif field == "kubernetes_object":
+            if is_secret(change.kubernetes_object) and not change.kubernetes_object.redacted:
+                rights.require(reads)
+            if _may_read_object(rights, change.kubernetes_object):
                 visible.changes.append(change)
-        elif table == "nodes":
+        elif field == "node":
             may_list_nodes = rights.allows(AccessQuestion(verb="list", resource="nodes"))
             visible.changes.append(
-                change if may_list_nodes else WatchChange(node=_node_summary(row))
+                change if may_list_nodes else WatchChange(node=_node_summary(change.node))
             )
-        elif may_read(table, namespace, whole=table in CONTAINER_FIELDS) or _may_get(
-            view, rights, table, row
-        ):
-            visible.changes.append(change)
-        elif may_read(table, namespace, whole=False):
-            for path in CONTAINER_FIELDS[table]:
-                _clear(row, path)
+        elif _filter_row(view, rights, BY_FIELD[field].name, getattr(change, field), may_read):
             visible.changes.append(change)
     return visible
+
+
+def _filter_row(
+    view: View, rights: Authorizer, table: str, row: Any, may_read: Callable[..., bool]
+) -> bool:
+    """Clear the fields of a native object that the account may not see. Return if it is visible."""
+    namespace = namespace_of(view, row)
+    if table == "stacks":
+        return any(grant.namespace in {"", namespace} for grant in rights.grants)
+    if table == "routes" and not may_read("secrets", namespace, whole=False):
+        _hide_password_hashes(row)
+    is_whole = may_read(table, namespace, whole=table in CONTAINER_FIELDS)
+    if is_whole or _may_get(view, rights, table, row):
+        return True
+    for path in CONTAINER_FIELDS.get(table, ()):
+        _clear(row, path)
+    return may_read(table, namespace, whole=False)
+
+
+def _may_read_object(rights: Authorizer, row: KubernetesObject) -> bool:
+    """Definitions are readable by everyone, because API discovery is built from them."""
+    is_definition = (row.group, row.kind) == ("apiextensions.k8s.io", "CustomResourceDefinition")
+    return is_definition or any(rights.allows(object_permission(verb, row)) for verb in READ)
+
+
+def _hide_password_hashes(route: Route) -> None:
+    """The users of an Ingress's basic auth are the value of a Secret."""
+    for item in route.spec.filters:
+        if item.HasField("basic_auth"):
+            item.basic_auth.ClearField("users")
 
 
 def _may_get(view: View, rights: Authorizer, table: str, row: Any) -> bool:

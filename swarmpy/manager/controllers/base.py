@@ -43,6 +43,15 @@ async def run_periodically(
         await clock.sleep(interval_s)
 
 
+async def wait_for_either(*waits: Coroutine[None, None, None]) -> None:
+    """Return when the first of `waits` has finished, and cancel the others."""
+    async with TaskGroup() as group:
+        race = [group.create_task(wait) for wait in waits]
+        await asyncio.wait(race, return_when=asyncio.FIRST_COMPLETED)
+        for task in race:
+            task.cancel()
+
+
 MAX_STALE_REQUEUES = 1000
 """Superseded requeue entries that may stay in the heap before it is rebuilt."""
 
@@ -102,14 +111,7 @@ class Controller(ABC):
             return
         delay_ms = self._requeue_heap[0][0] - self._now_ms()
         if delay_ms > 0:
-            await self._wait_for_either(watch.ready(), self._clock.sleep(delay_ms / 1000))
-
-    async def _wait_for_either(self, *waits: Coroutine[None, None, None]) -> None:
-        async with TaskGroup() as group:
-            race = [group.create_task(wait) for wait in waits]
-            await asyncio.wait(race, return_when=asyncio.FIRST_COMPLETED)
-            for task in race:
-                task.cancel()
+            await wait_for_either(watch.ready(), self._clock.sleep(delay_ms / 1000))
 
     def _collect(self, watch: Watch) -> None:
         now_ms = self._now_ms()

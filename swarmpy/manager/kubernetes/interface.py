@@ -92,12 +92,15 @@ class KubernetesBackend(Protocol):
     def derive(self, row: KubernetesObject, objects: ObjectSet) -> Derivation:
         """Return the native objects of a stored object.
 
-        It is called when the object is written, and again when any Kubernetes object or native
-        spec changes in its namespace or at cluster scope. A result is applied if it has changed.
+        It is called when the object is written, when `dependents` names it, and repeatedly while
+        it is waiting. A result is applied if it has changed.
 
         Raises:
             InvalidInput: the object is invalid whatever else exists. A write of it is refused.
         """
+
+    def dependents(self, row: KubernetesObject, objects: ObjectSet) -> Iterable[KubernetesObject]:
+        """Return the objects whose derivation may depend on this state of `row`."""
 
     def unmigrated(self, view: View, namespace: str) -> Iterable[Object]:
         """Return the objects that ApplyObjects created in a namespace and that have no row yet."""

@@ -1,15 +1,63 @@
-"""The handler that stores and deletes Kubernetes objects."""
+"""The handler that stores and deletes Kubernetes objects.
+
+The native objects of a write are derived in the same transaction, so that they are admitted as a
+direct write would be and a refusal changes nothing. What cannot be derived yet is left to the
+controller.
+"""
 
 from __future__ import annotations
 
 import json
+import re
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
 
-from swarmpy.core.model.kubernetes_object import FORMAT, encode_object, key_of
-from swarmpy.errors import Clash
+from swarmpy.core.auth.resources import object_permission
+from swarmpy.core.model.kubernetes_object import (
+    FORMAT,
+    Object,
+    display_name,
+    encode_object,
+    is_secret,
+    key_of,
+    object_of,
+    redact,
+)
+from swarmpy.errors import AlreadyExists, Clash, InUse, InvalidInput, NotFound, WrongState
+from swarmpy.manager.api.objects import remove_objects
+from swarmpy.manager.api.stacks import StackChanges
+from swarmpy.manager.auth.admission import admit
+from swarmpy.manager.auth.rbac import required_permissions
 from swarmpy.manager.context import ManagerContext
-from swarmpy.pb.control_pb2 import WriteKubernetesObjectsRequest, WriteKubernetesObjectsResponse
+from swarmpy.manager.kubernetes.apply import NativeChanges, has_finalizers, needs_apply, set_waiting
+from swarmpy.manager.kubernetes.authors import add_author, current_author
+from swarmpy.manager.kubernetes.interface import Derivation, KubernetesBackend, ObjectSet
+from swarmpy.manager.kubernetes.permissions import (
+    caller_rights,
+    derivation_permissions,
+    require_verb,
+)
+from swarmpy.manager.version_gate import enable_kubernetes_objects
+from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.control_pb2 import (
+    DeleteObjectsRequest,
+    KubernetesWrite,
+    WriteKubernetesObjectsRequest,
+    WriteKubernetesObjectsResponse,
+)
 from swarmpy.pb.objects_pb2 import KubernetesObject
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
+
+NAME: Final = re.compile(r"(?!\.\.?$)[^/%\s\x00-\x1f]{1,253}")
+"""A valid path segment. Most kinds have stricter rules, which the backend checks."""
+NAMESPACE: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
+"""Any stack can be used as a namespace."""
+
+
+class _NotYetDerivable(Exception):
+    """Some native object of a request has to wait for another one to appear or to go."""
 
 
 class KubernetesObjects:
@@ -19,31 +67,357 @@ class KubernetesObjects:
     async def write_kubernetes_objects(
         self, request: WriteKubernetesObjectsRequest
     ) -> WriteKubernetesObjectsResponse:
-        def decide(tx: Transaction) -> WriteKubernetesObjectsResponse:
-            response = WriteKubernetesObjectsResponse()
-            for write in request.writes:
-                old = next(iter(tx.view.kubernetes_objects.by("key", key_of(write))), None)
-                if write.HasField("version") and write.version != (old.version if old else 0):
-                    raise Clash(f"{key_of(write)} has been modified")
-                if write.delete:
-                    if old is not None:
-                        tx.kubernetes_objects.delete(old.id)
-                    response.results.add(action="removed" if old else "missing", object=old)
-                    continue
-                row = old or tx.kubernetes_objects.create(
-                    KubernetesObject(
-                        id=self._ctx.ids.new_id(),
-                        format=FORMAT,
-                        group=write.group,
-                        kind=write.kind,
-                        namespace=write.namespace,
-                        name=write.name,
-                    )
-                )
-                with tx.kubernetes_objects.edit(row.id) as edited:
-                    edited.json = encode_object(json.loads(write.json))
-                    edited.generation += 1
-                response.results.add(action="updated" if old else "created", object=edited)
-            return response
+        """Store and delete objects, all or none. Raises as the SDK method documents."""
+        ctx, backend = self._ctx, self._ctx.kubernetes
+        if backend is None:
+            raise WrongState("this manager was started without Kubernetes support")
 
-        return await (self._ctx.dry_run if request.dry_run else self._ctx.write)(decide)
+        def decide(tx: Transaction, *, separately: bool) -> WriteKubernetesObjectsResponse:
+            return _Batch(ctx, backend, tx, request).run(separately=separately)
+
+        run = ctx.dry_run if request.dry_run else ctx.write
+        try:
+            response = await run(partial(decide, separately=False))
+        except _NotYetDerivable:
+            response = await run(partial(decide, separately=True))
+        if not request.dry_run:
+            for result in response.results:
+                stored = ctx.store.view.kubernetes_objects.find(result.object.id)
+                if stored is not None:
+                    _set_version(result.object, stored)
+        return response
+
+
+def _set_version(result: KubernetesObject, stored: KubernetesObject) -> None:
+    """Copy what the store has set, unless a later write has already changed the object."""
+    result.created_at_ms = stored.created_at_ms
+    if result.redacted or result.json == stored.json:
+        result.version, result.updated_at_ms = stored.version, stored.updated_at_ms
+
+
+class _Batch:
+    """Decides the writes of one request in one transaction."""
+
+    def __init__(
+        self,
+        ctx: ManagerContext,
+        backend: KubernetesBackend,
+        tx: Transaction,
+        request: WriteKubernetesObjectsRequest,
+    ) -> None:
+        self._ctx = ctx
+        self._backend = backend
+        self._tx = tx
+        self._request = request
+        self._rights = caller_rights(tx.view)
+        self._objects = ObjectSet(tx.view)
+        self._changes = StackChanges(ctx, tx, request.reason)
+        self._native = NativeChanges(self._changes)
+
+    def run(self, *, separately: bool) -> WriteKubernetesObjectsResponse:
+        """With `separately`, each derivation is tried on its own, and may be left waiting."""
+        writes = self._request.writes
+        _reject_duplicates(self._request)
+        if any(not write.delete for write in writes):
+            enable_kubernetes_objects(self._tx, self._ctx.node_id)
+        outcomes: dict[int, tuple[str, KubernetesObject | None]] = {}
+        for index in sorted(range(len(writes)), key=lambda index: _order(writes[index])):
+            write = writes[index]
+            outcomes[index] = self._delete(write) if write.delete else self._put(write)
+        for row in filter(None, self._objects.written.values()):
+            self._derive(row, separately=separately)
+        try:
+            self._native.write()
+        except (NotFound, InUse) as error:
+            if separately:
+                raise
+            raise _NotYetDerivable from error
+        response = WriteKubernetesObjectsResponse()
+        self._delete_native(response)
+        for index, write in enumerate(writes):
+            self._add_result(response, write, *outcomes[index])
+        return response
+
+    def _identify(self, write: KubernetesWrite) -> KubernetesObject:
+        """Return a new row with the identity of a write. Raises InvalidInput."""
+        resource, is_namespaced = self._backend.resource_of(write.group, write.kind, self._objects)
+        if not NAME.fullmatch(write.name):
+            raise InvalidInput(f"invalid {write.kind} name {write.name!r}", remedy="rename it")
+        if is_namespaced and not NAMESPACE.fullmatch(write.namespace):
+            raise InvalidInput(f"{display_name(write)}: invalid namespace {write.namespace!r}")
+        if write.namespace and not is_namespaced:
+            raise InvalidInput(f"{display_name(write)}: a {write.kind} has no namespace")
+        return KubernetesObject(
+            format=FORMAT,
+            group=write.group,
+            kind=write.kind,
+            resource=resource,
+            namespace=write.namespace,
+            name=write.name,
+        )
+
+    def _stored(self, write: KubernetesWrite) -> KubernetesObject | None:
+        return self._objects.get(write.group, write.kind, write.namespace, write.name)
+
+    def _put(self, write: KubernetesWrite) -> tuple[str, KubernetesObject | None]:
+        identity, old = self._identify(write), self._stored(write)
+        is_update = old is not None or write.version or write.subresource
+        require_verb(self._rights, "update" if is_update else "create", identity, write.subresource)
+        _check_version(write, old)
+        before = None if old is None else object_of(old)
+        obj = self._backend.admit(_written_object(write, before), before, self._objects)
+        data = encode_object(obj)
+        if old is not None and data == old.json:
+            return "unchanged", old
+        self._ensure_namespace(write.namespace)
+        row = self._create(identity) if old is None else self._edit(old)
+        if before is None or _content(before) != _content(obj):
+            row.generation += 1
+        row.json = data
+        self._set_owners(row, obj, is_new=old is None)
+        if not write.subresource:
+            add_author(row, current_author())
+        self._objects.written[key_of(row)] = row
+        if before is not None and row.deleted_at_ms:
+            _reject_new_finalizers(row, before, obj)
+            if not has_finalizers(row):
+                self._remove(row)
+        return ("created" if old is None else "updated"), row
+
+    def _create(self, row: KubernetesObject) -> KubernetesObject:
+        """Add a row. It takes over the native objects of a deleted one with its name."""
+        for tombstone in self._tx.view.kubernetes_objects.by("key", key_of(row)):
+            row.derived.extend(tombstone.derived)
+            self._tx.kubernetes_objects.delete(tombstone.id)
+        row.id = self._ctx.ids.new_id()
+        return self._tx.kubernetes_objects.create(row)
+
+    def _edit(self, stored: KubernetesObject) -> KubernetesObject:
+        with self._tx.kubernetes_objects.edit(stored.id) as row:
+            return row
+
+    def _set_owners(self, row: KubernetesObject, obj: Object, *, is_new: bool) -> None:
+        """An object is deleted with its owners, so changing them needs the right to delete it."""
+        references = obj["metadata"].get("ownerReferences") or ()
+        owner_ids = sorted({str(reference.get("uid") or "") for reference in references})
+        if "" in owner_ids:
+            raise InvalidInput(
+                f"{display_name(row)}: metadata.ownerReferences: uid is missing",
+                remedy="set it to the owner's metadata.uid",
+            )
+        if not is_new and owner_ids != list(row.owner_ids):
+            require_verb(self._rights, "delete", row)
+        row.owner_ids[:] = owner_ids
+
+    def _ensure_namespace(self, name: str) -> None:
+        if not name:
+            return
+        is_known = self._changes.find_stack(name) or self._objects.get("", "Namespace", "", name)
+        if not is_known:
+            if self._rights is not None:
+                question = AccessQuestion(verb="create", resource="namespaces", name=name)
+                self._rights.require([question])
+            if name != "default":
+                warn(f"namespace {name!r} did not exist and was created")
+        self._changes.ensure_stack(name)
+
+    def _delete(self, write: KubernetesWrite) -> tuple[str, KubernetesObject | None]:
+        old = self._stored(write)
+        require_verb(self._rights, "delete", old or self._identify(write))
+        if old is None:
+            return "missing", None
+        _check_version(write, old)
+        if write.orphan:
+            self._orphan_dependents(old)
+        row = self._edit(old)
+        if has_finalizers(row):
+            row.deleted_at_ms = row.deleted_at_ms or self._ctx.now_ms
+        else:
+            self._remove(row)
+        return "removed", old
+
+    def _remove(self, row: KubernetesObject) -> None:
+        self._objects.written[key_of(row)] = None
+        self._native.delete(row)
+
+    def _orphan_dependents(self, owner: KubernetesObject) -> None:
+        for stored in self._tx.view.kubernetes_objects.by("owner_id", owner.id):
+            if stored.tombstone or self._tx.kubernetes_objects.find(stored.id) is None:
+                continue
+            row = self._edit(stored)
+            obj = object_of(row)
+            references = obj["metadata"].pop("ownerReferences", ())
+            if others := [one for one in references if one["uid"] != owner.id]:
+                obj["metadata"]["ownerReferences"] = others
+            row.json = encode_object(obj)
+            row.owner_ids[:] = sorted({one["uid"] for one in others})
+
+    def _derive(self, row: KubernetesObject, *, separately: bool) -> None:
+        view = self._tx.view
+        derivation = self._backend.derive(row, self._objects)
+        for text in derivation.warnings:
+            warn(text)
+        waiting, reason = derivation.waiting, derivation.reason
+        if list(row.authors) != [current_author()]:
+            if row.waiting or needs_apply(view, row, derivation):
+                return  # the controller applies it with the permissions of all its authors
+        elif self._rights is not None:
+            self._rights.require(derivation_permissions(view, row, derivation))
+        if not needs_apply(view, row, derivation):
+            if derivation.request is not None or not waiting:
+                row.observed_generation = row.generation
+        elif separately and (obstacle := self._obstacle(row, derivation)):
+            waiting, reason = obstacle, "Waiting"
+        else:
+            self._native.derive(row, derivation)
+        set_waiting(self._ctx, self._tx, row, waiting, reason)
+
+    def _obstacle(self, row: KubernetesObject, derivation: Derivation) -> str:
+        """Return what a derivation has to wait for, or "". Raises if it is refused."""
+
+        def decide(tx: Transaction) -> None:
+            for other_id in self._replaced_ids():
+                tx.kubernetes_objects.delete(other_id)
+            native = NativeChanges(StackChanges(self._ctx, tx))
+            native.derive(KubernetesObject.FromString(row.SerializeToString()), derivation)
+            native.write()
+
+        try:
+            admit(Transaction(self._tx.view), decide)
+        except (NotFound, InUse) as error:
+            return error.message
+        return ""
+
+    def _replaced_ids(self) -> list[str]:
+        """Return the stored rows that this request deletes or replaces."""
+        return [
+            stored.id
+            for key, row in self._objects.written.items()
+            for stored in self._tx.view.kubernetes_objects.by("key", key)
+            if row is None or row.id != stored.id
+        ]
+
+    def _delete_native(self, response: WriteKubernetesObjectsResponse) -> None:
+        request = DeleteObjectsRequest(objects=self._request.native_deletes)
+        if self._rights is not None:
+            self._rights.require(required_permissions(self._tx.view, "DeleteObjects", request))
+        response.native_changes.extend(remove_objects(self._changes, request.objects))
+
+    def _add_result(
+        self,
+        response: WriteKubernetesObjectsResponse,
+        write: KubernetesWrite,
+        action: str,
+        row: KubernetesObject | None,
+    ) -> None:
+        if row is not None and write.delete:
+            left = self._tx.kubernetes_objects.find(row.id)
+            if left is not None and not left.tombstone:
+                action, row = "terminating", left
+            row = redact(row)
+        result = response.results.add(action=action, object=row)
+        rights = self._rights
+        if (
+            row
+            and write.subresource
+            and rights
+            and not rights.allows(object_permission("get", row))
+        ):
+            result.object.json = encode_object(_subresource_only(object_of(row), write.subresource))
+            result.object.redacted = True
+
+
+def _order(write: KubernetesWrite) -> tuple[bool, bool]:
+    """Sort key: deletions free names and quota, and some kinds govern the admission of others."""
+    governs = {"Namespace", "CustomResourceDefinition", "LimitRange", "ResourceQuota"}
+    return not write.delete, write.kind not in governs
+
+
+def _reject_duplicates(request: WriteKubernetesObjectsRequest) -> None:
+    seen: set[str] = set()
+    for write in request.writes:
+        if key_of(write) in seen:
+            raise InvalidInput(f"{display_name(write)} is written twice in one request")
+        seen.add(key_of(write))
+
+
+def _check_version(write: KubernetesWrite, old: KubernetesObject | None) -> None:
+    name = display_name(write)
+    if old is None and (write.version or write.subresource):
+        raise NotFound(f"{name} does not exist")
+    if old is None or not write.HasField("version") or write.version == old.version:
+        return
+    if not write.version:
+        raise AlreadyExists(f"{name} already exists")
+    raise Clash(
+        f"{name} has been modified",
+        remedy="apply your changes to the latest version and try again",
+    )
+
+
+def _written_object(write: KubernetesWrite, old: Object | None) -> Object:
+    """Return the object that a write asks for. Raises InvalidInput."""
+    obj: Any = None
+    with suppress(ValueError, RecursionError):
+        obj = json.loads(write.json, parse_constant=int, parse_float=_finite)
+    if not isinstance(obj, dict) or not isinstance(obj.get("metadata"), dict):
+        raise InvalidInput(f"{display_name(write)}: expected a JSON object with metadata")
+    metadata = obj["metadata"]
+    if write.subresource:
+        assert old is not None, "_check_version comes first"
+        return _with_subresource(write, old, obj)
+    group = str(obj.get("apiVersion")).rpartition("/")[0]
+    found = (group, obj.get("kind"), metadata.get("namespace") or "", metadata.get("name"))
+    if found != (write.group, write.kind, write.namespace, write.name):
+        raise InvalidInput(
+            f"{display_name(write)}: the object has another group, kind, namespace or name"
+        )
+    if is_secret(write) and isinstance(obj.get("data"), dict) and None in obj["data"].values():
+        raise InvalidInput(
+            f"{display_name(write)}: data: a value is redacted",
+            remedy="give the value of every key",
+        )
+    return obj
+
+
+def _finite(text: str) -> float:
+    if abs(value := float(text)) == float("inf"):
+        raise ValueError(text)
+    return value
+
+
+def _with_subresource(write: KubernetesWrite, old: Object, obj: Object) -> Object:
+    """Return the stored object with only the written subresource, and its managed fields."""
+    spec = obj.get("spec")
+    if write.subresource == "status" and not is_secret(write):
+        merged = {**old, "status": obj.get("status") or {}}
+    elif write.subresource == "scale" and isinstance(spec, dict) and "spec" in old:
+        merged = {**old, "spec": {**old["spec"], "replicas": spec.get("replicas", 0)}}
+    else:
+        raise InvalidInput(f"{display_name(write)}: invalid subresource {write.subresource!r}")
+    if "managedFields" in obj["metadata"]:
+        merged["metadata"] = {**old["metadata"], "managedFields": obj["metadata"]["managedFields"]}
+    return merged
+
+
+def _subresource_only(obj: Object, subresource: str) -> Object:
+    metadata = {
+        key: obj["metadata"][key] for key in ("name", "namespace") if key in obj["metadata"]
+    }
+    shown = {"apiVersion": obj["apiVersion"], "kind": obj["kind"], "metadata": metadata}
+    if subresource == "scale":
+        return {**shown, "spec": {"replicas": obj["spec"].get("replicas")}}
+    return {**shown, "status": obj.get("status")}
+
+
+def _content(obj: Object) -> Object:
+    """Return the fields whose changes count as a new generation."""
+    return {key: value for key, value in obj.items() if key not in {"metadata", "status"}}
+
+
+def _reject_new_finalizers(row: KubernetesObject, old: Object, new: Object) -> None:
+    before, after = (set(obj["metadata"].get("finalizers") or ()) for obj in (old, new))
+    if added := sorted(after - before):
+        raise InvalidInput(
+            f"{display_name(row)} is being deleted, so finalizer {added[0]!r} cannot be added"
+        )

@@ -1,0 +1,102 @@
+"""The Kubernetes logic that the daemon injects into a manager."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import lru_cache
+
+from swarmpy.core.model.kubernetes_object import Object, object_of
+from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes import controllers, migration
+from swarmpy.kubernetes.encode.kinds import KINDS
+from swarmpy.kubernetes.machinery.errors import InvalidObject
+from swarmpy.kubernetes.machinery.immutable import check_update
+from swarmpy.kubernetes.machinery.schema import Resource, custom_resources
+from swarmpy.kubernetes.machinery.validation import validate
+from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet
+from swarmpy.pb.objects_pb2 import KubernetesObject
+from swarmpy.store.view import View
+
+COMPUTED_KINDS = frozenset({"Node", "Event"})
+DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
+_BUILT_IN = {(kind.group, kind.name): kind for kind in KINDS if kind.name not in COMPUTED_KINDS}
+_BUILT_IN_GROUPS = frozenset({"extensions", "events.k8s.io", *(kind.group for kind in KINDS)})
+
+
+class Backend:
+    """Implements `KubernetesBackend`, which documents the methods."""
+
+    def resource_of(self, group: str, kind: str, objects: ObjectSet) -> tuple[str, bool]:
+        if built_in := _BUILT_IN.get((group, kind)):
+            return built_in.plural, built_in.has_namespace
+        for row in objects.list(*DEFINITION):
+            spec = _definition(row.json)["spec"] if row.name.endswith(f".{group}") else None
+            if spec and (spec["group"], spec["names"]["kind"]) == (group, kind):
+                return spec["names"]["plural"], spec.get("scope") == "Namespaced"
+        raise InvalidInput(
+            f"objects of kind {kind!r} in API group {group!r} cannot be stored",
+            remedy="apply its CustomResourceDefinition first, or see kubectl api-resources",
+        )
+
+    def admit(self, obj: Object, old: Object | None, objects: ObjectSet) -> Object:
+        group = obj["apiVersion"].rpartition("/")[0]
+        built_in = _BUILT_IN.get((group, obj["kind"]))
+        if built_in is not None and obj["apiVersion"] != built_in.api_version:
+            raise InvalidInput(f"a {built_in.name} is stored as {built_in.api_version}")
+        causes = validate(obj, None if built_in else _custom_resource(obj, objects).schema)
+        if not causes and old is not None:
+            causes = check_update(old, obj)
+        if causes:
+            raise InvalidObject.from_causes(obj, causes)
+        if (group, obj["kind"]) == DEFINITION:
+            _check_definition(obj, objects)
+        return controllers.admit(
+            obj, old, objects, self.resource_of(group, obj["kind"], objects)[0]
+        )
+
+    def derive(self, row: KubernetesObject, objects: ObjectSet) -> Derivation:
+        return controllers.derive(row, objects)
+
+    def dependents(self, row: KubernetesObject, objects: ObjectSet) -> Iterable[KubernetesObject]:
+        return controllers.dependents(row, objects)
+
+    def unmigrated(self, view: View, namespace: str) -> Iterable[Object]:
+        return migration.unmigrated(view, namespace)
+
+    def reflect(self, row: KubernetesObject, before: View, after: View) -> Object | None:
+        return migration.with_native_changes(object_of(row), before, after)
+
+
+@lru_cache(maxsize=256)
+def _definition(data: bytes) -> Object:
+    return object_of(KubernetesObject(json=data))
+
+
+def _custom_resource(obj: Object, objects: ObjectSet) -> Resource:
+    group = obj["apiVersion"].rpartition("/")[0]
+    for row in objects.list(*DEFINITION):
+        for resource in custom_resources(_definition(row.json)) if row.name.endswith(group) else ():
+            if (resource.api_version, resource.kind) == (obj["apiVersion"], obj["kind"]):
+                return resource
+    raise InvalidInput(f"{obj['kind']} is not served in version {obj['apiVersion']}")
+
+
+def _check_definition(obj: Object, objects: ObjectSet) -> None:
+    """A definition must not take over the name, and so the permissions, of another kind."""
+    name, spec = obj["metadata"]["name"], obj.get("spec") or {}
+    names, group = spec.get("names") or {}, spec.get("group") or ""
+    versions = spec.get("versions") or [None]
+    if not names.get("kind") or not all(version and version.get("name") for version in versions):
+        raise InvalidInput(f"{name}: spec.names.kind and spec.versions are required")
+    if "." not in group or group in _BUILT_IN_GROUPS:
+        raise InvalidInput(f"{name}: spec.group must be a domain that no built-in kind uses")
+    if (
+        name != f"{names.get('plural')}.{group}"
+        or not str(names["plural"]).replace("-", "").isalnum()
+    ):
+        raise InvalidInput(f"{name}: metadata.name must be spec.names.plural + '.' + spec.group")
+    custom_resources(obj)  # raises if a schema is invalid
+    for row in objects.list(*DEFINITION):
+        is_sibling = row.name != name and row.name.partition(".")[2] == group
+        if is_sibling and _definition(row.json)["spec"]["names"]["kind"] == names["kind"]:
+            raise InvalidInput(f"{name}: kind {names['kind']} is already defined by {row.name}")

@@ -1,0 +1,200 @@
+"""Writes derivations and deletions of Kubernetes objects to the native tables."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.model.kubernetes_object import display_name, object_of
+from swarmpy.core.stack.services import FIELDS as POLICY_FIELDS
+from swarmpy.errors import AlreadyExists
+from swarmpy.manager.api.objects import apply_request
+from swarmpy.manager.api.stacks import StackChanges
+from swarmpy.manager.api.volumes import mark_volume_removing, users_of
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.kubernetes.derived import (
+    TABLE_OF_KIND,
+    Part,
+    has_lost_main_part,
+    is_retained,
+    keep_unchanged_fields,
+    mark_applied,
+    mergeable_spec,
+    native_rows,
+    owned_parts,
+    owners_of,
+    parts_of,
+    request_hash,
+    set_parts,
+)
+from swarmpy.manager.kubernetes.interface import Derivation
+from swarmpy.pb.control_pb2 import ApplyObjectsRequest
+from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, KubernetesObject
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+
+
+def needs_apply(view: View, row: KubernetesObject, derivation: Derivation) -> bool:
+    request = derivation.request
+    return request is not None and (
+        request_hash(request) != row.derived_hash or has_lost_main_part(view, row)
+    )
+
+
+def has_finalizers(row: KubernetesObject) -> bool:
+    return b'"finalizers"' in row.json and bool(object_of(row)["metadata"].get("finalizers"))
+
+
+def set_waiting(
+    ctx: ManagerContext, tx: Transaction, row: KubernetesObject, message: str, reason: str
+) -> None:
+    """Record in a mutable row why it has not taken effect. A new message also makes an event."""
+    if message and message != row.waiting:
+        event = Event(
+            level=EVENT_LEVEL_WARNING,
+            kind=row.kind.lower(),
+            object_id=row.id,
+            object_name=f"{row.namespace}_{row.name}" if row.namespace else row.name,
+            reason=reason,
+            message=message,
+        )
+        apply_actions(tx, [RecordEvent(event)], ctx.ids, ctx.now_ms)
+    row.waiting = message
+
+
+@dataclass(slots=True)
+class NativeChanges:
+    """Collects the native changes of several objects, so that each stack is planned once."""
+
+    changes: StackChanges
+    _request: ApplyObjectsRequest = field(default_factory=ApplyObjectsRequest)
+    _dropped: set[Part] = field(default_factory=set)
+    _claimed: dict[Part, KubernetesObject] = field(default_factory=dict)
+    _deleted: list[KubernetesObject] = field(default_factory=list)
+
+    def derive(self, row: KubernetesObject, derivation: Derivation) -> None:
+        """Add a derivation and record it in the mutable `row`.
+
+        Raises:
+            AlreadyExists: another Kubernetes object owns one of the native objects.
+        """
+        assert derivation.request is not None, "needs_apply checks this"
+        parts = parts_of(derivation.request)
+        for part in parts:
+            if part.kind in TABLE_OF_KIND:
+                self._claim(row, part)
+        self._dropped.update(set(owned_parts(row)) - set(parts))
+        self._merge(_keeping_native_state(self.changes.tx.view, row, derivation))
+        mark_applied(row, derivation)
+
+    def delete(self, row: KubernetesObject) -> None:
+        """Remove a stored row's native objects, and the row once they are gone."""
+        self._dropped.update(owned_parts(row))
+        self._deleted.append(row)
+
+    def write(self) -> None:
+        """Write everything to the transaction. Raises as `StackChanges.apply`."""
+        tx = self.changes.tx
+        dropped = self._dropped - self._claimed.keys()
+        rows = [(part, row) for part in sorted(dropped) for row in native_rows(tx.view, part)]
+        stacks = {row.id: row for part, row in rows if part.kind == "stack"}
+        for stack in stacks.values():
+            self.changes.remove(stack, volumes=True)
+        rows = [(part, row) for part, row in rows if part.kind != "stack"]
+        stack_ids = {row.stack_id for _, row in rows} - stacks.keys()
+        self._add_services_that_lose_policies(dropped)
+        apply_request(self.changes, self._request, dropped, stack_ids)
+        workloads = {part.name for part in dropped if part.kind in {"service", "cron job"}}
+        for part, row in rows:
+            if (
+                part.kind == "volume"
+                and not is_retained(row)
+                and not users_of(tx.view, row) - workloads
+            ):
+                mark_volume_removing(tx, row)
+        for deleted in self._deleted:
+            self._finish_deletion(deleted)
+
+    def _add_services_that_lose_policies(self, dropped: set[Part]) -> None:
+        """An autoscaler or budget may be stored inside a service that no Kubernetes object owns."""
+        view = self.changes.tx.view
+        for field_name, kind in POLICY_FIELDS.items():
+            names = {part.name for part in dropped if part.kind == kind}
+            for service in view.services if names else ():
+                part, stack = Part("service", service.spec.name), view.stacks.find(service.stack_id)
+                loses = getattr(service.spec, field_name).name in names and not service.removing
+                if loses and stack and part not in {*dropped, *parts_of(self._request)}:
+                    spec = StackSpec(name=stack.name, services=[service.spec])
+                    for name in POLICY_FIELDS:  # those that remain are carried over
+                        spec.services[0].ClearField(name)
+                    self._merge(ApplyObjectsRequest(stacks=[spec]))
+
+    def _finish_deletion(self, row: KubernetesObject) -> None:
+        """A claim that is in use stays visible, as in Kubernetes. A file leaves a tombstone."""
+        tx = self.changes.tx
+        left = [
+            part for part in owned_parts(row) if part not in self._claimed and self._remains(part)
+        ]
+        if not left:
+            tx.kubernetes_objects.delete(row.id)
+            return
+        with tx.kubernetes_objects.edit(row.id) as edited:
+            edited.deleted_at_ms = edited.deleted_at_ms or self.changes.ctx.now_ms
+            set_parts(edited, left)
+            if all(part.kind != "volume" for part in left):
+                edited.tombstone, edited.json, edited.derived_hash = True, b"", ""
+
+    def _remains(self, part: Part) -> bool:
+        tx = self.changes.tx
+        rows = (
+            tx.table(TABLE_OF_KIND[part.kind]).find(row.id) for row in native_rows(tx.view, part)
+        )
+        kept = (row for row in rows if row is not None and not is_retained(row))
+        return any(not getattr(row, "removing", False) for row in kept)
+
+    def _claim(self, row: KubernetesObject, part: Part) -> None:
+        tx = self.changes.tx
+        released = {row.id, *(one.id for one in self._deleted)}
+        others = [
+            other
+            for other in owners_of(tx.view, part)
+            if other.id not in released and tx.kubernetes_objects.find(other.id) is not None
+        ]
+        if part in self._claimed:
+            others.append(self._claimed[part])
+        if others:
+            raise AlreadyExists(
+                f"{display_name(row)} and {display_name(others[0])} would both be the "
+                f"{part.kind} {part.name!r}",
+                remedy="rename or delete one of them",
+            )
+        self._claimed[part] = row
+
+    def _merge(self, request: ApplyObjectsRequest) -> None:
+        merged = self._request
+        for stack in request.stacks:
+            same = [one for one in merged.stacks if one.name == stack.name]
+            (same[0] if same else merged.stacks.add()).MergeFrom(stack)
+        for name in ("declared", "networks", "care", "unsized", "roles", "role_bindings"):
+            items = getattr(merged, name)
+            items.extend([item for item in getattr(request, name) if item not in items])
+
+
+def _keeping_native_state(
+    view: View, row: KubernetesObject, derivation: Derivation
+) -> ApplyObjectsRequest:
+    """Return a request that leaves alone what the object does not describe or has not changed."""
+    request = ApplyObjectsRequest()
+    request.CopyFrom(derivation.request or ApplyObjectsRequest())
+    main = mergeable_spec(request)
+    if main is None or not row.field_hashes:
+        return request
+    part, spec = main
+    for stored in native_rows(view, part):
+        keep_unchanged_fields(spec, stored.spec, row.field_hashes)
+        if row.template_hash and row.template_hash == derivation.template_hash:
+            new, old = (one if part.kind == "service" else one.job for one in (spec, stored.spec))
+            new.task.CopyFrom(old.task)
+    return request

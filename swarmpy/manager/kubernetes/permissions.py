@@ -1,0 +1,101 @@
+"""The RBAC permissions that stored Kubernetes objects need, to be written and to take effect."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from swarmpy.core.auth.audit import ADMINISTRATOR
+from swarmpy.core.auth.rbac import EVERYTHING, Authorizer
+from swarmpy.core.auth.resources import ACCESS, object_permission
+from swarmpy.manager.auth.admission import ACTOR, CALLER, AccountCall
+from swarmpy.manager.auth.rbac import required_permissions, rights_of_user
+from swarmpy.manager.kubernetes.derived import (
+    KIND_OF_TABLE,
+    Part,
+    native_rows,
+    owned_parts,
+    parts_of,
+)
+from swarmpy.manager.kubernetes.interface import Derivation
+from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.control_pb2 import ApplyObjectsRequest
+from swarmpy.pb.objects_pb2 import KubernetesAuthor, KubernetesObject
+from swarmpy.store.view import View
+
+HOST_STORAGE: Final = frozenset({("", "PersistentVolume"), ("storage.k8s.io", "StorageClass")})
+"""These decide what other users' claims mount, which can be any path of a host."""
+
+
+def caller_rights(view: View) -> Authorizer | None:
+    """Return the permissions of the current caller, or None for an administrator."""
+    call = CALLER.get()
+    return None if call is None else call.authorize(view)
+
+
+def require_verb(
+    rights: Authorizer | None, verb: str, row: KubernetesObject, subresource: str = ""
+) -> None:
+    """Raise PermissionDenied unless the caller may apply a verb to an object.
+
+    The leader receives whole objects, so "update" is also allowed by "patch".
+    """
+    if rights is None:
+        return
+    question = object_permission(verb, row, subresource)
+    if verb == "update" and not rights.allows(question):
+        question.verb = "patch"
+    rights.require([question])
+    if row.group == ACCESS or (row.group, row.kind) in HOST_STORAGE:
+        rights.require([EVERYTHING])
+
+
+def derivation_permissions(
+    view: View, row: KubernetesObject, derivation: Derivation
+) -> Iterator[AccessQuestion]:
+    """Yield what ApplyObjects would need for a derivation, beyond the right to write `row`."""
+    yield from derivation.requires
+    if derivation.request is None:
+        return
+    owned = set(owned_parts(row))
+    request = ApplyObjectsRequest()
+    request.CopyFrom(derivation.request)
+    request.ClearField("care")  # each autoscaler and budget was authorized when it was written
+    request.ClearField("declared")
+    for stack in request.stacks:
+        for table, kind in KIND_OF_TABLE.items():
+            specs = getattr(stack, table)
+            for index in reversed(range(len(specs))):
+                part = Part(kind, specs[index].name)
+                if part in owned or any(
+                    one.spec == specs[index] for one in native_rows(view, part)
+                ):
+                    del specs[index]
+    creates_own = object_permission("create", row)
+    creates_namespace = AccessQuestion(verb="create", resource="namespaces", name=row.namespace)
+    for question in required_permissions(view, "ApplyObjects", request):
+        if question not in (creates_own, creates_namespace):
+            yield question
+    for part in parts_of(derivation.request):
+        if part.kind == "stack" and part not in owned and native_rows(view, part):
+            yield AccessQuestion(verb="patch", resource="namespaces", name=part.name)
+
+
+def rights_of_author(view: View, author: KubernetesAuthor) -> Authorizer | None:
+    return rights_of_user(view, author.user, author.groups) if author.user else None
+
+
+@contextmanager
+def acting_as(author: KubernetesAuthor, request: ApplyObjectsRequest | None) -> Iterator[None]:
+    """Admit the block's writes as if `author` had sent `request` now."""
+    call = AccountCall(
+        request, lambda view: rights_of_user(view, author.user, author.groups), author
+    )
+    caller = CALLER.set(call if author.user else None)
+    actor = ACTOR.set(author.user or ADMINISTRATOR)
+    try:
+        yield
+    finally:
+        CALLER.reset(caller)
+        ACTOR.reset(actor)
