@@ -38,6 +38,16 @@ class Backend:
             remedy="apply its CustomResourceDefinition first, or see kubectl api-resources",
         )
 
+    def has_status_subresource(self, obj: Object, objects: ObjectSet) -> bool:
+        group, _, version = obj["apiVersion"].rpartition("/")
+        plural, _ = self.resource_of(group, obj["kind"], objects)
+        row = objects.get(*DEFINITION, "", f"{plural}.{group}")
+        versions = _definition(row.json)["spec"]["versions"] if row else ()
+        return any(
+            one["name"] == version and "status" in (one.get("subresources") or {})
+            for one in versions
+        )
+
     def admit(self, obj: Object, old: Object | None, objects: ObjectSet) -> Object:
         group = obj["apiVersion"].rpartition("/")[0]
         built_in = _BUILT_IN.get((group, obj["kind"]))

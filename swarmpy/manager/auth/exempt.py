@@ -20,6 +20,10 @@ ADMINISTRATORS_ONLY = frozenset(
 """manager/auth/rbac.py denies these to other accounts, so their messages are not listed."""
 
 EXEMPT: Mapping[str, Mapping[str, str]] = {
+    "Checked in manager/kubernetes/; what is derived from it is admitted like a direct write.": {
+        "WriteKubernetesObjectsRequest": "writes dry_run reason native_deletes",
+        "KubernetesWrite": "group kind namespace name json version subresource delete orphan",
+    },
     "Checked for the call as a whole, in manager/auth/rbac.py: the objects that it acts on.": {
         "ApplyObjectsRequest": "stacks declared networks care unsized",
         "DeleteObjectsRequest": "objects",

@@ -74,6 +74,12 @@ class NativeChanges:
     _claimed: dict[Part, KubernetesObject] = field(default_factory=dict)
     _deleted: list[KubernetesObject] = field(default_factory=list)
 
+    @property
+    def workloads(self) -> list[Part]:
+        """The services and cron jobs that are removed."""
+        dropped = self._dropped - self._claimed.keys()
+        return sorted(part for part in dropped if part.kind in {"service", "cron job"})
+
     def derive(self, row: KubernetesObject, derivation: Derivation) -> None:
         """Add a derivation and record it in the mutable `row`.
 
@@ -106,7 +112,7 @@ class NativeChanges:
         stack_ids = {row.stack_id for _, row in rows} - stacks.keys()
         self._add_services_that_lose_policies(dropped)
         apply_request(self.changes, self._request, dropped, stack_ids)
-        workloads = {part.name for part in dropped if part.kind in {"service", "cron job"}}
+        workloads = {part.name for part in self.workloads}
         for part, row in rows:
             if (
                 part.kind == "volume"

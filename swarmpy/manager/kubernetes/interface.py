@@ -82,6 +82,9 @@ class KubernetesBackend(Protocol):
             InvalidInput: objects of this kind cannot be stored.
         """
 
+    def has_status_subresource(self, obj: Object, objects: ObjectSet) -> bool:
+        """Return whether a custom resource's status has its own permission."""
+
     def admit(self, obj: Object, old: Object | None, objects: ObjectSet) -> Object:
         """Validate an object and return what to store. `objects` does not include it yet.
 

@@ -43,6 +43,7 @@ from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     DeleteObjectsRequest,
     KubernetesWrite,
+    ObjectName,
     WriteKubernetesObjectsRequest,
     WriteKubernetesObjectsResponse,
 )
@@ -166,6 +167,9 @@ class _Batch:
         _check_version(write, old)
         before = None if old is None else object_of(old)
         obj = self._backend.admit(_written_object(write, before), before, self._objects)
+        is_new_status = (obj.get("status") or None) != ((before or {}).get("status") or None)
+        if is_new_status and self._backend.has_status_subresource(obj, self._objects):
+            require_verb(self._rights, "update", identity, "status")
         data = encode_object(obj)
         if old is not None and data == old.json:
             return "unchanged", old
@@ -301,7 +305,12 @@ class _Batch:
         request = DeleteObjectsRequest(objects=self._request.native_deletes)
         if self._rights is not None:
             self._rights.require(required_permissions(self._tx.view, "DeleteObjects", request))
-        response.native_changes.extend(remove_objects(self._changes, request.objects))
+        # Removals are planned against the stored state, in which these still use their files.
+        workloads = [ObjectName(kind=kind, name=name) for kind, name in self._native.workloads]
+        if request.objects:
+            changes = remove_objects(self._changes, [*request.objects, *workloads])
+            named = {(item.kind, item.name) for item in request.objects}
+            response.native_changes.extend(one for one in changes if (one.kind, one.name) in named)
 
     def _add_result(
         self,
