@@ -114,6 +114,19 @@ def check_swarm(cluster, first_containers):
     assert {host: containers(host) for host in cluster.hosts} == first_containers
 
 
+def check_kubernetes_writes_are_refused(cluster, name):
+    """Only the release's command line can write, and a new one reads what it wrote."""
+    released, upgraded = cluster.hosts[:2]
+    create = ("kubectl", "create", "configmap", name, "--from-literal", "key=value")
+    refused = cluster.swarmpy(upgraded, *create, check=False)
+    assert refused.returncode == 1
+    assert "cannot write Kubernetes objects" in refused.stderr
+    assert "docs/operations/upgrades.md" in refused.stderr
+    cluster.swarmpy(released, *create)
+    assert name in cluster.swarmpy(upgraded, "kubectl", "get", "configmaps").stdout
+    assert not cluster.rows(upgraded).kubernetes_object
+
+
 def make_leader(cluster, wanted):
     """Restart whichever other manager leads, until a manager in `wanted` does."""
     for _ in range(12):
@@ -132,6 +145,7 @@ def test_a_released_leader_leads_a_new_manager(cluster, first_containers):
     until(lambda: is_healthy(cluster), WAIT_S, "all nodes are healthy")
     make_leader(cluster, {first, third})
     check_swarm(cluster, first_containers)
+    check_kubernetes_writes_are_refused(cluster, "old-leader")
 
 
 def test_a_quorum_of_one_released_and_one_new_manager_commits_writes(cluster):
@@ -148,6 +162,7 @@ def test_a_new_leader_leads_a_released_manager_and_worker(cluster, first_contain
     until(lambda: is_healthy(cluster), WAIT_S, "all nodes are healthy")
     make_leader(cluster, {second, third})
     check_swarm(cluster, first_containers)
+    check_kubernetes_writes_are_refused(cluster, "new-leader")
 
 
 def test_a_new_leader_commits_writes_with_a_released_follower_alone(cluster):
@@ -163,3 +178,9 @@ def test_the_upgrade_ends_with_no_container_restarted(cluster, first_containers)
     cluster.upgrade(first)
     cluster.upgrade(worker)
     check_swarm(cluster, first_containers)
+    cluster.swarmpy(first, "kubectl", "create", "configmap", "upgraded")
+
+    def stored():
+        return {row.name for row in cluster.rows(first).kubernetes_object}
+
+    until(lambda: stored() == {"old-leader", "new-leader", "upgraded"}, WAIT_S, "all are stored")

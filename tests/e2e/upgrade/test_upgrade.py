@@ -19,6 +19,13 @@ pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
 
 STACK = ROOT / "tests/release/every_kind.yaml"
 MANIFESTS = ROOT / "tests/release/every_kind_kubernetes.yaml"
+STATEFUL = ROOT / "tests/release/stateful_kubernetes.yaml"
+MIGRATED = {
+    "data/ConfigMap/settings", "data/PersistentVolumeClaim/uploads", "data/StatefulSet/db",
+    "team/Deployment/api", "team/NetworkPolicy/other", "team/PodDisruptionBudget/api",
+    "team/Role/read-pods", "team/RoleBinding/read-pods", "team/Service/api",
+    "team/ServiceAccount/viewer",
+}  # fmt: skip
 METRICS_PORT = 9100
 RELEASED_TABLES = {
     "account", "certificate", "cluster", "config", "cron_job", "event", "join_token",
@@ -44,7 +51,7 @@ class Before:
 @pytest.fixture(scope="module")
 def cluster(make_hosts):
     release_tree()
-    return MixedCluster(make_hosts(3))
+    return MixedCluster(make_hosts(4))
 
 
 @pytest.fixture(scope="module")
@@ -56,6 +63,9 @@ def before(cluster, tmp_path_factory):
     deploy(cluster, host, "second")
     cluster.swarmpy(host, "apply", "-f", str(MANIFESTS))
     cluster.swarmpy(host, "rollout", "status", "deployment/api", "-n", "team")
+    cluster.swarmpy(host, "apply", "-f", str(STATEFUL))
+    cluster.swarmpy(host, "rollout", "status", "statefulset/db", "-n", "data")
+    in_database(cluster, host, "echo rows > /state/file; echo photo > /uploads/file")
     with cluster.client(host) as client:
         client.login_registry("registry.example", "user", "password")
     token = cluster.swarmpy(host, "token", "create", "--role", "worker", "-q").stdout.strip()
@@ -78,7 +88,16 @@ def before(cluster, tmp_path_factory):
     cluster.upgrade(host)
     until(lambda: is_described_by_new_agent(cluster, host), WAIT_S, "the new agent has connected")
     until(lambda: serves(cluster, host), WAIT_S, "today's code serves")
+    until(lambda: stored_objects(cluster.rows(host)) == MIGRATED, WAIT_S, "objects are migrated")
     return recorded
+
+
+def stored_objects(rows):
+    return {f"{row.namespace}/{row.kind}/{row.name}" for row in rows.kubernetes_object}
+
+
+def in_database(cluster, host, script):
+    return cluster.swarmpy(host, "task", "exec", "data_db-0", "sh", "-c", script).stdout
 
 
 def deploy(cluster, host, greeting):
@@ -167,16 +186,55 @@ def test_every_row_is_intact_after_the_upgrade(cluster, before):
     assert lost_from_store(before.rows, after, may_change=may_change) == []
 
 
+def test_a_secret_from_the_release_stays_write_only(cluster, before):
+    args = ("kubectl", "get", "secret", "password", "-n", "data", "-o", "json")
+    result = cluster.swarmpy(cluster.hosts[0], *args, check=False)
+    assert "write-only" in result.stdout + result.stderr
+    assert "c3dvcmRmaXNo" not in result.stdout
+    assert "swordfish" not in result.stdout
+
+
 def test_running_containers_are_adopted_even_if_the_same_files_are_deployed_again(cluster, before):
     host = cluster.hosts[0]
     assert len(before.containers) >= 6
     deploy(cluster, host, "second")
-    cluster.swarmpy(host, "apply", "-f", str(MANIFESTS))
+    cluster.swarmpy(host, "kubectl", "label", "statefulset/db", "-n", "data", "tier=storage")
+    cluster.swarmpy(host, "apply", "-f", str(MANIFESTS), "-f", str(STATEFUL))
     cluster.swarmpy(host, "rollout", "status", "deployment/api", "-n", "team")
+    cluster.swarmpy(host, "rollout", "status", "statefulset/db", "-n", "data")
     assert containers(host) == before.containers
     assert {task.id for task in cluster.rows(host).task} == {task.id for task in before.rows.task}
     secret = cluster.swarmpy(host, "task", "exec", "shop_web.1", "cat", "/run/secrets/password")
     assert secret.stdout == "hunter2"
+
+
+def test_volumes_keep_their_names_and_data_when_a_migrated_pod_is_replaced(
+    cluster, before, tmp_path
+):
+    host, changed = cluster.hosts[0], tmp_path / "changed.yaml"
+    changed.write_text(STATEFUL.read_text().replace('version: "1"', 'version: "2"'))
+    cluster.swarmpy(host, "apply", "-f", str(changed))
+    cluster.swarmpy(host, "rollout", "status", "statefulset/db", "-n", "data")
+    assert len(before.containers - containers(host)) >= 1
+    script = "cat /state/file /uploads/file /config/mode; echo; echo $ADDRESS"
+    assert in_database(cluster, host, script).split() == ["rows", "photo", "fast", "db:swordfish"]
+    volumes = {(row.id, row.spec.name) for row in cluster.rows(host).volume}
+    assert volumes == {(row.id, row.spec.name) for row in before.rows.volume}
+    for claim in ("uploads", "db-state-0"):
+        cluster.swarmpy(host, "kubectl", "get", "pvc", claim, "-n", "data")
+
+
+def test_a_backup_carries_the_stored_objects(cluster, before, tmp_path):
+    host, empty, backup = cluster.hosts[0], cluster.hosts[3], tmp_path / "backup"
+    key = cluster.swarmpy(host, "backup", str(backup)).stdout.split()[-1]
+    cluster.upgraded.add(empty)
+    cluster.swarmpy(empty, "restore", str(backup), *cluster._flags(empty), stdin=key)
+    saved, restored = (
+        {row.id: row.json for row in cluster.rows(one).kubernetes_object} for one in (host, empty)
+    )
+    cluster.stop(empty)
+    assert len(saved) > len(MIGRATED)
+    assert restored == saved
 
 
 def test_released_rest_routes_and_metrics_are_still_served(cluster, before):
@@ -200,7 +258,7 @@ def test_a_stack_rolls_back_to_a_revision_that_the_release_stored(cluster, befor
 
 
 def test_a_node_of_the_release_joins_with_a_token_from_before_the_upgrade(cluster, before):
-    first, second, _ = cluster.hosts
+    first, second, *_ = cluster.hosts
     args = ("join", f"{first.address}:2377", "--token", before.join_token)
     cluster.swarmpy(second, *args, *cluster._flags(second))
     cluster.members.append(second)
@@ -208,7 +266,7 @@ def test_a_node_of_the_release_joins_with_a_token_from_before_the_upgrade(cluste
 
 
 def test_a_backup_made_by_the_release_is_restored_whole(cluster, before):
-    first, _, empty = cluster.hosts
+    first, _, empty, _ = cluster.hosts
     cluster.stop(first)
     cluster.upgraded.add(empty)
     args = ("restore", str(before.backup), *cluster._flags(empty))

@@ -187,8 +187,7 @@ async def test_a_watch_stops_sending_values_when_the_permission_is_revoked(swarm
         await grant(swarm, ["get"], ["pods"])
         await write(swarm.admin, secret("token", "b"))
         with pytest.raises(PermissionDenied):
-            async for changes in watch:
-                assert not leaks(*changes.rows)
+            await anext(changes async for changes in watch if leaks(*changes.rows))
 
 
 async def test_a_deletion_does_not_return_values(swarm):
