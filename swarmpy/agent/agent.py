@@ -37,6 +37,7 @@ from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.network.gossip_endpoints import node_announcement
 from swarmpy.errors import NotLeader, SwarmPyError
 from swarmpy.interfaces import (
+    ApiRelay,
     Clock,
     ConnectivityProber,
     DataPlane,
@@ -104,6 +105,8 @@ class Agent:
     """Called for each phase of a CA rotation."""
     dns_server: NameServer | None = None
     """None if the runtime has no containers that could query it."""
+    api_relay: ApiRelay | None = None
+    """None if the runtime has no containers that could use it. `run` closes it."""
     ingress: Ingress | None = None
     """None disables HTTP ingress. `run` starts and closes it as routes are added and removed."""
     cluster_domain: str = DOMAIN
@@ -165,7 +168,7 @@ class Agent:
             http,
             supports_overlays=not self.overlay.unable,
         )
-        routes.task_ports = task_ports
+        routes.task_ports, routes.api_relay = task_ports, self.api_relay
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock)
         worker = Worker(context, routes, volumes)
         components = SessionComponents(
@@ -222,6 +225,8 @@ class Agent:
                     group.create_task(dns.run(), name="dns")
                 group.create_task(self._maintain_session(components, dependencies), name="session")
         finally:
+            if self.api_relay is not None:
+                self.api_relay.close()
             await self.data_plane.close()
 
     def _hosts(self) -> list[str]:

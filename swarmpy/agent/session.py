@@ -51,6 +51,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     Hello,
     IngressAnswer,
     ManagerMessage,
+    Managers,
     ProbeReport,
     ProbeRequest,
 )
@@ -225,7 +226,7 @@ class Session:
                 case "acknowledged":
                     components.reporter.acknowledged(message.acknowledged.sequence)
                 case "managers":
-                    await components.on_managers(message.managers.api_addresses)
+                    await self._update_managers(message.managers)
                 case "role":
                     group.create_task(self._change_role(message.role))
                 case "gossip":
@@ -247,6 +248,11 @@ class Session:
             worker.apply_diff(message.diff)
         else:
             worker.mark_unrouted(message.left.ids)
+
+    async def _update_managers(self, managers: Managers) -> None:
+        if (relay := self._components.routes.api_relay) is not None:
+            relay.set_managers(managers.kubernetes_addresses)
+        await self._components.on_managers(managers.api_addresses)
 
     async def _change_role(self, role: NodeRole.ValueType) -> None:
         """Change the node's role without interrupting the session."""

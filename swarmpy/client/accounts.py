@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from swarmpy.client.calls import Calls
@@ -13,6 +14,8 @@ from swarmpy.pb.control_pb2 import (
     CertifyAccountRequest,
     CheckAccessRequest,
     CheckAccessResponse,
+    CreateAccountTokenRequest,
+    CreateAccountTokenResponse,
     ListCredentialsRequest,
     RevokeCredentialRequest,
 )
@@ -41,6 +44,25 @@ class AccountCalls(Calls):
         request = CertifyAccountRequest(account=account, csr_pem=csr_pem, ttl_s=ttl_s)
         response = await self._connection.read(lambda c: c.CertifyAccount, request)
         return NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
+
+    async def create_account_token(
+        self,
+        namespace: str,
+        account: str,
+        *,
+        audiences: Sequence[str] = (),
+        ttl_s: float = 0,
+        dry_run: bool = False,
+    ) -> CreateAccountTokenResponse:
+        """Issue a bearer token, by default for the Kubernetes API and for one hour.
+
+        Raises:
+            NotFound: the namespace has no account with this name.
+        """
+        request = CreateAccountTokenRequest(
+            namespace=namespace, account=account, audiences=audiences, ttl_s=ttl_s, dry_run=dry_run
+        )
+        return await self._connection.read(lambda c: c.CreateAccountToken, request)
 
     async def check_access(
         self, question: AccessQuestion | None = None, *, account: str = "", enforce: bool = False

@@ -25,6 +25,7 @@ from swarmpy.daemon.roles.metrics_port import serve_metrics
 from swarmpy.daemon.roles.threads import DnsThread
 from swarmpy.daemon.roles.worker import WorkerRole
 from swarmpy.daemon.settings import Settings
+from swarmpy.dataplane.api_relay import TcpApiRelay
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.errors import PermissionDenied, StorageCorrupt, WrongState
@@ -133,6 +134,7 @@ class Node:
             on_gossip=gossip.configure,
             on_ca=self._renewal.on_ca_update,
             dns_server=dns_server,
+            api_relay=None if dns_server is None else TcpApiRelay(),
             ingress=ingress,
             cluster_domain=settings.cluster_domain,
             path_prober=SocketPathProber(),
@@ -173,7 +175,9 @@ class Node:
         if not self._is_manager():
             return None
         return ManagerStatus(
-            raft_address=self._settings.raft_address, api_address=self._settings.api_address
+            raft_address=self._settings.raft_address,
+            api_address=self._settings.api_address,
+            kubernetes_address=self._settings.kubernetes_address,
         )
 
     async def _on_managers(self, api_addresses: Sequence[str]) -> None:

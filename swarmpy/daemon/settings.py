@@ -126,6 +126,12 @@ class Settings:
         return f"{self.advertise_address}:{self.api_port}"
 
     @property
+    def kubernetes_address(self) -> str:
+        """Empty if the Kubernetes API is disabled."""
+        port = self.kubernetes_port
+        return join_address(self.advertise_address, port) if port else ""
+
+    @property
     def gossip_address(self) -> str:
         return join_address(self.advertise_address, self.gossip_port)
 

@@ -6,7 +6,7 @@ which tests/conformance runs on both the real implementation and the fake.
 
 from swarmpy.interfaces.clock import Clock
 from swarmpy.interfaces.consensus import Consensus, Leadership, PeerNetwork, Propose, StateMachine
-from swarmpy.interfaces.dataplane import DataPlane, NameServer
+from swarmpy.interfaces.dataplane import ApiRelay, DataPlane, NameServer
 from swarmpy.interfaces.diagnostics import ConnectivityProber, PathProber, ProbeOrigin
 from swarmpy.interfaces.disk import AppendFile, Disk
 from swarmpy.interfaces.gossip import GossipMembership, GossipSnapshot, MemberStatus, ProbeResult
@@ -17,6 +17,7 @@ from swarmpy.interfaces.runtime import Dependencies, DiskSpace, Runtime, Usage
 from swarmpy.interfaces.transport import RpcServer, Transport
 
 __all__ = [
+    "ApiRelay",
     "AppendFile",
     "Bridge",
     "Clock",

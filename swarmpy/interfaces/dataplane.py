@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import (
     Collection,
     Mapping,
+    Sequence,
 )
 from typing import Protocol
 
@@ -71,3 +72,16 @@ class NameServer(Protocol):
 
     async def keep(self, network_ids: Collection[str]) -> None:
         """Stop listening on all networks except these."""
+
+
+class ApiRelay(Protocol):
+    """Relays connections from this node's pods to the managers' Kubernetes API."""
+
+    def set_managers(self, addresses: Sequence[str]) -> None:
+        """Set the "host:port" addresses to connect to, in order of preference."""
+
+    async def listen(self, subnet: str) -> int:
+        """Serve a subnet's clients on its gateway address, and return the port. Raises OSError."""
+
+    def close(self) -> None:
+        """Stop listening and end all connections. `listen` may be called again."""

@@ -67,6 +67,7 @@ class LeaderState:
                 controller = controller_class(ctx.store, ctx.clock, ctx.ids)
                 group.create_task(controller.run(), name=controller_class.__name__)
             group.create_task(self.sessions.run(), name="sessions")
+            group.create_task(self.sessions.renew_tokens(), name="task tokens")
             group.create_task(self.statuses.run(), name="statuses")
             group.create_task(self.liveness.run(), name="liveness")
             group.create_task(QuorumReconciler(ctx).run(), name="quorum")

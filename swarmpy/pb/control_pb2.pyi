@@ -2890,6 +2890,69 @@ class CertifyAccountResponse(_message.Message):
 Global___CertifyAccountResponse: _TypeAlias = CertifyAccountResponse  # noqa: Y015
 
 @_typing.final
+class CreateAccountTokenRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    ACCOUNT_FIELD_NUMBER: _builtins.int
+    AUDIENCES_FIELD_NUMBER: _builtins.int
+    TTL_S_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    account: _builtins.str
+    """without the namespace's prefix"""
+    ttl_s: _builtins.float
+    """0 means one hour"""
+    dry_run: _builtins.bool
+    """check the request, and return no token"""
+    @_builtins.property
+    def audiences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """empty: the Kubernetes API"""
+
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        account: _builtins.str = ...,
+        audiences: _abc.Iterable[_builtins.str] | None = ...,
+        ttl_s: _builtins.float = ...,
+        dry_run: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "audiences", b"audiences", "dry_run", b"dry_run", "namespace", b"namespace", "ttl_s", b"ttl_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CreateAccountTokenRequest: _TypeAlias = CreateAccountTokenRequest  # noqa: Y015
+
+@_typing.final
+class CreateAccountTokenResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOKEN_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    AUDIENCES_FIELD_NUMBER: _builtins.int
+    token: _builtins.str
+    expires_at_ms: _builtins.int
+    @_builtins.property
+    def audiences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        token: _builtins.str = ...,
+        expires_at_ms: _builtins.int = ...,
+        audiences: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["audiences", b"audiences", "expires_at_ms", b"expires_at_ms", "token", b"token"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CreateAccountTokenResponse: _TypeAlias = CreateAccountTokenResponse  # noqa: Y015
+
+@_typing.final
 class CheckAccessRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -397,6 +397,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.CertifyAccountRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.CertifyAccountResponse.FromString,
                 _registered_method=True)
+        self.CreateAccountToken = channel.unary_unary(
+                '/swarmpy.v1.Control/CreateAccountToken',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenResponse.FromString,
+                _registered_method=True)
         self.CheckAccess = channel.unary_unary(
                 '/swarmpy.v1.Control/CheckAccess',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.CheckAccessRequest.SerializeToString,
@@ -923,6 +928,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CreateAccountToken(self, request, context):
+        """Issues a bearer token for the Kubernetes API and records its id.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def CheckAccess(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -1392,6 +1404,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.CertifyAccount,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.CertifyAccountRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.CertifyAccountResponse.SerializeToString,
+            ),
+            'CreateAccountToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateAccountToken,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenResponse.SerializeToString,
             ),
             'CheckAccess': grpc.unary_unary_rpc_method_handler(
                     servicer.CheckAccess,
@@ -3418,6 +3435,33 @@ class Control:
             '/swarmpy.v1.Control/CertifyAccount',
             swarmpy_dot_pb_dot_control__pb2.CertifyAccountRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.CertifyAccountResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateAccountToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/CreateAccountToken',
+            swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenResponse.FromString,
             options,
             channel_credentials,
             insecure,

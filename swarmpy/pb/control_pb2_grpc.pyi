@@ -117,6 +117,8 @@ class ControlStub:
     """Atomically stores and deletes Kubernetes objects. Watch reads them."""
     CertifyAccount: _grpc.UnaryUnaryMultiCallable[_control_pb2.CertifyAccountRequest, _control_pb2.CertifyAccountResponse]
     """Issues a client certificate for an account and records its serial number."""
+    CreateAccountToken: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateAccountTokenRequest, _control_pb2.CreateAccountTokenResponse]
+    """Issues a bearer token for the Kubernetes API and records its id."""
     CheckAccess: _grpc.UnaryUnaryMultiCallable[_control_pb2.CheckAccessRequest, _control_pb2.CheckAccessResponse]
     ListCredentials: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListCredentialsRequest, _control_pb2.ListCredentialsResponse]
     RevokeCredential: _grpc.UnaryUnaryMultiCallable[_control_pb2.RevokeCredentialRequest, _control_pb2.AccountCredential]
@@ -230,6 +232,8 @@ class ControlAsyncStub(ControlStub):
     """Atomically stores and deletes Kubernetes objects. Watch reads them."""
     CertifyAccount: _aio.UnaryUnaryMultiCallable[_control_pb2.CertifyAccountRequest, _control_pb2.CertifyAccountResponse]  # type: ignore[assignment]
     """Issues a client certificate for an account and records its serial number."""
+    CreateAccountToken: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateAccountTokenRequest, _control_pb2.CreateAccountTokenResponse]  # type: ignore[assignment]
+    """Issues a bearer token for the Kubernetes API and records its id."""
     CheckAccess: _aio.UnaryUnaryMultiCallable[_control_pb2.CheckAccessRequest, _control_pb2.CheckAccessResponse]  # type: ignore[assignment]
     ListCredentials: _aio.UnaryUnaryMultiCallable[_control_pb2.ListCredentialsRequest, _control_pb2.ListCredentialsResponse]  # type: ignore[assignment]
     RevokeCredential: _aio.UnaryUnaryMultiCallable[_control_pb2.RevokeCredentialRequest, _control_pb2.AccountCredential]  # type: ignore[assignment]
@@ -772,6 +776,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.CertifyAccountResponse, _abc.Awaitable[_control_pb2.CertifyAccountResponse]]:
         """Issues a client certificate for an account and records its serial number."""
+
+    @_abc_1.abstractmethod
+    def CreateAccountToken(
+        self,
+        request: _control_pb2.CreateAccountTokenRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.CreateAccountTokenResponse, _abc.Awaitable[_control_pb2.CreateAccountTokenResponse]]:
+        """Issues a bearer token for the Kubernetes API and records its id."""
 
     @_abc_1.abstractmethod
     def CheckAccess(

@@ -490,18 +490,24 @@ class Managers(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     API_ADDRESSES_FIELD_NUMBER: _builtins.int
+    KUBERNETES_ADDRESSES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def api_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the leader's first"""
+
+    @_builtins.property
+    def kubernetes_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of the Kubernetes API, in the same order"""
 
     def __init__(
         self,
         *,
         api_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        kubernetes_addresses: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_addresses", b"api_addresses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_addresses", b"api_addresses", "kubernetes_addresses", b"kubernetes_addresses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -492,19 +492,23 @@ class ManagerStatus(_message.Message):
 
     RAFT_ADDRESS_FIELD_NUMBER: _builtins.int
     API_ADDRESS_FIELD_NUMBER: _builtins.int
+    KUBERNETES_ADDRESS_FIELD_NUMBER: _builtins.int
     raft_address: _builtins.str
     """host:port of the cluster port"""
     api_address: _builtins.str
     """host:port of the gRPC port"""
+    kubernetes_address: _builtins.str
+    """host:port of the Kubernetes API; empty if it is disabled"""
     def __init__(
         self,
         *,
         raft_address: _builtins.str = ...,
         api_address: _builtins.str = ...,
+        kubernetes_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_address", b"api_address", "raft_address", b"raft_address"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_address", b"api_address", "kubernetes_address", b"kubernetes_address", "raft_address", b"raft_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

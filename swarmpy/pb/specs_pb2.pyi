@@ -297,6 +297,7 @@ class ContainerSpec(_message.Message):
     STDIN_OPEN_FIELD_NUMBER: _builtins.int
     HOST_FIELD_NUMBER: _builtins.int
     DNS_FIELD_NUMBER: _builtins.int
+    SERVICE_ACCOUNT_FILES_FIELD_NUMBER: _builtins.int
     STDIN_ONCE_FIELD_NUMBER: _builtins.int
     EXPANDS_FIELD_NUMBER: _builtins.int
     RUN_AS_NON_ROOT_FIELD_NUMBER: _builtins.int
@@ -406,6 +407,12 @@ class ContainerSpec(_message.Message):
     def host(self) -> Global___HostOptions: ...
     @_builtins.property
     def dns(self) -> Global___DnsOptions: ...
+    @_builtins.property
+    def service_account_files(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.FileReference]:
+        """Files of the task's service account, besides the automounted ones. Only `target`, `on_change`
+        and `key` apply: "token", "ca.crt", "namespace", or "token-N" for ServiceAccountUse.tokens[N].
+        """
+
     def __init__(
         self,
         *,
@@ -446,6 +453,7 @@ class ContainerSpec(_message.Message):
         stdin_open: _builtins.bool = ...,
         host: Global___HostOptions | None = ...,
         dns: Global___DnsOptions | None = ...,
+        service_account_files: _abc.Iterable[_types_pb2.FileReference] | None = ...,
         stdin_once: _builtins.bool = ...,
         expands: _builtins.bool = ...,
         run_as_non_root: _builtins.bool = ...,
@@ -455,7 +463,7 @@ class ContainerSpec(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dns", b"dns", "health_check", b"health_check", "host", b"host", "limits", b"limits", "liveness_probe", b"liveness_probe", "post_start", b"post_start", "pre_stop", b"pre_stop", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "startup_probe", b"startup_probe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "service_account_files", b"service_account_files", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -972,6 +980,64 @@ class Placement(_message.Message):
 Global___Placement: _TypeAlias = Placement  # noqa: Y015
 
 @_typing.final
+class ServiceAccountUse(_message.Message):
+    """The service account with which a task calls the Kubernetes API."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    AUTOMOUNT_FIELD_NUMBER: _builtins.int
+    TOKENS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """an account in the task's namespace, without the namespace's prefix"""
+    automount: _builtins.bool
+    """mount a token at the standard path; unset: as the account sets"""
+    @_builtins.property
+    def tokens(self) -> _containers.RepeatedCompositeFieldContainer[Global___TokenOptions]:
+        """further tokens, for ContainerSpec.service_account_files"""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        automount: _builtins.bool | None = ...,
+        tokens: _abc.Iterable[Global___TokenOptions] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_automount", b"_automount", "automount", b"automount"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_automount", b"_automount", "automount", b"automount", "name", b"name", "tokens", b"tokens"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__automount: _TypeAlias = _typing.Literal["automount"]  # noqa: Y015
+    _WhichOneofArgType__automount: _TypeAlias = _typing.Literal["_automount", b"_automount"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__automount) -> _WhichOneofReturnType__automount | None: ...
+
+Global___ServiceAccountUse: _TypeAlias = ServiceAccountUse  # noqa: Y015
+
+@_typing.final
+class TokenOptions(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AUDIENCE_FIELD_NUMBER: _builtins.int
+    LIFETIME_S_FIELD_NUMBER: _builtins.int
+    audience: _builtins.str
+    """empty: the Kubernetes API"""
+    lifetime_s: _builtins.int
+    """0 means one hour"""
+    def __init__(
+        self,
+        *,
+        audience: _builtins.str = ...,
+        lifetime_s: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["audience", b"audience", "lifetime_s", b"lifetime_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TokenOptions: _TypeAlias = TokenOptions  # noqa: Y015
+
+@_typing.final
 class TaskSpec(_message.Message):
     """Everything needed to run one task."""
 
@@ -997,6 +1063,7 @@ class TaskSpec(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    SERVICE_ACCOUNT_FIELD_NUMBER: _builtins.int
     CONTAINERS_FIELD_NUMBER: _builtins.int
     RESERVATIONS_FIELD_NUMBER: _builtins.int
     LIMITS_FIELD_NUMBER: _builtins.int
@@ -1016,6 +1083,10 @@ class TaskSpec(_message.Message):
     never_preempts: _builtins.bool
     """wait for capacity instead of preempting, regardless of priority"""
     container_restart: Global___ContainerRestart.ValueType
+    @_builtins.property
+    def service_account(self) -> Global___ServiceAccountUse:
+        """unset: the task has no identity"""
+
     @_builtins.property
     def containers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerSpec]:
         """at least one; they share one network namespace"""
@@ -1041,6 +1112,7 @@ class TaskSpec(_message.Message):
     def __init__(
         self,
         *,
+        service_account: Global___ServiceAccountUse | None = ...,
         containers: _abc.Iterable[Global___ContainerSpec] | None = ...,
         reservations: _types_pb2.Resources | None = ...,
         limits: _types_pb2.Resources | None = ...,
@@ -1054,9 +1126,9 @@ class TaskSpec(_message.Message):
         container_restart: Global___ContainerRestart.ValueType = ...,
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["limits", b"limits", "placement", b"placement", "reservations", b"reservations", "restart", b"restart"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["limits", b"limits", "placement", b"placement", "reservations", b"reservations", "restart", b"restart", "service_account", b"service_account"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_restart", b"container_restart", "containers", b"containers", "force_update", b"force_update", "init_containers", b"init_containers", "labels", b"labels", "limits", b"limits", "networks", b"networks", "never_preempts", b"never_preempts", "placement", b"placement", "priority", b"priority", "reservations", b"reservations", "restart", b"restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_restart", b"container_restart", "containers", b"containers", "force_update", b"force_update", "init_containers", b"init_containers", "labels", b"labels", "limits", b"limits", "networks", b"networks", "never_preempts", b"never_preempts", "placement", b"placement", "priority", b"priority", "reservations", b"reservations", "restart", b"restart", "service_account", b"service_account"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -23,7 +23,7 @@ from swarmpy.security.trust import issuer_name
 
 
 class PeerCertificate(NamedTuple):
-    """The fields that decide whether a certificate is still accepted. Empty means unknown."""
+    """The fields that decide whether a certificate or token is still accepted. Empty: unknown."""
 
     account_id: str = ""
     serial: str = ""
@@ -31,6 +31,8 @@ class PeerCertificate(NamedTuple):
     """The name of the CA."""
     expires_at_s: int = 0
     """Set for accounts only."""
+    task_id: str = ""
+    """Set for the token of a task, which is valid only until that task ends."""
 
     def encode(self) -> str:
         """Return the form that is passed in call metadata."""
@@ -38,8 +40,8 @@ class PeerCertificate(NamedTuple):
 
     @classmethod
     def decode(cls, text: str) -> PeerCertificate:
-        account_id, serial, issuer, expiry, *_ = *text.split("/"), "", "", ""
-        return cls(account_id, serial, issuer, int(expiry) if expiry.isdecimal() else 0)
+        account_id, serial, issuer, expiry, task_id, *_ = *text.split("/"), "", "", "", ""
+        return cls(account_id, serial, issuer, int(expiry) if expiry.isdecimal() else 0, task_id)
 
 
 @dataclass(frozen=True, slots=True)

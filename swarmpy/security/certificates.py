@@ -8,6 +8,8 @@ impersonate one. An account's certificate is valid only for client authenticatio
 from __future__ import annotations
 
 import datetime as dt
+import ipaddress
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, Self
 
@@ -16,6 +18,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from swarmpy.core.network.kubernetes_service import HOST_NAMES
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
@@ -175,19 +178,41 @@ class Authority:
             raise InvalidInput(
                 f"{host} is reserved for the swarm's nodes", remedy="use another host in the route"
             )
+        if f"{host}.".startswith(f"{HOST_NAMES[-1]}.") or host in HOST_NAMES:
+            raise InvalidInput(
+                f"{host} is reserved for the Kubernetes API", remedy="use another host in the route"
+            )
+        return self._sign_server([x509.DNSName(host)], ttl_s, now_s, key_pem)
+
+    def sign_api_server(
+        self, hosts: Iterable[str], *, ttl_s: float, now_s: float
+    ) -> tuple[bytes, bytes]:
+        """Return a certificate and a new key for the Kubernetes API's DNS names and addresses."""
+        return self._sign_server([*map(_general_name, hosts)], ttl_s, now_s, b"")
+
+    def _sign_server(
+        self, names: list[x509.GeneralName], ttl_s: float, now_s: float, key_pem: bytes
+    ) -> tuple[bytes, bytes]:
         key = read_key(key_pem) if key_pem else ec.generate_private_key(ec.SECP256R1())
         builder = (
             _builder(x509.Name([]), self._certificate.subject, key.public_key(), now_s, ttl_s)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_key_usage(signs_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
-            .add_extension(x509.SubjectAlternativeName([x509.DNSName(host)]), critical=True)
+            .add_extension(x509.SubjectAlternativeName(names), critical=True)
             .add_extension(
                 x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()),
                 critical=False,
             )
         )
         return _pem(builder.sign(self._key, hashes.SHA256())), pem_of_key(key)
+
+
+def _general_name(host: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ipaddress.ip_address(host))
+    except ValueError:
+        return x509.DNSName(host)
 
 
 def _name(common: str, unit: str, organization: str) -> x509.Name:

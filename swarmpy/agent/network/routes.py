@@ -16,9 +16,10 @@ from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.core.container.step import DRAIN_MAX_S
 from swarmpy.core.model.protocol import PROTOCOLS, UDP
 from swarmpy.core.network.dual_stack import DualStack
+from swarmpy.core.network.kubernetes_service import pod_network, relay_endpoints
 from swarmpy.core.network.ports import CLIENTS, tunnel_probe_result
 from swarmpy.core.network.routing import Endpoint, Listener, LocalNode, RoutingTableBuilder
-from swarmpy.interfaces import DataPlane
+from swarmpy.interfaces import ApiRelay, DataPlane
 from swarmpy.pb.dispatcher_pb2 import ClosedPorts, Guard, PortProbe, ServiceEndpoints
 from swarmpy.pb.objects_pb2 import ClosedPort, Network
 from swarmpy.task_group import TaskGroup
@@ -65,6 +66,8 @@ class RouteSync:
         self._dns = dns
         self.task_ports: TaskPortRoutes | None = None
         """Set by the agent before `run`."""
+        self.api_relay: ApiRelay | None = None
+        """Also set by the agent."""
         self.http = http or HttpRoutes(None, node_id)
         self._tables = RoutingTableBuilder()
         self._changed = asyncio.Event()
@@ -136,6 +139,8 @@ class RouteSync:
             if not self.is_synced:
                 continue
             balancers, index = self.merger.merge(self.balancers), self.assigned_index
+            if (api := await self._kubernetes_service()) is not None:
+                balancers = {**balancers, api.id: api}
             local = LocalNode(self._node_id, dict(self._networks), self._supports_overlays)
             if self._dns is not None:
                 self._dns.set_services(balancers, self.merger.hosts)
@@ -152,6 +157,21 @@ class RouteSync:
             self._endpoints = table.endpoints
             async with self._installed:
                 self._installed.notify_all()
+
+    async def _kubernetes_service(self) -> ServiceEndpoints | None:
+        """Run the relay to the Kubernetes API while this node has pods, and return its service."""
+        if self.api_relay is None:
+            return None
+        network = pod_network(self._networks.values())
+        if network is None or not network.subnet:
+            self.api_relay.close()
+            return None
+        try:
+            port = await self.api_relay.listen(network.subnet)
+        except OSError as error:
+            log.error("kubernetes_relay_not_opened", error=str(error))
+            return None
+        return relay_endpoints(network, self._node_id, port)
 
     def _dns_errors(self) -> dict[tuple[str, int], str]:
         """Return DNS listener errors as a closed port 53."""

@@ -22,6 +22,7 @@ from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, AllocateSubnet, AllocateVxlanId
 from swarmpy.core.model.volumes import VolumeLookup
 from swarmpy.core.network.host_subnets import reserved_subnets
+from swarmpy.core.network.kubernetes_service import pod_network
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Task
 
 
@@ -73,7 +74,9 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
         if isinstance(action, AllocateVxlanId):
             with_vxlan_id.add(action.network_id)
     networks = NetworkIndex(state.networks, subnet_of, with_vxlan_id, state.pools, state.vxlan_ids)
-    addresses = AddressPools(subnet_of, state.held, (*services, *state.balancers))
+    pods = pod_network(state.networks.values())
+    owners = (*services, *state.balancers)
+    addresses = AddressPools(subnet_of, state.held, owners, "" if pods is None else pods.id)
     yield from allocate_virtual_addresses(unsettled, networks, addresses)
     yield from allocate_balancers(state.balancers, holders, networks, addresses)
     affinities = VolumeAffinityResolver(state.tasks, state.find_volume)

@@ -15,6 +15,7 @@ from swarmpy.core.allocator.vxlan_ids import needs_vxlan_id, no_vxlan_id_message
 from swarmpy.core.model.actions import Action, AllocateTask, SetPendingReason
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.network.kubernetes_service import service_address
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_WARNING,
     Event,
@@ -70,8 +71,10 @@ class AddressPools:
         subnets: Mapping[str, str],
         held: HeldAddresses,
         owners: Iterable[Service | LoadBalancer] = (),
+        pod_network_id: str = "",
     ) -> None:
         """`owners` are the services and load balancers that may hold VIPs."""
+        self._pod_network_id = pod_network_id
         self._subnets = subnets
         self._free: dict[str, AddressPool] = {}
         self._held = held
@@ -92,6 +95,8 @@ class AddressPools:
                 for attachment in owner.spec.task.networks
                 if attachment.address  # an address of another network is outside this subnet
             ]
+            if network_id == self._pod_network_id:
+                reserved.append(service_address(self._subnets[network_id]))
             self._free[network_id] = AddressPool(
                 self._subnets[network_id], taken, reserved, self._held.of(network_id)
             )

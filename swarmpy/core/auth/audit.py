@@ -26,6 +26,7 @@ from swarmpy.pb.audit_pb2 import (
 from swarmpy.pb.control_pb2 import (
     ApplyObjectsRequest,
     CheckAccessRequest,
+    CreateAccountTokenRequest,
     DeleteObjectsRequest,
     ExecClientFrame,
     WatchRequest,
@@ -110,6 +111,8 @@ def _objects(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator
             yield from (f"service/{item.service or item.stack + '_*'}" for item in request.care)
         case DeleteObjectsRequest():
             yield from (f"{item.kind.replace(' ', '-')}/{item.name}" for item in request.objects)
+        case CreateAccountTokenRequest():
+            yield f"account/{request.namespace}_{request.account}/token"
         case ExecClientFrame():
             yield f"task/{name_of(request.start.task_id)}"
         case WatchRequest():

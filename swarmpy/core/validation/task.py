@@ -4,6 +4,12 @@ from __future__ import annotations
 
 from ipaddress import IPv4Address
 
+from swarmpy.core.auth.service_accounts import (
+    AUTOMOUNTED,
+    LIFETIME_MAX_S,
+    LIFETIME_MIN_S,
+    tokens_of,
+)
 from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers, is_pod
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.validation.container import check_container
@@ -47,6 +53,23 @@ def check_pod(task: TaskSpec, errors: ErrorList) -> None:
                 at.reject(field.name, "is not allowed for init containers", "remove it")
     for i, container in enumerate(task.containers):
         check_probes_and_hooks(container, errors.under(f"containers[{i}]"))
+    _check_service_account(task, errors.under("service_account"))
+
+
+def _check_service_account(task: TaskSpec, errors: ErrorList) -> None:
+    use = task.service_account
+    files = [file for one in all_containers(task) for file in one.service_account_files]
+    if (files or task.HasField("service_account")) and not use.name:
+        errors.add("name", "is empty", "the name of a service account", "set one")
+    for i, token in enumerate(use.tokens):
+        if token.lifetime_s and not LIFETIME_MIN_S <= token.lifetime_s <= LIFETIME_MAX_S:
+            expected = f"from {LIFETIME_MIN_S} to {LIFETIME_MAX_S}"
+            errors.add(f"tokens[{i}].lifetime_s", f"is {token.lifetime_s}", expected, "correct it")
+    for file in files:
+        if file.key not in (keys := sorted({*AUTOMOUNTED, *tokens_of(task)})):
+            errors.add("files", f"has the key {file.key!r}", " or ".join(keys), "correct it")
+        if not file.target.startswith("/") or ".." in file.target.split("/"):
+            errors.add("files", f"has the target {file.target!r}", "an absolute path", "correct it")
 
 
 def _check_names(task: TaskSpec, errors: ErrorList) -> None:

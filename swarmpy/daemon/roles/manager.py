@@ -304,5 +304,7 @@ class ManagerRole:
 
     def _status(self) -> ManagerStatus:
         return ManagerStatus(
-            raft_address=self._settings.raft_address, api_address=self._settings.api_address
+            raft_address=self._settings.raft_address,
+            api_address=self._settings.api_address,
+            kubernetes_address=self._settings.kubernetes_address,
         )

@@ -24,6 +24,7 @@ from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.credential_check import is_trusted
 from swarmpy.manager.auth.rbac import find_account, rights_of_user, user_of
+from swarmpy.manager.auth.service_accounts import account_named, new_claims
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.version_gate import require_upgraded
 from swarmpy.pb.control_pb2 import (
@@ -32,6 +33,8 @@ from swarmpy.pb.control_pb2 import (
     CertifyAccountResponse,
     CheckAccessRequest,
     CheckAccessResponse,
+    CreateAccountTokenRequest,
+    CreateAccountTokenResponse,
     CreateTokenRequest,
     CreateTokenResponse,
     ListCredentialsRequest,
@@ -49,15 +52,17 @@ from swarmpy.pb.types_pb2 import (
     NODE_ROLE_WORKER,
     NODE_STATE_READY,
 )
+from swarmpy.security.bearer_tokens import sign_token
 from swarmpy.security.certificates import CLOCK_SKEW_S, Authority, read_certificate, subject_of
 from swarmpy.security.tokens import SECRET_BYTES, hash_secret, mint
-from swarmpy.security.trust import issuer_name
+from swarmpy.security.trust import issuer_name, issuer_of
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 TTL_S = 3600.0
 TTL_MAX_S = 365 * 86400.0
 USES_MAX = 10_000
+AUDIENCES_MAX_BYTES = 2048
 
 
 class Tokens:
@@ -146,8 +151,52 @@ class Accounts:
             ttl_s=ttl_s,
             now_s=self._ctx.clock.now(),
         )
-        record = _record_of(read_certificate(certificate_pem))
+        await self._record(account_id, _record_of(read_certificate(certificate_pem)))
+        return CertifyAccountResponse(certificate_pem=certificate_pem, ca_certificate_pem=roots_pem)
 
+    async def create_account_token(
+        self, request: CreateAccountTokenRequest
+    ) -> CreateAccountTokenResponse:
+        """Issue a bearer token for an account, and record its id so that it can be revoked."""
+        ctx, view = self._ctx, await self._ctx.read()
+        ttl_s = request.ttl_s or TTL_S
+        if not 0 < ttl_s <= TTL_MAX_S:
+            raise InvalidInput(f"invalid ttl_s {ttl_s:g}: expected more than 0 and at most a year")
+        if len(" ".join(request.audiences).encode()) > AUDIENCES_MAX_BYTES:
+            raise InvalidInput(f"invalid audiences: expected at most {AUDIENCES_MAX_BYTES} bytes")
+        account = account_named(view, request.namespace, request.account)
+        if account is None:
+            raise NotFound(
+                f"service account {request.account!r} does not exist in namespace "
+                f"{request.namespace!r}",
+                remedy="swarmpy get serviceaccounts -A",
+            )
+        claims = new_claims(
+            view,
+            account,
+            audiences=request.audiences,
+            lifetime_s=ttl_s,
+            now_s=ctx.clock.now(),
+            rng=ctx.rng,
+        )
+        response = CreateAccountTokenResponse(
+            expires_at_ms=claims.expires_at_s * 1000, audiences=claims.audiences
+        )
+        if request.dry_run:
+            return response
+        authority, _ = await self._signer()
+        if account.id in view.accounts:  # an implicit account has no row for the record
+            record = Credential(
+                id=claims.id,
+                issuer=issuer_of(authority.ca_certificate_pem),
+                issued_at_ms=claims.issued_at_s * 1000,
+                expires_at_ms=response.expires_at_ms,
+            )
+            await self._record(account.id, record)
+        response.token = sign_token(claims, authority.ca_certificate_pem, authority.ca_key_pem)
+        return response
+
+    async def _record(self, account_id: str, record: Credential) -> None:
         def decide(tx: Transaction) -> None:
             records = _valid_credentials(
                 tx.view, tx.view.accounts.get(account_id), self._ctx.now_ms
@@ -155,7 +204,6 @@ class Accounts:
             _store_credentials(tx, account_id, with_issued(records, record, self._ctx.now_ms))
 
         await self._ctx.write(decide)
-        return CertifyAccountResponse(certificate_pem=certificate_pem, ca_certificate_pem=roots_pem)
 
     async def _signer(self) -> tuple[Authority, bytes]:
         """Return the CA for a new credential, and the roots that its holder must trust.

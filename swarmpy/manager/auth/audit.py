@@ -18,6 +18,7 @@ from swarmpy.core.model.events import task_name
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.auth.credential_check import certificate_of
 from swarmpy.manager.auth.rbac import user_of
+from swarmpy.manager.auth.service_accounts import account_with_id
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.events import node_display_name
 from swarmpy.manager.forwarding import AUDITED, FOR_ACCOUNT
@@ -137,10 +138,13 @@ class _Call:
             )
         account_id = str(metadata.get(FOR_ACCOUNT, "")) if peer.is_manager else peer.account_id
         if account_id:
-            account = view.accounts.find(account_id)
+            account = account_with_id(view, account_id)
             deleted = f"deleted account {audit.printable(account_id)}"
             entry.user = deleted if account is None else user_of(view, account)
-            entry.credential = audit.printable(certificate_of(peer, metadata, account_id).serial)
+            credential = certificate_of(peer, metadata, account_id)
+            entry.credential = audit.printable(credential.serial)
+            if credential.task_id:
+                entry.credential += audit.printable(f" task/{_name(view, credential.task_id)}")
         elif peer.is_manager:
             entry.user, entry.credential = audit.ADMINISTRATOR, peer.node_id
         else:

@@ -11,11 +11,14 @@ from typing import Any, Final
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.core.auth.credentials import is_revoked
+from swarmpy.core.model.task import is_live
 from swarmpy.errors import PermissionDenied
+from swarmpy.manager.auth.service_accounts import account_with_id
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import Method
 from swarmpy.rpc.peer import Peer, PeerCertificate
+from swarmpy.security.bearer_tokens import verify_token
 from swarmpy.security.trust import root_names
 from swarmpy.store.view import View
 
@@ -36,13 +39,33 @@ def is_trusted(view: View, issuer: str) -> bool:
     return not issuer or issuer in root_names(trusted_roots(view.cluster))
 
 
+def authenticate_token(view: View, token: str, now_s: float) -> PeerCertificate:
+    """Return the credential that a bearer token stands for. Raises PermissionDenied."""
+    if not len(view.clusters):
+        raise PermissionDenied("this manager has not loaded the swarm's state yet")
+    claims, issuer = verify_token(token, trusted_roots(view.cluster), now_s)
+    if account_with_id(view, claims.account_id) is None:
+        raise PermissionDenied(f"the service account of token {claims.id} no longer exists")
+    credential = PeerCertificate(
+        claims.account_id, claims.id, issuer, claims.expires_at_s, claims.task_id
+    )
+    require_valid(view, credential)
+    return credential
+
+
 def require_valid(view: View, certificate: PeerCertificate) -> None:
-    """Raise PermissionDenied if the certificate is from a retired CA, or may be revoked."""
+    """Raise PermissionDenied if the certificate is from a retired CA, may be revoked, or is the
+    token of a task that has ended.
+    """
     if not is_trusted(view, certificate.issuer):
         raise PermissionDenied(
             "this certificate is from a CA that the swarm has replaced",
             remedy="connect again with a new credential: swarmpy kubectl create token NAME",
         )
+    if certificate.task_id:
+        task = view.tasks.find(certificate.task_id)
+        if task is None or not is_live(task):
+            raise PermissionDenied(f"the pod of token {certificate.serial} has ended")
     account = view.accounts.find(certificate.account_id)
     if account is None:
         return
@@ -82,7 +105,8 @@ async def while_valid(
         await serve()
 
     async def until_invalid() -> None:
-        with ctx.store.watching(("accounts", "clusters")) as watch:
+        tables = ("accounts", "clusters", *(["tasks"] if certificate.task_id else []))
+        with ctx.store.watching(tables) as watch:
             async for _ in watch:
                 require_valid(ctx.store.view, certificate)
 

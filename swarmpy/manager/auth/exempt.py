@@ -42,6 +42,15 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ServiceCare": "stack",
         "ServiceSpec": "kind",
     },
+    "Checked for the call as a whole: it needs `create` on the account's token subresource.": {
+        "CreateAccountTokenRequest": "namespace account audiences ttl_s dry_run",
+    },
+    "Decides only how a task gets the tokens of its own service account, which has a rule.": {
+        "ContainerSpec": "service_account_files",
+        "ServiceAccountUse": "automount tokens",
+        "TokenOptions": "audience lifetime_s",
+        "AccountSpec": "no_automount",
+    },
     "Checked on the namespace object, in admission.py and pod_security.py.": {
         "StackSpec": "name labels",
     },

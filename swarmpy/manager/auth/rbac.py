@@ -25,12 +25,14 @@ from swarmpy.core.auth.rbac import (
 from swarmpy.core.auth.resources import RESOURCES, resource_of
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.labels import labels_of
 from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.manager.api.file_versions import resolve_versions
 from swarmpy.manager.api.lookup import find_target, find_task
 from swarmpy.manager.api.objects import TABLES, find_named
 from swarmpy.manager.auth.admission import ACTOR, CALLER, AccountCall
 from swarmpy.manager.auth.namespaces import Namespaces
+from swarmpy.manager.auth.service_accounts import account_with_id
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import Method, Send, prepended
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -226,6 +228,14 @@ def _for_resolve_images(view: View, request: ResolveImagesRequest) -> Iterable[A
 
 REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "CheckAccess": lambda _view, _request: (),
+    "CreateAccountToken": lambda _view, request: [
+        AccessQuestion(
+            verb="create",
+            resource="serviceaccounts/token",
+            namespace=request.namespace,
+            name=request.account,
+        )
+    ],
     "Watch": lambda _view, request: request.reads,
     "ApplyObjects": _for_apply,
     "DeleteObjects": _for_delete,
@@ -363,7 +373,7 @@ async def authorize_call(
 
 def _require_account(view: View, account_id: str) -> Account:
     """Return the account of a certificate. Raises PermissionDenied if it was deleted."""
-    account = view.accounts.find(account_id)
+    account = account_with_id(view, account_id)
     if account is None:
         raise PermissionDenied(
             "the account of this certificate no longer exists",
@@ -409,8 +419,11 @@ def filter_batch(view: View, rights: Authorizer, batch: WatchBatch) -> WatchBatc
         ):
             visible.changes.append(change)
         elif may_read(table, namespace, whole=False):
+            labels = dict(labels_of(row.spec)) if table == "tasks" else {}
             for path in CONTAINER_FIELDS[table]:
                 _clear(row, path)
+            if labels:  # selectors, as of endpoints, need them
+                row.spec.labels.update(labels)
             visible.changes.append(change)
     return visible
 

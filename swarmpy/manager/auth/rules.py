@@ -14,12 +14,14 @@ from typing import Any, TypeAlias
 
 from google.protobuf.message import Message
 
-from swarmpy.core.auth.rbac import USE
+from swarmpy.core.auth.rbac import USE, USER_PREFIX
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
+from swarmpy.core.network import kubernetes_service
 from swarmpy.core.network.balancer import has_labels
+from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.core.routes.host_claims import ANY_HOST, patterns_of
 from swarmpy.manager.auth.scope import VARIABLE, Requirement, Scope
 from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
@@ -66,7 +68,6 @@ NAMED_KINDS = {
     "DisruptionBudget": "poddisruptionbudgets",
 }
 """Messages whose `name` is unique in the cluster -> their resource."""
-POD_NETWORK = "pods"
 INGRESS_PORTS = frozenset({80, 443})
 EPHEMERAL_VOLUME_PREFIX = "swarmpy-"
 RUNTIME_LABEL = re.compile(r"swarmpy\.[a-z_]+")
@@ -186,6 +187,40 @@ def _runtime_labels(_scope: Scope, container: ContainerSpec) -> Requirements:
     """Nodes identify their containers by these labels."""
     for key in sorted(filter(RUNTIME_LABEL.fullmatch, container.labels)):
         yield Requirement(f"label {key!r} is reserved for the runtime", remedy="rename the label")
+
+
+# --- service accounts
+
+
+@rule("TaskSpec", "service_account ServiceAccountUse.name")
+def _service_account(scope: Scope, task: TaskSpec) -> Requirements:
+    """As in Kubernetes, whoever writes a workload may use the accounts of its namespace.
+
+    An account that is bound outside the namespace would extend the writer's rights beyond it.
+    """
+    name = task.service_account.name
+    if not name:
+        return
+    cluster, user = scope.cluster, f"{USER_PREFIX}{scope.namespace}:{name}"
+    if any(
+        not binding.stack_id or cluster.namespaces.of_object(binding) != scope.namespace
+        for binding in cluster.view.role_bindings
+        if user in binding.spec.users
+    ):
+        reason = f"service account {name!r} has rights outside its namespace"
+        yield Requirement(
+            reason, "impersonate", "serviceaccounts", scope.namespace, name, exposes_data=True
+        )
+
+
+@rule("ServiceSpec", "name")
+@rule("LoadBalancerSpec", "name")
+def _api_name(scope: Scope, spec: ServiceSpec | LoadBalancerSpec) -> Requirements:
+    """Pods send their tokens to kubernetes.default.svc."""
+    short_name = spec.name.removeprefix(f"{NO_STACK}_").lower()
+    if scope.namespace == NO_STACK and short_name == kubernetes_service.NAME:
+        reason = f"name {short_name!r} is reserved for the Kubernetes API"
+        yield Requirement(reason, remedy="choose another name")
 
 
 # --- other services

@@ -20,6 +20,7 @@ from swarmpy.core.model.file_versions import (
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.certificates import server_certificates
+from swarmpy.manager.dispatcher.task_tokens import TaskTokens
 from swarmpy.pb.dispatcher_pb2 import (
     Assignment,
     AssignmentDiff,
@@ -68,7 +69,9 @@ _FIELD_OF = {
 }
 
 
-def assignments_for(node_id: str, view: View, balancers: Balancers) -> Assignments:
+def assignments_for(
+    node_id: str, view: View, balancers: Balancers, tokens: TaskTokens | None = None
+) -> Assignments:
     """Return the complete current assignments of a node.
 
     A task is included from ASSIGNED until it is deleted, so that finished tasks keep their logs. A
@@ -79,7 +82,7 @@ def assignments_for(node_id: str, view: View, balancers: Balancers) -> Assignmen
     for task in view.tasks.by("node_id", node_id):
         if task.status.state < TASK_STATE_ASSIGNED:
             continue
-        assignments["tasks", task.id] = task
+        assignments.update(_task_with_identity(task, view, tokens))
         if task.status.state <= TASK_STATE_RUNNING:
             assignments.update(_dependencies_of(task, view))
     for volume in view.volumes.by("node_id", node_id):
@@ -95,6 +98,22 @@ def assignments_for(node_id: str, view: View, balancers: Balancers) -> Assignmen
             (("server_certificates", certificate.id), certificate) for certificate in certificates
         )
     return assignments
+
+
+def _task_with_identity(
+    task: Task, view: View, tokens: TaskTokens | None
+) -> Iterator[tuple[tuple[str, str], Item]]:
+    """Yield a task, and the secret with its service account's files if it has one."""
+    if tokens is None or not task.spec.HasField("service_account"):
+        yield ("tasks", task.id), task
+        return
+    identity = tokens.identity_of(task, view)
+    yield ("tasks", task.id), identity.assigned
+    if (secret := identity.secret) is not None:
+        reference = FileReference(name=secret.spec.name)
+        newest = NewestFile(id=newest_id("secrets", reference), row_id=secret.id)
+        yield ("secrets", secret.id), secret
+        yield ("newest", newest.id), newest
 
 
 def _policies_for(
@@ -124,6 +143,7 @@ def add_tasks(
     view: View,
     balancers: Balancers,
     version: int,
+    tokens: TaskTokens | None = None,
 ) -> ManagerMessage | None:
     """Add tasks to a node's assignments. Return the diff to send, or None if it is empty.
 
@@ -132,7 +152,7 @@ def add_tasks(
     added: Assignments = {}
     for task in tasks:
         if task is not None:
-            added["tasks", task.id] = task
+            added.update(_task_with_identity(task, view, tokens))
             added.update(_dependencies_of(task, view))
     if any(key[0] == "networks" and key not in assignments for key in added):
         added.update(_reachable_endpoints(added, balancers))

@@ -24,6 +24,7 @@ from swarmpy.manager.dispatcher.assignments import (
 )
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.gossip_access import gossip_access_of, seed_addresses
+from swarmpy.manager.dispatcher.task_tokens import TaskTokens
 from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import (
     AssignmentDiff,
@@ -52,8 +53,11 @@ DIFF_ENTRIES = 32
 class Session:
     """The manager's side of one agent's stream."""
 
-    def __init__(self, node_id: str, role: NodeRole.ValueType) -> None:
+    def __init__(
+        self, node_id: str, role: NodeRole.ValueType, tokens: TaskTokens | None = None
+    ) -> None:
         self.node_id = node_id
+        self._tokens = tokens
         self.scope = CancelScope()
         self._sent_role = role
         self._sent_managers = Managers()
@@ -143,7 +147,7 @@ class Session:
             self._refresh = False
             self._changed.clear()
             yield from self._assignments(view, balancers)
-            yield from self._managers(managers())
+            yield from self._managers(managers(), view)
             yield from self._role(view.nodes.find(self.node_id))
             yield from self._gossip(view)
             yield from self._ca(view)
@@ -157,7 +161,7 @@ class Session:
             yield self._requests.popleft()
 
     def _assignments(self, view: View, balancers: Balancers) -> Iterator[ManagerMessage]:
-        before, current = self._sent, assignments_for(self.node_id, view, balancers)
+        before, current = self._sent, assignments_for(self.node_id, view, balancers, self._tokens)
         self._sent = current
         index = balancers.index if self._awaited else 0
         self._awaited = False
@@ -182,13 +186,18 @@ class Session:
             self._refresh = True
             return
         self._changed.clear()
-        message = add_tasks(self._sent, tasks, view, balancers, self._version)
+        message = add_tasks(self._sent, tasks, view, balancers, self._version, self._tokens)
         if message is not None:
             self._version += 1
             yield message
 
-    def _managers(self, addresses: list[str]) -> Iterator[ManagerMessage]:
-        managers = Managers(api_addresses=addresses)
+    def _managers(self, addresses: list[str], view: View) -> Iterator[ManagerMessage]:
+        statuses = (node.manager for node in view.nodes.by("manager", "yes"))
+        kubernetes = {status.api_address: status.kubernetes_address for status in statuses}
+        managers = Managers(
+            api_addresses=addresses,
+            kubernetes_addresses=filter(None, map(kubernetes.get, addresses)),
+        )
         if managers != self._sent_managers:
             self._sent_managers = managers
             yield ManagerMessage(managers=managers)

@@ -12,6 +12,7 @@ from swarmpy.manager.dispatcher.assignments import config_assignment_keys
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.endpoint_drain import EndpointDrainTracker, newly_stopping
 from swarmpy.manager.dispatcher.session import Session
+from swarmpy.manager.dispatcher.task_tokens import TaskTokens
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
@@ -21,12 +22,13 @@ from swarmpy.store.watch import Commit, RowChange, Watch, changes_of
 
 TABLES = (
     "tasks", "services", "load_balancers", "nodes", "configs", "secrets", "networks", "clusters",
-    "volumes", "routes", "network_policies", "stacks", "certificates",
+    "volumes", "routes", "network_policies", "stacks", "certificates", "accounts",
 )  # fmt: skip
 BROADCAST_TABLES = frozenset({"secrets", "networks", "clusters", "routes", "certificates"})
 """Tables that rarely change, and whose changes wake every session. Secrets are included because
 routers serve certificates from secrets that none of their tasks references.
 """
+TOKEN_CHECK_S = 2.0
 QUIET_FRACTION = 0.05
 """A burst of commits ends after this fraction of the batching window passes without a write.
 Higher: agents are updated later after the last commit. Lower: many agents are updated repeatedly
@@ -41,6 +43,7 @@ class SessionRegistry:
         self._ctx = ctx
         self._sessions: dict[str, Session] = {}
         self.balancers = Balancers()
+        self._tokens = TaskTokens(ctx.clock, ctx.rng)
         self._drains = EndpointDrainTracker()
         # The first assignment set must include the routes. Without them, a node would close every
         # published port until the next diff.
@@ -52,7 +55,7 @@ class SessionRegistry:
     @contextmanager
     def opened(self, peer: Peer) -> Iterator[Session]:
         """Register a session for the duration of the block, aborting the node's previous one."""
-        session = Session(peer.node_id, peer.role)
+        session = Session(peer.node_id, peer.role, self._tokens)
         older = self._sessions.get(peer.node_id)
         if older is not None:
             older.scope.cancel(WrongState(f"node {peer.node_id} opened another session"))
@@ -88,6 +91,14 @@ class SessionRegistry:
             while True:
                 await watch.ready()
                 woken = self.notify(await self._collect_batch(watch, woken))
+
+    async def renew_tokens(self) -> None:
+        """Wake the sessions whose tasks need new service account tokens, until cancelled."""
+        while True:
+            await self._ctx.clock.sleep(TOKEN_CHECK_S)
+            for node_id in sorted(self._tokens.nodes_to_renew(self._ctx.store.view)):
+                if node_id in self._sessions:
+                    self._sessions[node_id].refresh()
 
     async def _collect_batch(self, watch: Watch, woken: int) -> list[Commit]:
         """Collect commits until they stop or the window ends. `woken` is from the last batch."""
@@ -179,6 +190,10 @@ def _affects_all(commit: Commit) -> bool:
         commit.resync
         or not BROADCAST_TABLES.isdisjoint(commit.by_table)
         or any(_managers_changed(old, new) for _, _, old, new in commit.of({"nodes"}))
+        or any(
+            old is None or new is None or old.spec != new.spec
+            for _, _, old, new in commit.of({"accounts"})
+        )
     )
 
 

@@ -1,0 +1,134 @@
+"""`swarmpy kubeconfig`: gives kubectl, helm and other Kubernetes clients access to the swarm."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from pathlib import Path
+from typing import Annotated
+
+import typer
+import yaml
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.parse import parse_duration
+from swarmpy.cli.lazy import command_app
+from swarmpy.cli.output import render
+from swarmpy.cli.output.serialize import as_yaml
+from swarmpy.core.auth.rbac import USER_PREFIX
+from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
+from swarmpy.kubernetes.kubeconfig import api_address, check_mergeable, kubeconfig, merged
+from swarmpy.pb.control_pb2 import ApplyObjectsRequest
+from swarmpy.rpc.address import split_address
+
+app = command_app()
+
+ADMIN_NAMESPACE, ADMIN_NAME = "kube-system", "swarmpy-admin"
+STDOUT = "-"
+
+
+@app.command("kubeconfig")
+def write_kubeconfig(
+    file: Annotated[
+        str,
+        typer.Argument(
+            metavar="[FILE]",
+            help="File to write, or - for stdout. Default: $KUBECONFIG, or ~/.kube/config.",
+            show_default=False,
+        ),
+    ] = "",
+    account: Annotated[
+        str,
+        typer.Option(
+            metavar="NAMESPACE:NAME",
+            help="Existing service account to act as. Default: a cluster administrator, "
+            f"{ADMIN_NAMESPACE}:{ADMIN_NAME}, which is created if needed.",
+        ),
+    ] = "",
+    duration: Annotated[
+        str, typer.Option(metavar="DURATION", help="Lifetime of the credential; at most a year.")
+    ] = "2160h",
+    server: Annotated[
+        str,
+        typer.Option(metavar="HOST:PORT", help="Address of the API. Default: a ready manager's."),
+    ] = "",
+    context: Annotated[
+        str, typer.Option(metavar="NAME", help="Name of the context, its cluster and its user.")
+    ] = "swarmpy",
+) -> None:
+    """Write a kubeconfig for kubectl and helm, and make its context the current one.
+
+    Other contexts in the file are kept. Revoke the credential with swarmpy credential revoke.
+    """
+    namespace, colon, name = account.removeprefix(USER_PREFIX).partition(":")
+    if account and not (namespace and colon and name):
+        raise InvalidInput(f"invalid account {account!r}: expected NAMESPACE:NAME")
+    if not context:
+        raise InvalidInput("--context is empty: expected a name")
+    ttl_s = parse_duration(duration)
+    if not 0 < ttl_s <= 365 * 86400:
+        raise InvalidInput(f"invalid duration {duration!r}: expected more than 0, at most 8760h")
+    if server:
+        split_address(server)
+    path = None if file == STDOUT else _destination(file)
+    existing = {} if path is None else _read(path)
+    with SyncClient.connect() as client:
+        server = server or api_address(client.nodes().nodes)
+        if not account:
+            namespace, name = ADMIN_NAMESPACE, ADMIN_NAME
+            client.apply_objects(_administrator())
+        identity = client.certify_account(f"{USER_PREFIX}{namespace}:{name}", ttl_s=ttl_s)
+    config = kubeconfig(
+        server, context, namespace if account else DEFAULT_NAMESPACE, identity, name=context
+    )
+    if path is None:
+        typer.echo(as_yaml(config), nl=False)
+        return
+    _write(path, as_yaml(merged(existing, config)))
+    render.echo(f"✔ wrote context {context} to {path}: {namespace}:{name} at https://{server}")
+
+
+def _administrator() -> ApplyObjectsRequest:
+    request = ApplyObjectsRequest()
+    request.stacks.add(name=ADMIN_NAMESPACE).accounts.add(name=f"{ADMIN_NAMESPACE}_{ADMIN_NAME}")
+    user = f"{USER_PREFIX}{ADMIN_NAMESPACE}:{ADMIN_NAME}"
+    request.role_bindings.add(name=ADMIN_NAME, role="cluster-admin", users=[user])
+    return request
+
+
+def _destination(file: str) -> Path:
+    """Of the files in $KUBECONFIG, the first one's settings take precedence."""
+    listed = filter(None, os.environ.get("KUBECONFIG", "").split(os.pathsep))
+    return Path(file or next(listed, "~/.kube/config")).expanduser().resolve()
+
+
+def _read(path: Path) -> Object:
+    remedy = "repair it, or write another file: swarmpy kubeconfig FILE"
+    try:
+        if path.exists() and not path.is_file():
+            raise InvalidInput(f"{path} is not a regular file", remedy="use - for stdout")
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        tempfile.TemporaryFile(dir=path.parent).close()  # fail before a credential is issued
+        document = yaml.safe_load(path.read_bytes()) if path.exists() else None
+    except OSError as error:
+        raise InvalidInput(f"cannot update {path}: {error.strerror}", remedy=remedy) from error
+    except yaml.YAMLError as error:  # its message would quote the file's secrets
+        raise InvalidInput(f"{path} is not valid YAML", remedy=remedy) from error
+    if document is not None and not check_mergeable(document):
+        raise InvalidInput(f"{path} is not a kubeconfig file", remedy=remedy)
+    return document or {}
+
+
+def _write(path: Path, text: str) -> None:
+    """Replace the file atomically, with mode 0600."""
+    try:
+        with tempfile.TemporaryDirectory(dir=path.parent) as directory:
+            new = Path(directory, path.name)
+            new.touch(mode=0o600)
+            new.write_text(text)
+            if path.exists() and os.geteuid() == 0:  # under sudo, it stays the user's file
+                os.chown(new, path.stat().st_uid, path.stat().st_gid)
+            new.replace(path)
+    except OSError as error:
+        raise InvalidInput(f"cannot write {path}: {error.strerror}") from error

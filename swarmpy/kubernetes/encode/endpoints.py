@@ -1,0 +1,252 @@
+"""Computes the Endpoints and EndpointSlices of Services from the pods that they select."""
+
+from __future__ import annotations
+
+import zlib
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from swarmpy.core.model.labels import first_label, label_strings
+from swarmpy.core.model.protocol import format_protocol
+from swarmpy.core.model.task import is_being_stopped, is_live, is_ready, is_running, is_serving
+from swarmpy.core.model.node import is_down
+from swarmpy.core.network.balancer import has_labels, target_of
+from swarmpy.core.network.kubernetes_service import POD_NETWORK
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.columns import AGE, NAME, NO_VALUE
+from swarmpy.kubernetes.encode.kind import Column, ResourceType
+from swarmpy.kubernetes.encode.metadata import metadata, omit_empty
+from swarmpy.kubernetes.encode.pod import pod_address, pod_name
+from swarmpy.pb.objects_pb2 import LoadBalancer, Service, Task
+from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS, BalancedPort, LoadBalancerSpec
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED
+from swarmpy.rpc.address import join_address
+
+DISCOVERY = "discovery.k8s.io/v1"
+SERVICE_LABEL = "kubernetes.io/service-name"
+HEADLESS_LABEL = "service.kubernetes.io/headless"
+MANAGED_BY = {"endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io"}
+SHOWN_MAX = 3
+
+Ports: TypeAlias = tuple[tuple[str, str, int], ...]
+"""The name, protocol and number of each port. Named target ports can differ between pods."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Backend:
+    address: str
+    is_ready: bool
+    is_serving: bool
+    is_terminating: bool
+    identity: Object
+    """The fields that are the same in both kinds: hostname, nodeName and targetRef."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Selection:
+    """A Service and its backends, grouped by their ports."""
+
+    metadata: Object
+    groups: dict[Ports, list[_Backend]]
+
+
+def endpoints(swarm: ClusterView) -> Iterator[Object]:
+    for selection in _selections(swarm):
+        subsets = [
+            subset
+            for ports, backends in selection.groups.items()
+            if (subset := _subset(ports, [one for one in backends if _is_listed(one)]))
+        ]
+        yield {
+            "apiVersion": "v1",
+            "kind": "Endpoints",
+            "metadata": {**selection.metadata, "uid": f"{selection.metadata['uid']}-endpoints"},
+            **omit_empty(subsets=subsets),
+        }
+
+
+def _is_listed(backend: _Backend) -> bool:
+    return backend.is_ready or not backend.is_terminating
+
+
+def _subset(ports: Ports, backends: list[_Backend]) -> Object:
+    if not backends:
+        return {}
+    return omit_empty(
+        addresses=[{"ip": one.address, **one.identity} for one in backends if one.is_ready],
+        notReadyAddresses=[
+            {"ip": one.address, **one.identity} for one in backends if not one.is_ready
+        ],
+        ports=[omit_empty(name=name, port=port, protocol=protocol) for name, protocol, port in ports],
+    )
+
+
+def endpoint_slices(swarm: ClusterView) -> Iterator[Object]:
+    """Yield one slice for each set of ports. A Service without backends has one empty slice."""
+    for selection in _selections(swarm):
+        meta = selection.metadata
+        labels = {**meta.get("labels", {}), SERVICE_LABEL: meta["name"], **MANAGED_BY}
+        for index, (ports, backends) in enumerate((selection.groups or {(): []}).items()):
+            suffix = f"{zlib.crc32(repr((meta['uid'], index)).encode()):08x}"[:5]
+            yield {
+                "apiVersion": DISCOVERY,
+                "kind": "EndpointSlice",
+                "metadata": {
+                    **meta,
+                    "name": f"{meta['name']}-{suffix}",
+                    "uid": f"{meta['uid']}-slice-{index}",
+                    "labels": labels,
+                },
+                "addressType": "IPv4",
+                "endpoints": [*map(_slice_endpoint, backends)],
+                "ports": [
+                    {"name": name, "port": port, "protocol": protocol}
+                    for name, protocol, port in ports
+                ],
+            }
+
+
+def _slice_endpoint(backend: _Backend) -> Object:
+    conditions = {
+        "ready": backend.is_ready,
+        "serving": backend.is_serving,
+        "terminating": backend.is_terminating,
+    }
+    return {"addresses": [backend.address], "conditions": conditions, **backend.identity}
+
+
+def _selections(swarm: ClusterView) -> Iterator[_Selection]:
+    by_label: defaultdict[str, list[Task]] = defaultdict(list)
+    for task in swarm.rows("tasks"):
+        for label in label_strings(task.spec):
+            by_label[label].append(task)
+    balancers = swarm.rows("load_balancers")
+    for balancer in balancers:
+        if balancer.spec.selector:
+            candidates = by_label[first_label(balancer.spec.selector)]
+            tasks = [task for task in candidates if _selects(swarm, balancer, task)]
+            yield _selection(swarm, balancer, balancer.spec, tasks)
+    named = {row.spec.name for row in balancers}
+    for service in swarm.rows("services"):  # as in services.py
+        ports = [
+            BalancedPort(name=port.name, protocol=port.protocol, port=port.target)
+            for port in service.ports
+            if port.mode != PUBLISH_MODE_ROUTED
+        ]
+        if ports and service.spec.name not in named:
+            spec = LoadBalancerSpec(ports=ports)
+            yield _selection(swarm, service, spec, swarm.tasks_of(service.id))
+
+
+def _selects(swarm: ClusterView, balancer: LoadBalancer, task: Task) -> bool:
+    service = swarm.service(task.service_id)
+    in_scope = service is not None and balancer.stack_id in {"", service.stack_id}
+    return in_scope and has_labels(balancer.spec, task)
+
+
+def _selection(
+    swarm: ClusterView, row: LoadBalancer | Service, spec: LoadBalancerSpec, tasks: list[Task]
+) -> _Selection:
+    labels = dict(row.spec.labels)
+    if spec.mode == ENDPOINT_MODE_DNS:
+        labels[HEADLESS_LABEL] = ""
+    name, namespace = swarm.name(row.spec.name, row.stack_id), swarm.namespace(row.stack_id)
+    meta = metadata(row, name, namespace=namespace, labels=labels)
+    meta.pop("generation", None)
+    groups: defaultdict[Ports, list[_Backend]] = defaultdict(list)
+    for task in sorted(tasks, key=lambda task: task.id):
+        ports = tuple(
+            (port.name, format_protocol(port.protocol).upper(), target)
+            for port in spec.ports
+            if (target := target_of(port, task))
+        )
+        backend = _backend(swarm, spec, task)
+        if backend is not None and (ports or not spec.ports):
+            groups[ports].append(backend)
+    # Informers skip an update whose resourceVersion is unchanged, and a pod's removal must count.
+    meta["resourceVersion"] = str(max(swarm.index, row.version))
+    return _Selection(meta, dict(sorted(groups.items())))
+
+
+def _backend(swarm: ClusterView, spec: LoadBalancerSpec, task: Task) -> _Backend | None:
+    """Return None for a pod that has ended, or that has no address yet."""
+    service, node = swarm.service(task.service_id), swarm.node(task.node_id)
+    if service is None or node is None or not is_live(task):
+        return None
+    address = pod_address(task) or (node.status.address if _uses_host_network(task) else "")
+    if not address:
+        return None
+    name, is_up = pod_name(swarm, service, task), not is_down(node)
+    target = {
+        "kind": "Pod",
+        "namespace": swarm.namespace(service.stack_id),
+        "name": name,
+        "uid": task.id,
+    }
+    return _Backend(
+        address,
+        is_ready=is_up and (spec.unready or is_serving(task)),
+        is_serving=is_up and is_running(task) and is_ready(task),
+        is_terminating=is_being_stopped(task),
+        identity=omit_empty(
+            hostname=name if task.name and service.spec.HasField("stateful") else "",
+            nodeName=swarm.node_name(task.node_id),
+            targetRef=target,
+        ),
+    )
+
+
+def _uses_host_network(task: Task) -> bool:
+    return is_running(task) and not task.addresses
+
+
+def _abbreviated(items: list[str]) -> str:
+    more = f" + {len(items) - SHOWN_MAX} more..." if len(items) > SHOWN_MAX else ""
+    return ",".join(items[:SHOWN_MAX]) + more
+
+
+def _ready_addresses(obj: Object, _now_s: float) -> str:
+    addresses = [
+        join_address(address["ip"], port["port"]) if port else address["ip"]
+        for subset in obj.get("subsets", ())
+        for port in subset.get("ports", [None])
+        for address in subset.get("addresses", ())
+    ]
+    return _abbreviated(addresses) or NO_VALUE
+
+
+def _slice_ports(obj: Object, _now_s: float) -> str:
+    return _abbreviated([str(port["port"]) for port in obj["ports"]]) or "<unset>"
+
+
+def _slice_addresses(obj: Object, _now_s: float) -> str:
+    return _abbreviated([entry["addresses"][0] for entry in obj["endpoints"]]) or "<unset>"
+
+
+ENDPOINT_KINDS = (
+    ResourceType(
+        "Endpoints",
+        "endpoints",
+        "v1",
+        endpoints,
+        (NAME, Column("ENDPOINTS", _ready_addresses), AGE),
+        ("ep",),
+        is_stored=False,
+    ),
+    ResourceType(
+        "EndpointSlice",
+        "endpointslices",
+        DISCOVERY,
+        endpoint_slices,
+        (
+            NAME,
+            Column("ADDRESSTYPE", lambda obj, _: obj["addressType"]),
+            Column("PORTS", _slice_ports),
+            Column("ENDPOINTS", _slice_addresses),
+            AGE,
+        ),
+        is_stored=False,
+    ),
+)
