@@ -28,6 +28,7 @@ COMMANDS = {
     "dev": "Run a development swarm on this host.",
     "token": "Manage join tokens.",
     "credential": "Manage account credentials.",
+    "kubeconfig": "Write a kubeconfig for kubectl and helm.",
     "node": "Manage nodes.",
     "stack": "Manage stacks.",
     "service": "Manage services.",

@@ -238,6 +238,7 @@ class SyncClient:
     remove_stack = _blocking(Client.remove_stack)
 
     certify_account = _blocking(Client.certify_account)
+    create_account_token = _blocking(Client.create_account_token)
     check_access = _blocking(Client.check_access)
     access_rules = _blocking(Client.access_rules)
     require_impersonation = _blocking(Client.require_impersonation)

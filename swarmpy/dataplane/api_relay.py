@@ -1,4 +1,4 @@
-"""Relays TCP connections from this node's pods to a manager's Kubernetes API. TLS passes through."""
+"""Relays TCP connections from this node's pods to the Kubernetes API. TLS passes through."""
 
 from __future__ import annotations
 

@@ -6,8 +6,13 @@ Source: https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/
 from __future__ import annotations
 
 import base64
+from collections.abc import Iterable
 
+from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
+from swarmpy.errors import WrongState
 from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.address import join_address
 from swarmpy.security.names import MANAGER_NAME
 from swarmpy.security.node_identity import NodeIdentity
@@ -15,12 +20,32 @@ from swarmpy.security.node_identity import NodeIdentity
 PORT = 6443
 """The default port of the managers' Kubernetes API."""
 CLUSTER = "swarm"
+SECTIONS = ("clusters", "users", "contexts")
 
 
-def kubeconfig(manager: str, user: str, namespace: str, identity: NodeIdentity) -> Object:
-    """Return the kubeconfig document. `manager` is the address of any manager."""
+def api_address(nodes: Iterable[Node]) -> str:
+    """Return the "host:port" of a manager's API, of a ready manager if there is one.
+
+    Raises:
+        WrongState: no manager serves the API.
+    """
+    managers = [node for node in nodes if node.HasField("manager")]
+    for node in sorted(managers, key=lambda node: node.status.state != NODE_STATE_READY):
+        if node.manager.kubernetes_address:
+            return node.manager.kubernetes_address
+        if from_wire(node.description.protocols)[DISPATCHER].newest == 1:  # it reports no port
+            return join_address(node.status.address, PORT)
+    raise WrongState(
+        "no manager serves the Kubernetes API", remedy="start one with --kubernetes-port 6443"
+    )
+
+
+def kubeconfig(
+    server: str, user: str, namespace: str, identity: NodeIdentity, *, name: str = CLUSTER
+) -> Object:
+    """Return the kubeconfig document. `server` is "host:port"; `name` names the context."""
     cluster = {
-        "server": f"https://{join_address(manager, PORT)}",
+        "server": f"https://{server}",
         "tls-server-name": MANAGER_NAME,
         "certificate-authority-data": _base64(identity.ca_certificate_pem),
     }
@@ -28,15 +53,36 @@ def kubeconfig(manager: str, user: str, namespace: str, identity: NodeIdentity) 
         "client-certificate-data": _base64(identity.certificate_pem),
         "client-key-data": _base64(identity.key_pem),
     }
-    context = {"cluster": CLUSTER, "user": user, "namespace": namespace}
+    context = {"cluster": name, "user": user, "namespace": namespace}
     return {
         "apiVersion": "v1",
         "kind": "Config",
-        "clusters": [{"name": CLUSTER, "cluster": cluster}],
+        "clusters": [{"name": name, "cluster": cluster}],
         "users": [{"name": user, "user": credentials}],
-        "contexts": [{"name": CLUSTER, "context": context}],
-        "current-context": CLUSTER,
+        "contexts": [{"name": name, "context": context}],
+        "current-context": name,
     }
+
+
+def is_kubeconfig(document: object) -> bool:
+    """Return whether a parsed file has the structure that `merged` needs."""
+    if not isinstance(document, dict) or document.get("kind", "Config") != "Config":
+        return False
+    sections = [document.get(section) or [] for section in SECTIONS]
+    return (not document or not document.keys().isdisjoint({"kind", *SECTIONS})) and all(
+        isinstance(entries, list) and all(isinstance(entry, dict) for entry in entries)
+        for entries in sections
+    )
+
+
+def merged(existing: Object, new: Object) -> Object:
+    """Return a kubeconfig with the entries of both. Those of `new` replace any with their names."""
+    result = {**existing, **new}
+    for section in SECTIONS:
+        names = [entry["name"] for entry in new[section]]
+        kept = [entry for entry in existing.get(section) or [] if entry.get("name") not in names]
+        result[section] = [*kept, *new[section]]
+    return result
 
 
 def _base64(pem: bytes) -> str:

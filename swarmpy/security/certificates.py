@@ -178,7 +178,8 @@ class Authority:
             raise InvalidInput(
                 f"{host} is reserved for the swarm's nodes", remedy="use another host in the route"
             )
-        if f"{host}.".startswith(f"{HOST_NAMES[-1]}.") or host in HOST_NAMES:
+        matched = host.lower().replace("*", HOST_NAMES[0])
+        if matched in HOST_NAMES or matched.startswith(f"{HOST_NAMES[-1]}."):
             raise InvalidInput(
                 f"{host} is reserved for the Kubernetes API", remedy="use another host in the route"
             )

@@ -169,7 +169,7 @@ class RouteSync:
         try:
             port = await self.api_relay.listen(network.subnet)
         except OSError as error:
-            log.error("kubernetes_relay_not_opened", error=str(error))
+            log.warning("kubernetes_relay_not_opened", error=str(error))
             return None
         return relay_endpoints(network, self._node_id, port)
 

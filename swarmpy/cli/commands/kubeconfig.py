@@ -11,14 +11,14 @@ import typer
 import yaml
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.parse import parse_duration
+from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import as_yaml
 from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
-from swarmpy.kubernetes.kubeconfig import api_address, check_mergeable, kubeconfig, merged
+from swarmpy.kubernetes.kubeconfig import api_address, is_kubeconfig, kubeconfig, merged
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.rpc.address import split_address
 
@@ -66,7 +66,7 @@ def write_kubeconfig(
         raise InvalidInput(f"invalid account {account!r}: expected NAMESPACE:NAME")
     if not context:
         raise InvalidInput("--context is empty: expected a name")
-    ttl_s = parse_duration(duration)
+    ttl_s = duration_s(duration)
     if not 0 < ttl_s <= 365 * 86400:
         raise InvalidInput(f"invalid duration {duration!r}: expected more than 0, at most 8760h")
     if server:
@@ -115,7 +115,7 @@ def _read(path: Path) -> Object:
         raise InvalidInput(f"cannot update {path}: {error.strerror}", remedy=remedy) from error
     except yaml.YAMLError as error:  # its message would quote the file's secrets
         raise InvalidInput(f"{path} is not valid YAML", remedy=remedy) from error
-    if document is not None and not check_mergeable(document):
+    if document is not None and not is_kubeconfig(document):
         raise InvalidInput(f"{path} is not a kubeconfig file", remedy=remedy)
     return document or {}
 

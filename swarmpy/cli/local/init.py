@@ -129,3 +129,5 @@ def init(flags: InitFlags) -> None:
         "Add more nodes with swarmpy token create --role manager|worker, then run "
         "swarmpy stack deploy."
     )
+    if settings.kubernetes_port:
+        render.echo("To use kubectl and helm, run swarmpy kubeconfig.")

@@ -40,7 +40,7 @@ def tokens_of(spec: TaskSpec) -> dict[str, TokenOptions]:
 def account_files(
     spec: TaskSpec, container: ContainerSpec, account: Account | None
 ) -> list[FileReference]:
-    """Return a container's service account files. The task's `automount` overrides the account's."""
+    """Return a container's service account files. The task's setting overrides the account's."""
     files, use = list(container.service_account_files), spec.service_account
     is_wanted = use.automount
     if not use.HasField("automount"):

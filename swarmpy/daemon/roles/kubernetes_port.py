@@ -9,31 +9,41 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import lru_cache
+from typing import NamedTuple
 
 import structlog
 
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.client.dialing import dial_local
+from swarmpy.core.network.kubernetes_service import HOST_NAMES, pod_network, service_address
 from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
 from swarmpy.interfaces import Clock
-from swarmpy.manager.auth.credential_check import FOR_CREDENTIAL
+from swarmpy.manager.auth.credential_check import FOR_CREDENTIAL, authenticate_token
 from swarmpy.manager.forwarding import FOR_ACCOUNT
 from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.rpc.peer import PeerCertificate
+from swarmpy.security.certificates import Authority
+from swarmpy.security.names import NODES_DOMAIN
 from swarmpy.security.node_identity import NodeIdentity
-from swarmpy.security.tls_context import server_context
+from swarmpy.security.tls_context import TlsCredentials, server_context
+from swarmpy.store.store import Store
+from swarmpy.store.view import View
+from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
 PROTOCOL = "http/1.1"
+DAY_S = 86400
 
 
 async def serve_kubernetes(
     settings: Settings,
     identity: Callable[[], NodeIdentity],
+    store: Store,
     clock: Clock,
     audit: Callable[[AuditEntry], None],
 ) -> None:
@@ -51,8 +61,24 @@ async def serve_kubernetes(
         listener.setblocking(False)
         await _wait_for_connection(listener)
         side = LoopThread("kubernetes")
-        async with side.running():
-            await side.run(_serve(listener, settings, identity, clock, audit))
+        certificates = _ServerCertificates(settings, identity, clock)
+        certificates.update(store.view)
+
+        async def authenticate(token: str) -> PeerCertificate:
+            return authenticate_token(store.view, token, clock.now())
+
+        async with side.running(), TaskGroup() as group:
+            group.create_task(certificates.follow(store))
+            await side.run(
+                _serve(
+                    listener,
+                    settings,
+                    certificates.context(),
+                    lambda token: side.run_on_main(authenticate(token)),
+                    clock,
+                    audit,
+                )
+            )
 
 
 async def _wait_for_connection(listener: socket.socket) -> None:
@@ -67,26 +93,79 @@ async def _wait_for_connection(listener: socket.socket) -> None:
 async def _serve(
     listener: socket.socket,
     settings: Settings,
-    identity: Callable[[], NodeIdentity],
+    context: ssl.SSLContext,
+    authenticate: Callable[[str], Awaitable[PeerCertificate]],
     clock: Clock,
     audit: Callable[[AuditEntry], None],
 ) -> None:
-    from swarmpy.kubernetes.apiserver.tls_auth import ClientCertificateApp, serve  # noqa: PLC0415
+    from swarmpy.kubernetes.apiserver.tls_auth import AuthenticatingApp, serve  # noqa: PLC0415
 
     def client_of(certificate: PeerCertificate) -> Client:
         local_address = f"unix:{settings.socket_path}"
         metadata = [(FOR_ACCOUNT, certificate.account_id), (FOR_CREDENTIAL, certificate.encode())]
         return Client(Connection([local_address], dial_local, metadata=metadata))
 
-    await serve(listener, _context(identity), ClientCertificateApp(client_of, clock.now, audit))
+    await serve(listener, context, AuthenticatingApp(client_of, authenticate, clock.now, audit))
 
 
-def _context(identity: Callable[[], NodeIdentity]) -> ssl.SSLContext:
-    """Return a TLS context that presents the node's current certificate on each connection."""
-    context = server_context(identity(), [PROTOCOL])
+class _Credentials(NamedTuple):
+    certificate_pem: bytes
+    key_pem: bytes
+    ca_certificate_pem: bytes
 
-    def choose(connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
-        connection.context = server_context(identity(), [PROTOCOL])
 
-    context.sni_callback = choose
-    return context
+class _ServerCertificates:
+    """Chooses the certificate for each connection.
+
+    A client that requests a node's name, as a kubeconfig does, gets the node's certificate. Others,
+    such as pods, get one for the `kubernetes` service and this manager's address, kept in memory.
+    """
+
+    def __init__(
+        self, settings: Settings, identity: Callable[[], NodeIdentity], clock: Clock
+    ) -> None:
+        self._identity = identity
+        self._clock = clock
+        self._hosts = (
+            *HOST_NAMES,
+            f"{HOST_NAMES[-1]}.{settings.cluster_domain.strip('.')}",
+            settings.advertise_address,
+        )
+        self._source: tuple[bytes, bytes, tuple[str, ...]] | None = None
+        """The CA's certificate and key, and the hosts. Replaced as a whole: a thread reads it."""
+        self._sign = lru_cache(maxsize=1)(self._sign_for_day)
+
+    def update(self, view: View) -> None:
+        network = pod_network(view.networks)
+        vips = [service_address(network.subnet)] if network is not None and network.subnet else []
+        for cluster in view.clusters:
+            self._source = cluster.ca_certificate_pem, cluster.ca_key_pem, (*self._hosts, *vips)
+
+    async def follow(self, store: Store) -> None:
+        with store.watching(("clusters", "networks")) as watch:
+            self.update(store.view)
+            async for _ in watch:
+                self.update(store.view)
+
+    def context(self) -> ssl.SSLContext:
+        """Return a TLS context that presents a current certificate on each connection."""
+        context = server_context(self._identity(), [PROTOCOL])
+
+        def choose(connection: ssl.SSLObject, name: str | None, _context: ssl.SSLContext) -> None:
+            connection.context = server_context(self._credentials(name or ""), [PROTOCOL])
+
+        context.sni_callback = choose
+        return context
+
+    def _credentials(self, server_name: str) -> TlsCredentials:
+        identity, source = self._identity(), self._source
+        if source is None or server_name.endswith(NODES_DOMAIN):
+            return identity
+        signed = self._sign(*source, int(self._clock.now() // DAY_S))
+        return _Credentials(*signed, identity.ca_certificate_pem)
+
+    def _sign_for_day(
+        self, ca_certificate_pem: bytes, ca_key_pem: bytes, hosts: tuple[str, ...], _day: int
+    ) -> tuple[bytes, bytes]:
+        authority = Authority(ca_certificate_pem, ca_key_pem)
+        return authority.sign_api_server(hosts, ttl_s=7 * DAY_S, now_s=self._clock.now())

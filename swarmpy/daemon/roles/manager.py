@@ -216,7 +216,7 @@ class ManagerRole:
             )
             group.create_task(advertising, name="gossip")
             kubernetes = serve_kubernetes(
-                self._settings, self._identity, self._clock, self._manager.record
+                self._settings, self._identity, self._store, self._clock, self._manager.record
             )
             group.create_task(kubernetes, name="kubernetes")
             try:

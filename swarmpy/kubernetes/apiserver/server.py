@@ -51,6 +51,7 @@ from swarmpy.kubernetes.apiserver.request import (
 from swarmpy.kubernetes.apiserver.scale import scale_of
 from swarmpy.kubernetes.apiserver.status import failure, status_of, success
 from swarmpy.kubernetes.apiserver.table import table
+from swarmpy.kubernetes.apiserver.token_request import create_token
 from swarmpy.kubernetes.apiserver.warning_headers import WarningHeaders
 from swarmpy.kubernetes.apiserver.watching import DEFAULT_TIMEOUT_S, Watch
 from swarmpy.kubernetes.apiserver.writing import Change, Writer
@@ -91,6 +92,7 @@ class ApiServer:
             ("PATCH", ""): self._write,
             ("DELETE", ""): self._handle_delete,
             ("POST", "eviction"): self._evict,
+            ("POST", "token"): self._create_token,
             ("GET", "scale"): self._read_scale,
             ("PUT", "scale"): self._write_scale,
             ("PATCH", "scale"): self._write_scale,
@@ -254,6 +256,12 @@ class ApiServer:
         writer = Writer(self._client, resource, write_options(request.query_params, text))
         scale = await writer.scale(_update_function(request, text))
         return _with_warnings(JSONResponse(scale), writer.warnings)
+
+    async def _create_token(self, request: Request, resource: ResourcePath) -> Response:
+        text = await read_body(request)
+        dry_run = write_options(request.query_params, text).dry_run
+        issued = await create_token(self._client, resource, parse_object(text), dry_run=dry_run)
+        return JSONResponse(issued, 201)
 
     async def _handle_delete(self, request: Request, resource: ResourcePath) -> Response:
         options = delete_options(request.query_params, await read_body(request))

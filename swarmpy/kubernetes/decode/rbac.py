@@ -16,7 +16,6 @@ SYSTEM = "system:"
 IGNORED_ACCOUNT_FIELDS = {
     "secrets": "tokens are created on demand with `create token NAME`",
     "imagePullSecrets": "set registry credentials with `swarmpy registry login`",
-    "automountServiceAccountToken": "pods get no service account token",
 }
 IGNORED_ROLE_FIELDS = {"aggregationRule": "list the rules in the role itself"}
 
@@ -26,6 +25,8 @@ def read_service_account(
 ) -> list[ObjectName]:
     context.ignore(item, IGNORED_ACCOUNT_FIELDS)
     spec = AccountSpec(name=metadata.stored_name, labels=metadata.labels)
+    if item.has("automountServiceAccountToken"):
+        spec.no_automount = not item.boolean("automountServiceAccountToken")
     builder.stack(metadata).accounts.append(spec)
     return [ObjectName(kind="account", name=spec.name)]
 

@@ -6,14 +6,13 @@ import zlib
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from swarmpy.core.model.labels import first_label, label_strings
+from swarmpy.core.model.node import is_down
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.model.task import is_being_stopped, is_live, is_ready, is_running, is_serving
-from swarmpy.core.model.node import is_down
 from swarmpy.core.network.balancer import has_labels, target_of
-from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, NO_VALUE
 from swarmpy.kubernetes.encode.kind import Column, ResourceType
@@ -79,7 +78,9 @@ def _subset(ports: Ports, backends: list[_Backend]) -> Object:
         notReadyAddresses=[
             {"ip": one.address, **one.identity} for one in backends if not one.is_ready
         ],
-        ports=[omit_empty(name=name, port=port, protocol=protocol) for name, protocol, port in ports],
+        ports=[
+            omit_empty(name=name, port=port, protocol=protocol) for name, protocol, port in ports
+        ],
     )
 
 
@@ -165,8 +166,10 @@ def _selection(
         backend = _backend(swarm, spec, task)
         if backend is not None and (ports or not spec.ports):
             groups[ports].append(backend)
-    # Informers skip an update whose resourceVersion is unchanged, and a pod's removal must count.
-    meta["resourceVersion"] = str(max(swarm.index, row.version))
+    # Informers skip an update whose resourceVersion is unchanged.
+    nodes = filter(None, (swarm.node(task.node_id) for task in tasks))
+    sources: list[Any] = [row, *tasks, *nodes]
+    meta["resourceVersion"] = str(max(source.version for source in sources))
     return _Selection(meta, dict(sorted(groups.items())))
 
 

@@ -20,6 +20,7 @@ from swarmpy.kubernetes.encode.columns import (
     format_selector,
 )
 from swarmpy.kubernetes.encode.config import config_maps, secrets
+from swarmpy.kubernetes.encode.endpoints import ENDPOINT_KINDS
 from swarmpy.kubernetes.encode.event import events
 from swarmpy.kubernetes.encode.ingress import INGRESS_COLUMNS, ingresses
 from swarmpy.kubernetes.encode.job import cron_jobs, jobs
@@ -318,6 +319,7 @@ KINDS = (
         ("ev",),
         is_stored=False,
     ),
+    *ENDPOINT_KINDS,
     *STORED_KINDS,
 )
 

@@ -378,6 +378,10 @@ def template(
 ) -> PodTemplate:
     """Return the pod template for a task spec. See `pod_spec` for the arguments."""
     pod = pod_spec(spec, ports, local_name, runs_to_completion=runs_to_completion)
+    if (account := spec.service_account).name:
+        pod["serviceAccountName"] = account.name
+    if account.HasField("automount"):
+        pod["automountServiceAccountToken"] = account.automount
     return PodTemplate(template_hash(spec), sorted_by_key(spec.labels), pod)
 
 

@@ -109,6 +109,9 @@ async def while_valid(
         with ctx.store.watching(tables) as watch:
             async for _ in watch:
                 require_valid(ctx.store.view, certificate)
+                account_id = certificate.account_id
+                if account_id and account_with_id(ctx.store.view, account_id) is None:
+                    raise PermissionDenied("the account of this credential no longer exists")
 
     await run_until_first_done(until_invalid(), stream())
     return None

@@ -419,13 +419,18 @@ def filter_batch(view: View, rights: Authorizer, batch: WatchBatch) -> WatchBatc
         ):
             visible.changes.append(change)
         elif may_read(table, namespace, whole=False):
-            labels = dict(labels_of(row.spec)) if table == "tasks" else {}
-            for path in CONTAINER_FIELDS[table]:
-                _clear(row, path)
-            if labels:  # selectors, as of endpoints, need them
-                row.spec.labels.update(labels)
+            _hide_containers(table, row)
             visible.changes.append(change)
     return visible
+
+
+def _hide_containers(table: str, row: Any) -> None:
+    """Clear a workload's container specs. A task keeps its labels, which selectors need."""
+    labels = dict(labels_of(row.spec)) if table == "tasks" else {}
+    for path in CONTAINER_FIELDS[table]:
+        _clear(row, path)
+    if labels:
+        row.spec.labels.update(labels)
 
 
 def _may_get(view: View, rights: Authorizer, table: str, row: Any) -> bool:

@@ -1,4 +1,4 @@
-"""Finds service accounts, including each namespace's implicit `default`, and builds token claims."""
+"""Finds service accounts, including a namespace's implicit `default`, and builds token claims."""
 
 from __future__ import annotations
 

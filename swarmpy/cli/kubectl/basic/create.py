@@ -16,9 +16,10 @@ from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.serialize import as_yaml
 from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.kubeconfig import kubeconfig
+from swarmpy.kubernetes.kubeconfig import PORT, kubeconfig
 from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
+from swarmpy.rpc.address import join_address
 
 app = verb()
 
@@ -86,6 +87,9 @@ def _print_token(names: Sequence[str], flags: CreateFlags) -> None:
             typer.echo(identity.pem, nl=False)
             return
         nodes = client.nodes().nodes
-    managers = [node.status.address for node in nodes if node.role == NODE_ROLE_MANAGER]
+    managers = [node for node in nodes if node.role == NODE_ROLE_MANAGER]
+    server = managers[0].manager.kubernetes_address or join_address(
+        managers[0].status.address, PORT
+    )
     namespace = flags.namespace or DEFAULT_NAMESPACE
-    typer.echo(as_yaml(kubeconfig(managers[0], names[0], namespace, identity)), nl=False)
+    typer.echo(as_yaml(kubeconfig(server, names[0], namespace, identity)), nl=False)

@@ -47,7 +47,7 @@ def read_field(section: Reader, scope: PodScope) -> str:
     if path == "metadata.namespace":
         return scope.namespace
     if path == "spec.serviceAccountName":
-        return "default"
+        return scope.account.name
     if path == "metadata.labels['apps.kubernetes.io/pod-index']":
         remedy = "use the number at the end of metadata.name"
         section.error("fieldPath", "is not supported", remedy=remedy)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, MutableSequence, Sequence
 from functools import partial
 from typing import Literal, TypeAlias
 
+from swarmpy.core.auth.service_accounts import CA_CERTIFICATE, LIFETIME_MAX_S, token_key
 from swarmpy.kubernetes.decode.pod.downward_api import (
     COMPLETION_INDEX,
     COMPLETION_INDEX_IN_FILES,
@@ -21,9 +22,11 @@ from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
 
-Field: TypeAlias = Literal["configs", "secrets"]
+Field: TypeAlias = Literal["configs", "secrets", "service_account_files"]
 Mounter: TypeAlias = Callable[[ContainerSpec, VolumeMount], None]
 
+ROOT_CA = "kube-root-ca.crt"
+"""In Kubernetes, a ConfigMap in every namespace. Here the node gets its file with the token."""
 MODE_HINT = "permissions such as 0440, or 288"
 
 
@@ -31,10 +34,10 @@ def file_volume(field: Field, key: str) -> Callable[[str, Reader, PodScope], Mou
     """Return the decoder for a configMap or secret volume, whose object is named under `key`."""
 
     def read(_name: str, section: Reader, scope: PodScope) -> Mounter:
-        files = _files(section, scope, key)
+        source, files = _source(field, _files(section, scope, key), scope)
 
         def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
-            _mount_files(getattr(container, field), files, mount)
+            _mount_files(getattr(container, source), files, mount)
 
         return add_mount
 
@@ -90,26 +93,50 @@ def projected_volume(name: str, section: Reader, scope: PodScope) -> Mounter:
         for field, key in fields:
             inner = source.section(key)
             if inner is not None:
-                sources.append((field, _files(inner, scope, "name", mode)))
+                sources.append(_source(field, _files(inner, scope, "name", mode), scope))
                 inner.done()
         downward_api = source.section("downwardAPI")
         if downward_api is not None:
             config_name = f"{scope.owner}-{name}-{number}"
             sources.append(("configs", _downward_api_files(config_name, downward_api, scope, mode)))
             downward_api.done()
-        scope.context.ignore(
-            source,
-            {
-                "serviceAccountToken": "pods get no service account token",
-                "clusterTrustBundle": "trust bundles are not supported",
-            },
-        )
+        if (token := source.section("serviceAccountToken")) is not None:
+            sources.append(("service_account_files", [_token_file(token, scope)]))
+        scope.context.ignore(source, {"clusterTrustBundle": "trust bundles are not supported"})
 
     def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
         for field, files in sources:
             _mount_files(getattr(container, field), files, mount)
 
     return add_mount
+
+
+def _source(
+    field: Field, files: list[FileReference], scope: PodScope
+) -> tuple[Field, list[FileReference]]:
+    """Return the container field for the files of a ConfigMap or Secret, and its references."""
+    if field != "configs" or files[0].name != f"{scope.namespace}_{ROOT_CA}":
+        return field, files
+    return "service_account_files", [
+        FileReference(
+            key=file.key or CA_CERTIFICATE,
+            target=file.target or CA_CERTIFICATE,
+            on_change=FILE_CHANGE_LIVE,
+        )
+        for file in files
+    ]
+
+
+def _token_file(section: Reader, scope: PodScope) -> FileReference:
+    """Read a projected token, and add it to the pod's."""
+    key = token_key(len(scope.account.tokens))
+    lifetime_s = min(section.integer("expirationSeconds", 0), LIFETIME_MAX_S)
+    scope.account.tokens.add(audience=section.text("audience"), lifetime_s=lifetime_s)
+    path = section.text("path")
+    if not path:
+        section.error("path", "is missing", "the name of the token's file")
+    section.done()
+    return FileReference(key=key, target=path, on_change=FILE_CHANGE_LIVE)
 
 
 def permissions(text: str) -> int | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT
 from swarmpy.core.model.pod import all_containers
 from swarmpy.kubernetes.decode.pod.container import read_container
 from swarmpy.kubernetes.decode.pod.placement import read_placement, read_priority
@@ -29,7 +30,6 @@ NETWORKS_ANNOTATION = "swarmpy.io/networks"
 """A comma-separated list of additional networks for the pod."""
 IGNORED = {
     "activeDeadlineSeconds": "set it in the Job's spec instead",
-    "automountServiceAccountToken": "pods get no service account token",
     "dnsPolicy": "the pod's node resolves DNS names",
     "enableServiceLinks": "services are discovered through DNS",
     "evictionResponders": "an evicted pod stops within its grace period",
@@ -44,8 +44,6 @@ IGNORED = {
     "schedulerName": "there is only one scheduler",
     "schedulingGates": "pods are scheduled immediately",
     "schedulingGroup": "pods are scheduled individually",
-    "serviceAccount": "pods get no service account token",
-    "serviceAccountName": "pods get no service account token",
     "shareProcessNamespace": "each container has its own process namespace",
     "setHostnameAsFQDN": "the hostname is always the short name",
     "subdomain": "a pod's DNS name is below its Service's name",
@@ -63,6 +61,7 @@ def read_pod(template: Reader, spec: ServiceSpec, scope: PodScope) -> None:
         template.error("spec", "is missing", "the pod's containers")
         return
     task = spec.task
+    _read_service_account(pod, scope)
     volumes = read_volumes(pod, scope)
     sidecars: list[ContainerSpec] = []
     for key, containers in (
@@ -83,6 +82,7 @@ def read_pod(template: Reader, spec: ServiceSpec, scope: PodScope) -> None:
     if not task.containers:
         pod.error("containers", "is empty", "at least one container")
         return
+    task.service_account.CopyFrom(scope.account)
     task.labels.update(scope.labels)
     task.containers[0].labels.update(scope.annotations)
     task.container_restart = pod.choice("restartPolicy", RESTART_POLICIES, CONTAINER_RESTART_ALWAYS)
@@ -92,6 +92,13 @@ def read_pod(template: Reader, spec: ServiceSpec, scope: PodScope) -> None:
     read_placement(pod, task.placement, scope)
     scope.context.ignore(pod, IGNORED)
     pod.done(UNSUPPORTED)
+
+
+def _read_service_account(pod: Reader, scope: PodScope) -> None:
+    deprecated = pod.text("serviceAccount")
+    scope.account.name = pod.text("serviceAccountName") or deprecated or DEFAULT_ACCOUNT
+    if pod.has("automountServiceAccountToken"):
+        scope.account.automount = pod.boolean("automountServiceAccountToken")
 
 
 def _read_host(pod: Reader, task: TaskSpec) -> None:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.scalars import as_integer
-from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, VolumeSpec
+from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, ServiceAccountUse, VolumeSpec
 from swarmpy.pb.types_pb2 import FileReference
 
 
@@ -51,5 +51,7 @@ class PodScope:
     """Volumes that the pod itself declares."""
     configs: list[ConfigSpec] = field(default_factory=list)
     """Configs that hold the pod's downward API files."""
+    account: ServiceAccountUse = field(default_factory=ServiceAccountUse)
+    """The pod's service account, and the tokens that its volumes project."""
     deferred: list[Callable[[Mapping[str, ContainerSpec]], None]] = field(default_factory=list)
     """Callbacks that resolve references to containers after all of them are decoded."""
