@@ -26,12 +26,14 @@ from swarmpy.core.auth.resources import RESOURCES, object_permission, resource_o
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes_object import is_secret
+from swarmpy.core.model.labels import labels_of
 from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.manager.api.file_versions import resolve_versions
 from swarmpy.manager.api.lookup import find_target, find_task
 from swarmpy.manager.api.objects import TABLES, find_named
 from swarmpy.manager.auth.admission import ACTOR, CALLER, AccountCall
 from swarmpy.manager.auth.namespaces import Namespaces
+from swarmpy.manager.auth.service_accounts import account_with_id
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import Method, Send, prepended
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -231,6 +233,14 @@ def _for_resolve_images(view: View, request: ResolveImagesRequest) -> Iterable[A
 
 REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "CheckAccess": lambda _view, _request: (),
+    "CreateAccountToken": lambda _view, request: [
+        AccessQuestion(
+            verb="create",
+            resource="serviceaccounts/token",
+            namespace=request.namespace,
+            name=request.account,
+        )
+    ],
     "Watch": lambda _view, request: request.reads,
     "ApplyObjects": _for_apply,
     # Its permissions depend on the objects' definitions: see manager/kubernetes/permissions.py.
@@ -371,7 +381,7 @@ async def authorize_call(
 
 def _require_account(view: View, account_id: str) -> Account:
     """Return the account of a certificate. Raises PermissionDenied if it was deleted."""
-    account = view.accounts.find(account_id)
+    account = account_with_id(view, account_id)
     if account is None:
         raise PermissionDenied(
             "the account of this certificate no longer exists",
@@ -433,8 +443,8 @@ def _filter_row(
     is_whole = may_read(table, namespace, whole=table in CONTAINER_FIELDS)
     if is_whole or _may_get(view, rights, table, row):
         return True
-    for path in CONTAINER_FIELDS.get(table, ()):
-        _clear(row, path)
+    if table in CONTAINER_FIELDS:
+        _hide_containers(table, row)
     return may_read(table, namespace, whole=False)
 
 
@@ -449,6 +459,15 @@ def _hide_password_hashes(route: Route) -> None:
     for item in route.spec.filters:
         if item.HasField("basic_auth"):
             item.basic_auth.ClearField("users")
+
+
+def _hide_containers(table: str, row: Any) -> None:
+    """Clear a workload's container specs. A task keeps its labels, which selectors need."""
+    labels = dict(labels_of(row.spec)) if table == "tasks" else {}
+    for path in CONTAINER_FIELDS[table]:
+        _clear(row, path)
+    if labels:
+        row.spec.labels.update(labels)
 
 
 def _may_get(view: View, rights: Authorizer, table: str, row: Any) -> bool:
