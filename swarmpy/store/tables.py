@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.kubernetes_index import index_terms
 from swarmpy.core.model.kubernetes_object import key_of
 from swarmpy.core.model.labels import first_label, label_strings
 from swarmpy.core.model.references import files_of
@@ -199,6 +200,7 @@ SCHEMAS: tuple[Schema, ...] = (
             "key": lambda row: (key_of(row),),
             "kind": lambda row: (f"{row.group}/{row.kind}",),
             "namespace": lambda row: (row.namespace,),
+            "term": index_terms,
             "owner_id": lambda row: set(row.owner_ids),
             "derived": lambda row: {f"{item.kind}/{item.name}" for item in row.derived},
             "waiting": lambda row: ("yes",) if row.waiting or row.deleted_at_ms else (),

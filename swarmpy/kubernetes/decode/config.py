@@ -12,21 +12,19 @@ from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 
-IGNORED = {"immutable": "each change creates a new version, and old versions never change"}
-
 
 def read_config_map(
-    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
+    item: Reader, metadata: Metadata, _context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     entries = {**_read_text_entries(item, "data"), **_read_base64_entries(item, "binaryData")}
-    context.ignore(item, IGNORED)
+    item.boolean("immutable")  # enforced when the object is updated
     spec = ConfigSpec(name=metadata.stored_name, labels=metadata.labels, entries=entries)
     builder.stack(metadata).configs.append(spec)
     return [ObjectName(kind="config", name=spec.name)]
 
 
 def read_secret(
-    item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
+    item: Reader, metadata: Metadata, _context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     """Read a Secret. `stringData` takes precedence over `data`, as in Kubernetes."""
     entries = {**_read_base64_entries(item, "data"), **_read_text_entries(item, "stringData")}
@@ -36,7 +34,7 @@ def read_secret(
         for name in data.names():
             if not data.has(name) and not entries.get(name):
                 data.error(name, "is redacted", remedy="give the value of every key")
-    context.ignore(item, IGNORED)
+    item.boolean("immutable")  # enforced when the object is updated
     spec = SecretSpec(name=metadata.stored_name, labels=metadata.labels, entries=entries)
     builder.stack(metadata).secrets.append(spec)
     return [ObjectName(kind="secret", name=spec.name)]

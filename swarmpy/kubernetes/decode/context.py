@@ -24,6 +24,7 @@ DEFAULTS = {
     "nodeAffinityPolicy": "Honor",
     "nodeTaintsPolicy": "Ignore",
     "persistentVolumeReclaimPolicy": "Retain",
+    "podReplacementPolicy": "TerminatingOrFailed",
     "procMount": "Default",
     "schedulerName": "default-scheduler",
     "selectPolicy": "Max",

@@ -35,14 +35,11 @@ IGNORED = {
     "backoffLimitPerIndex": "failures of all pods are counted together",
     "completionMode": "every pod of a job gets JOB_COMPLETION_INDEX",
     "managedBy": "the swarm manages all jobs",
-    "manualSelector": "a job tracks its pods without a selector",
     "maxFailedIndexes": "failures of all pods are counted together",
     "podFailurePolicy": "every failure counts",
     "podReplacementPolicy": "a pod is replaced after it has terminated",
     "scheduling": "pods are scheduled individually",
-    "selector": "a job tracks its pods without a selector",
     "successPolicy": "a job is complete when all its pods are",
-    "suspend": "a job starts immediately",
 }
 
 
@@ -93,6 +90,8 @@ def read_cron_job(
         section.error("jobTemplate", "is missing", "a Job template")
         return []
     job_metadata = read_metadata(template, context, require_name=False)
+    if (job_spec := template.section("spec")) is not None:
+        context.ignore(job_spec, {"suspend": "suspend the CronJob instead"})
     job = ServiceSpec(labels=job_metadata.labels or metadata.labels)
     scope = _read_job_spec(template, job, metadata, context)
     cron_job.job.CopyFrom(job)
@@ -120,6 +119,9 @@ def _read_job_spec(
     spec.job.active_deadline_s = section.integer("activeDeadlineSeconds")
     if section.has("ttlSecondsAfterFinished"):
         spec.job.ttl_after_finish_s = section.integer("ttlSecondsAfterFinished")
+    section.boolean("suspend")  # The controller does not start a suspended Job.
+    for key in ("selector", "manualSelector"):
+        section.value(key)  # A job tracks its pods without a selector.
     context.ignore(section, IGNORED)
     scope = read_template(section, spec, metadata, context)
     if spec.task.container_restart == CONTAINER_RESTART_ALWAYS:

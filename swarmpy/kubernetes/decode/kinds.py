@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.kubernetes.decode.autoscaling import read_autoscaler, read_disruption_budget
+from swarmpy.kubernetes.decode.classes import read_ingress_class, read_policy, read_storage_class
 from swarmpy.kubernetes.decode.config import read_config_map, read_secret
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.ingress import read_ingress
@@ -78,6 +79,14 @@ KINDS: Mapping[str, KindDecoder] = {
         read_priority_class,
         ("scheduling.k8s.io/v1", "scheduling.k8s.io/v1beta1", "scheduling.k8s.io/v1alpha1"),
     ),
+    "StorageClass": KindDecoder(
+        read_storage_class, ("storage.k8s.io/v1", "storage.k8s.io/v1beta1")
+    ),
+    "IngressClass": KindDecoder(
+        read_ingress_class, ("networking.k8s.io/v1", "networking.k8s.io/v1beta1")
+    ),
+    "LimitRange": KindDecoder(read_policy, ("v1",)),
+    "ResourceQuota": KindDecoder(read_policy, ("v1",)),
     "ServiceAccount": KindDecoder(read_service_account, ("v1",)),
     "Role": KindDecoder(read_role, RBAC_VERSIONS, allows_colons=True),
     "ClusterRole": KindDecoder(read_cluster_role, RBAC_VERSIONS, allows_colons=True),
@@ -86,12 +95,8 @@ KINDS: Mapping[str, KindDecoder] = {
     "Namespace": KindDecoder(read_namespace, ("v1",)),
 }
 SKIPPED_KINDS: Mapping[str, str] = {
-    "StorageClass": "volumes are created by each node's container engine",
-    "IngressClass": "there is only one ingress router",
     "RuntimeClass": "all pods use the container engine's default runtime",
     "PodSecurityPolicy": "its restrictions are not enforced",
-    "ResourceQuota": "namespaces have no quotas",
-    "LimitRange": "namespaces have no limits; set them on the containers",
     "CustomResourceDefinition": "only built-in kinds are supported",
     "APIService": "only built-in kinds are supported",
     **dict.fromkeys(

@@ -29,6 +29,7 @@ from swarmpy.pb.access_pb2 import RoleBindingSpec, RoleSpec
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest, ObjectName, ServiceCare
 from swarmpy.pb.http_pb2 import BasicAuth, HttpFilter
 from swarmpy.pb.specs_pb2 import (
+    LabelSelector,
     LoadBalancerSpec,
     NetworkSpec,
     ServiceSpec,
@@ -129,13 +130,12 @@ def read_metrics(
 ) -> list[AverageValueTarget]:
     """Set the utilization targets in `config` and return the average-value targets.
 
-    Unsupported metrics are ignored with a warning if there is also a supported one.
+    Unsupported metrics are ignored with a warning.
     """
     metrics = [Reader(value, path, section.problems) for path, value in section.items("metrics")]
-    is_custom = [metric.text("type") in CUSTOM_METRIC_TYPES for metric in metrics]
     averages: list[AverageValueTarget] = []
-    for metric, custom in zip(metrics, is_custom, strict=True):
-        if custom and not all(is_custom):
+    for metric in metrics:
+        if metric.text("type") in CUSTOM_METRIC_TYPES:
             context.ignore(metric, {"type": "only cpu and memory are measured"})
             continue
         kind = metric.text("type", "Resource")
@@ -238,6 +238,8 @@ class VolumeClaim:
     storage_class: str
     volume: str
     """The name of the requested PersistentVolume, or "" for any."""
+    selector: LabelSelector
+    """Selects PersistentVolumes by label."""
 
 
 @dataclass(slots=True)
@@ -275,6 +277,10 @@ class ApplyRequestBuilder:
         """
         add_basic_auth(self.stacks.values(), self.basic_auth_routes)
         add_undeclared_ports(self.stacks.values())
+        return self.unresolved_request()
+
+    def unresolved_request(self) -> ApplyObjectsRequest:
+        """Return a new request with the objects as decoded, without their effects on each other."""
         return ApplyObjectsRequest(
             stacks=self.stacks.values(),
             declared=self.declared,

@@ -8,25 +8,22 @@ directory.
 from __future__ import annotations
 
 from swarmpy.kubernetes.decode.context import DecodeContext
-from swarmpy.kubernetes.decode.metadata import Metadata
+from swarmpy.kubernetes.decode.metadata import Metadata, read_selector
 from swarmpy.kubernetes.decode.pod.volumes import (
     EXTERNAL_DISK_TYPES,
-    UNSUPPORTED_SOURCES,
     nfs_options,
 )
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder, PersistentVolume, VolumeClaim
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED, VolumeSpec
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED, LabelSelector, VolumeSpec
 
 IGNORED = {
     "dataSource": "new volumes are empty",
     "dataSourceRef": "new volumes are empty",
-    "selector": "volumes are created on demand",
     "volumeAttributesClassName": "volumes are created by each node's container engine",
 }
 IGNORED_VOLUME_FIELDS = {
-    "claimRef": "the claim selects its volume",
     "mountOptions": "the container engine mounts the volume",
     "nodeAffinity": "pods follow the first pod that used the volume",
     "persistentVolumeReclaimPolicy": "the files are always retained",
@@ -39,24 +36,26 @@ def read_claim(
     item: Reader, metadata: Metadata, context: DecodeContext, builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
     spec = VolumeSpec(name=metadata.stored_name, labels=metadata.labels, scope=VOLUME_SCOPE_PINNED)
-    storage_class, volume = read_claim_spec(item, context)
+    storage_class, volume, selector = read_claim_spec(item, context)
     builder.stack(metadata).volumes.append(spec)
-    builder.claims.append(VolumeClaim(builder.stack(metadata).volumes[-1], storage_class, volume))
+    added = builder.stack(metadata).volumes[-1]
+    builder.claims.append(VolumeClaim(added, storage_class, volume, selector))
     return [ObjectName(kind="volume", name=spec.name)]
 
 
-def read_claim_spec(item: Reader, context: DecodeContext) -> tuple[str, str]:
-    """Return the storage class and the PersistentVolume name that a claim requests."""
+def read_claim_spec(item: Reader, context: DecodeContext) -> tuple[str, str, LabelSelector]:
+    """Return the storage class, name and labels of the PersistentVolume that a claim requests."""
     section = item.section("spec")
     if section is None:
-        return "", ""
+        return "", "", LabelSelector()
     context.ignore(section, IGNORED)
     section.value("resources")  # Kubernetes requires a size, but a volume can use its whole disk.
     if any(mode.endswith("Many") for mode in section.texts("accessModes")):
         context.ignore(section, {"accessModes": "all pods that use the volume run on one node"})
     if section.choice("volumeMode", {"Filesystem": False, "Block": True}, default=False):
         section.error("volumeMode", "is Block", "Filesystem")
-    result = section.text("storageClassName"), section.text("volumeName")
+    selector = read_selector(section, "selector")
+    result = section.text("storageClassName"), section.text("volumeName"), selector
     section.done()
     return result
 
@@ -81,16 +80,19 @@ def read_volume(
             directory.text("fsType")
             directory.done()
     storage_class = section.text("storageClassName")
-    for required in ("accessModes", "capacity"):
-        section.value(required)  # Not enforced: a volume can use its whole disk.
+    for key in ("accessModes", "capacity", "claimRef"):
+        section.value(key)  # These only decide which claims can bind.
     context.ignore(
         section,
         {
             **IGNORED_VOLUME_FIELDS,
-            **dict.fromkeys(EXTERNAL_DISK_TYPES, "nodes cannot attach this type of volume"),
+            **dict.fromkeys(
+                (*EXTERNAL_DISK_TYPES, "csi", "flexVolume"),
+                "nodes cannot attach this type of volume, so its claim gets a new local one",
+            ),
         },
     )
-    section.done(UNSUPPORTED_SOURCES)
+    section.done()
     builder.persistent_volumes.append(
         PersistentVolume(metadata.name, storage_class, options, scope)
     )

@@ -174,13 +174,8 @@ def read_deployment(
     )
     kept = section.integer("revisionHistoryLimit", REVISIONS_MAX if is_legacy else 10)
     spec.revisions_kept = min(kept, REVISIONS_MAX)
-    context.ignore(
-        section,
-        {
-            "paused": "use `swarmpy service pause`",
-            "rollbackTo": "use `swarmpy service rollback`",
-        },
-    )
+    section.boolean("paused")  # The controller holds back a paused Deployment's new template.
+    context.ignore(section, {"rollbackTo": "use `swarmpy service rollback`"})
     return _finish(section, spec, metadata, context, builder)
 
 

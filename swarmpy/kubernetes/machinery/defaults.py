@@ -145,7 +145,7 @@ def _fill(target: Object, key: str, defaults: Object) -> None:
         target[key] = copy.deepcopy(defaults) | target.get(key, {})
 
 
-def _pull_policy(image: str) -> str:
+def default_pull_policy(image: str) -> str:
     name, _, digest = image.partition("@")
     tag = name.rpartition("/")[2].partition(":")[2]
     is_valid = name and not any(
@@ -155,7 +155,7 @@ def _pull_policy(image: str) -> str:
 
 
 def _container(container: Object, _: str) -> None:
-    container.setdefault("imagePullPolicy", _pull_policy(container.get("image", "")))
+    container.setdefault("imagePullPolicy", default_pull_policy(container.get("image", "")))
 
 
 def _pod_spec(spec: Object, _: str) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from swarmpy.core.model.kubernetes_index import index_terms, kind_term
 from swarmpy.core.model.kubernetes_object import Object, key_of, object_key
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
@@ -43,12 +44,21 @@ class ObjectSet:
         self, group: str, kind: str, namespace: str | None = None
     ) -> Sequence[KubernetesObject]:
         """Return the objects of a kind, sorted by namespace and name. None means all namespaces."""
+        if namespace is not None:
+            return self.find(kind_term(group, kind, namespace))
         stored = self.view.kubernetes_objects.by("kind", f"{group}/{kind}")
         rows = [row for row in stored if not row.tombstone and key_of(row) not in self.written]
         rows += (
             row for row in self.written.values() if row and (row.group, row.kind) == (group, kind)
         )
-        return sorted((row for row in rows if namespace in {None, row.namespace}), key=key_of)
+        return sorted(rows, key=key_of)
+
+    def find(self, term: str) -> Sequence[KubernetesObject]:
+        """Return the objects that have one of the terms in `kubernetes_index`, sorted by key."""
+        stored = self.view.kubernetes_objects.by("term", term)
+        rows = [row for row in stored if not row.tombstone and key_of(row) not in self.written]
+        rows += (row for row in self.written.values() if row and term in index_terms(row))
+        return sorted(rows, key=key_of)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +82,8 @@ class Derivation:
     """Additional permissions that its authors need, such as `get` on a Secret whose values the
     request contains.
     """
+    template_hash: str = ""
+    """Identifies a workload's pod template. While it is unchanged, the task spec is kept."""
 
 
 class KubernetesBackend(Protocol):

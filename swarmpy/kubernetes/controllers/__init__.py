@@ -1,0 +1,7 @@
+"""Derives native objects from the set of stored Kubernetes objects. See README.md."""
+
+from swarmpy.kubernetes.controllers.admission import admit
+from swarmpy.kubernetes.controllers.dependents import dependents
+from swarmpy.kubernetes.controllers.derivation import derive
+
+__all__ = ["admit", "dependents", "derive"]
