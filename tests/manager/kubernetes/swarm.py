@@ -29,7 +29,7 @@ async def upgraded(audit_dir=None):
 
 
 async def until(swarm, condition):
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(3):
         await swarm.store.until(lambda _view: bool(condition()), ())
 
 
