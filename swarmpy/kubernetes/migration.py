@@ -99,9 +99,9 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
         if table == "volumes":  # a stack's volumes outlive the revisions that defined them
             return not (is_deployed or is_retained(row) or row.spec.scope == VOLUME_SCOPE_SLOT)
         if table == "services":
-            return not row.cron_job_id and _is_pod(view, row.spec)
+            return not row.cron_job_id and _is_pod(row.spec)
         if table == "cron_jobs":
-            return _is_pod(view, row.spec.job)
+            return _is_pod(row.spec.job)
         return not getattr(row, "made_from", "")
 
     rows = view.table(table).by("stack_id", stack_id)
@@ -111,11 +111,9 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
     ]
 
 
-def _is_pod(view: View, spec: ServiceSpec) -> bool:
+def _is_pod(spec: ServiceSpec) -> bool:
     """Return whether a service came from a Kubernetes manifest, which attaches a shared network."""
-    references = (attachment.network for attachment in spec.task.networks)
-    networks = (view.networks.find(reference) for reference in references)
-    return any(network and network.spec.name in SHARED_NETWORKS for network in networks)
+    return any(attachment.network in SHARED_NETWORKS for attachment in spec.task.networks)
 
 
 def _cluster_view(tables: Mapping[str, Iterable[Any]]) -> ClusterView:
