@@ -11,7 +11,7 @@ from typing import Annotated, Any
 
 import typer
 
-from swarmpy.cli.kubectl import jsonpath
+from swarmpy.kubernetes import jsonpath
 from swarmpy.cli.output.table import align_rows, write_lines, write_text
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object

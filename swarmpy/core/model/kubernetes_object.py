@@ -14,6 +14,8 @@ TABLE: Final = "kubernetes_objects"
 FORMAT: Final = 1
 """The version of the encoding of `KubernetesObject.json`."""
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
+TEMPLATE_ANNOTATION: Final = "swarmpy.io/pod-template"
+"""The annotation of a derived service that holds its pod template as JSON, for its revisions."""
 SERVER_SET_METADATA: Final = frozenset({
     "uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp",
     "deletionGracePeriodSeconds", "selfLink",

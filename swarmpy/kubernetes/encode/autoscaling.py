@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.core.model.service import API_VERSION, desired_replicas, kind_of
+from swarmpy.core.model.slots import occupied_slots
+from swarmpy.core.orchestrator.disruption import disruptions_allowed
+from swarmpy.core.update.strategies import resolve_budget
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, field_text, spec_column, status_column
 from swarmpy.kubernetes.encode.kind import Column
@@ -69,6 +72,13 @@ def disruption_budgets(swarm: ClusterView) -> Iterator[Object]:
 def _disruption_budget(swarm: ClusterView, service: Service) -> Object:
     disruption = service.spec.disruption
     count = ReplicaCounts.of(swarm, service)
+    slots = occupied_slots(swarm.tasks_of(service.id)).values()
+    allowed = max(0, disruptions_allowed(service, slots))
+    if disruption.HasField("min_available"):
+        desired = resolve_budget(disruption.min_available, count.total, rounds_up=True)
+    else:
+        unavailable = resolve_budget(disruption.max_unavailable, count.total, rounds_up=False)
+        desired = max(0, count.total - unavailable)
     return {
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
@@ -78,7 +88,12 @@ def _disruption_budget(swarm: ClusterView, service: Service) -> Object:
             maxUnavailable=budget(disruption.max_unavailable),
             selector={"matchLabels": swarm.template(service).labels},
         ),
-        "status": {"currentHealthy": count.ready, "expectedPods": count.total},
+        "status": {
+            "currentHealthy": count.ready,
+            "desiredHealthy": desired,
+            "disruptionsAllowed": allowed,
+            "expectedPods": count.total,
+        },
     }
 
 
@@ -88,8 +103,13 @@ def _reference(obj: Object, _now_s: float) -> str:
 
 
 def _targets(obj: Object, _now_s: float) -> str:
-    resources = [metric["resource"] for metric in obj["spec"]["metrics"]]
-    return ", ".join(f"{obj['name']}: {obj['target']['averageUtilization']}%" for obj in resources)
+    resources = [one["resource"] for one in obj["spec"].get("metrics", ()) if "resource" in one]
+    return ", ".join(f"{one['name']}: {_target(one['target'])}" for one in resources)
+
+
+def _target(target: Object) -> str:
+    percent = target.get("averageUtilization")
+    return str(target.get("averageValue", "")) if percent is None else f"{percent}%"
 
 
 AUTOSCALER_COLUMNS = (

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
 from typing import Any, TypeAlias
 
 from swarmpy.client.picture import Picture
 from swarmpy.core.model.events import node_name
+from swarmpy.core.model.kubernetes_object import TABLE, TEMPLATE_ANNOTATION
 from swarmpy.core.model.service import API_VERSION, DEPLOYMENT, is_job, kind_of
 from swarmpy.kubernetes.encode.metadata import owner_reference
 from swarmpy.kubernetes.encode.pod_spec import PodTemplate, template
-from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task
+from swarmpy.pb.objects_pb2 import CronJob, KubernetesObject, Node, Service, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_READY, TASK_STATE_REMOVE, PortConfig
 
@@ -32,6 +33,57 @@ class ClusterView:
 
     def rows(self, table: str) -> Collection[Any]:
         return self._picture.tables[table].values()
+
+    def stored(
+        self, group: str, kind: str, *, tombstones: bool = False
+    ) -> Mapping[tuple[str, str], KubernetesObject]:
+        """Return (namespace, name) -> the stored object, for one kind."""
+        rows = self._stored_by_kind[group, kind]
+        return rows if tombstones else {key: row for key, row in rows.items() if not row.tombstone}
+
+    def stored_workload(self, row: Service | CronJob) -> KubernetesObject | None:
+        """Return the stored object that a service or cron job is derived from."""
+        kind = "CronJob" if isinstance(row, CronJob) else kind_of(row)
+        group = "batch" if isinstance(row, CronJob) else API_VERSION[kind].rpartition("/")[0]
+        key = self.namespace(row.stack_id), self.name(row.spec.name, row.stack_id)
+        found = self._stored_by_kind[group, kind].get(key) if row.stack_id else None
+        return None if found is None or found.tombstone else found
+
+    def uid(self, row: Service | CronJob) -> str:
+        """Return the uid under which clients know a workload."""
+        return (self.stored_workload(row) or row).id
+
+    def has_no_stack(self, view: Object) -> bool:
+        """Return whether a view shows a native object that is outside any stack."""
+        return getattr(self._native(view["metadata"]["uid"]), "stack_id", None) == ""
+
+    def is_leftover(self, native_id: str) -> bool:
+        """Return whether this is a workload whose stored object has been deleted."""
+        if (cron_job := self.cron_job(native_id)) is not None:
+            return cron_job.removing and TEMPLATE_ANNOTATION in cron_job.spec.job.annotations
+        service = self.service(native_id)
+        return bool(
+            service and service.removing and TEMPLATE_ANNOTATION in service.spec.annotations
+        )
+
+    def latest_version(self, native_id: str) -> int:
+        """Return the highest version of a native object and its tasks."""
+        rows = (self._native(native_id), *self.tasks_of(native_id))
+        return max((row.version for row in rows if row is not None), default=0)
+
+    def _native(self, native_id: str) -> Any:
+        tables = self._picture.tables.values()
+        return next((rows[native_id] for rows in tables if native_id in rows), None)
+
+    @cached_property
+    def _stored_by_kind(
+        self,
+    ) -> defaultdict[tuple[str, str], dict[tuple[str, str], KubernetesObject]]:
+        by_kind: defaultdict[tuple[str, str], dict[tuple[str, str], KubernetesObject]]
+        by_kind = defaultdict(dict)
+        for row in sorted(self.rows(TABLE), key=lambda row: not row.tombstone):
+            by_kind[row.group, row.kind][row.namespace, row.name] = row
+        return by_kind
 
     def namespace(self, stack_id: str) -> str:
         """Return the namespace of a stack, which is the stack's name."""
@@ -119,7 +171,7 @@ def owner_of_pod(
     if kind == DEPLOYMENT:
         uid = replica_set_id(service, pod_template.hash)
         return owner_reference("apps/v1", "ReplicaSet", f"{name}-{pod_template.hash}", uid)
-    return owner_reference(API_VERSION[kind], kind, name, service.id)
+    return owner_reference(API_VERSION[kind], kind, name, swarm.uid(service))
 
 
 def replica_set_id(service: Service, template_hash: str) -> str:

@@ -37,14 +37,29 @@ def _containers(obj: Object) -> list[Object]:
 
 
 def _selector(obj: Object) -> str:
-    return format_selector(obj["spec"].get("selector", {}).get("matchLabels", {}))
+    return selector_text(obj) or NO_VALUE
+
+
+def selector_text(workload: Object) -> str:
+    """Format a workload's selector for -l."""
+    selector = workload["spec"].get("selector", {})
+    is_plain = workload["kind"] == "ReplicationController"
+    labels = selector if is_plain else selector.get("matchLabels", {})
+    terms = [f"{key}={labels[key]}" for key in sorted(labels)]
+    for expression in () if is_plain else selector.get("matchExpressions", ()):
+        key, operator = expression["key"], expression["operator"]
+        if operator in {"In", "NotIn"}:
+            terms.append(f"{key} {operator.lower()} ({','.join(expression.get('values', ()))})")
+        else:
+            terms.append(key if operator == "Exists" else f"!{key}")
+    return ",".join(terms)
 
 
 NAME = Column("NAME", lambda obj, _: obj["metadata"]["name"])
-AGE = Column("AGE", lambda obj, now_s: format_age(obj["metadata"]["creationTimestamp"], now_s))
+AGE = Column("AGE", lambda obj, now_s: format_age(obj["metadata"].get("creationTimestamp"), now_s))
 CONTAINERS = (
     Column("CONTAINERS", lambda obj, _: ",".join(c["name"] for c in _containers(obj)), wide=True),
-    Column("IMAGES", lambda obj, _: ",".join(c["image"] for c in _containers(obj)), wide=True),
+    Column("IMAGES", lambda obj, _: ",".join(c.get("image", "") for c in _containers(obj)), wide=True),
 )
 SELECTOR = Column("SELECTOR", lambda obj, _: _selector(obj), wide=True)
 

@@ -1,7 +1,7 @@
 """Encodes the newest version of each config and secret as a ConfigMap or Secret.
 
-Managers only send secret values to the tasks that use them. An encoded Secret therefore has its
-keys with null values, and `sizes` gives the length of each value in bytes.
+These are the views of native objects. Managers only send the values of a native secret to the tasks
+that use it, so its view has no `data`; `sizes` gives the length of each value in bytes.
 """
 
 from __future__ import annotations
@@ -14,12 +14,24 @@ from typing import Any, TypeVar
 from swarmpy.core.model.file_versions import contents, family_of, newest_of
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty
+from swarmpy.kubernetes.encode.stored import WRITE_ONLY
 from swarmpy.pb.objects_pb2 import Config, Secret
 
 R = TypeVar("R", Config, Secret)
 
 DEFAULT_KEY = "data"
 """The key used for the content of a config or secret that has no keys."""
+WRITE_ONLY_REASON = (
+    "its values cannot be read, because it was created by swarmpy secret, a stack or an earlier "
+    "version"
+)
+
+
+def write_only_warnings(objects: Iterable[Object]) -> Iterator[str]:
+    """Yield a warning for each write-only Secret."""
+    for obj in objects:
+        if obj["kind"] == "Secret" and "sizes" in obj:
+            yield f'secret "{obj["metadata"]["name"]}" is write-only: {WRITE_ONLY_REASON}'
 
 
 def config_maps(swarm: ClusterView) -> Iterator[Object]:
@@ -42,9 +54,8 @@ def secrets(swarm: ClusterView) -> Iterator[Object]:
         yield {
             "apiVersion": "v1",
             "kind": "Secret",
-            "metadata": _metadata(swarm, row),
+            "metadata": _metadata(swarm, row) | {"annotations": {WRITE_ONLY: WRITE_ONLY_REASON}},
             "type": "Opaque",
-            "data": dict.fromkeys(sizes),
             "sizes": sizes,
         }
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarmpy.core.model.kubernetes_object import TABLE
 from swarmpy.core.model.service import kind_of
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, ClusterView, Object
 from swarmpy.kubernetes.encode.metadata import metadata, timestamp
@@ -15,6 +16,7 @@ _KINDS = {"node": "Node", "cron job": "CronJob", "volume": "PersistentVolume"}
 
 def events(swarm: ClusterView) -> Iterator[Object]:
     tasks = {task.id: task for task in swarm.rows("tasks")}
+    stored = {row.id: row for row in swarm.rows(TABLE)}
     for event in sorted(swarm.rows("events"), key=lambda event: event.created_at_ms):
         namespace, involved = DEFAULT_NAMESPACE, _recorded_object(event)
         task = tasks.get(event.object_id)
@@ -28,6 +30,11 @@ def events(swarm: ClusterView) -> Iterator[Object]:
                 if task is not None
                 else swarm.name(service.spec.name, service.stack_id),
             }
+            involved["uid"] = event.object_id if is_pod else swarm.uid(service)
+            if kind_of(service) == "Pod" and swarm.stored_workload(service):
+                involved["uid"] = swarm.uid(service)
+        elif (row := stored.get(event.object_id)) is not None:
+            namespace, involved = row.namespace or namespace, {"kind": row.kind, "name": row.name}
         yield _event(event, namespace, involved)
 
 
@@ -45,7 +52,7 @@ def _event(event: Event, namespace: str, involved: Object) -> Object:
         "apiVersion": "v1",
         "kind": "Event",
         "metadata": metadata(event, f"{involved['name']}.{event.id}", namespace=namespace),
-        "involvedObject": {**involved, "namespace": namespace, "uid": event.object_id},
+        "involvedObject": {**involved, "namespace": namespace, "uid": involved.get("uid", event.object_id)},
         "type": "Warning" if event.level == EVENT_LEVEL_WARNING else "Normal",
         "reason": event.reason,
         "message": event.message,

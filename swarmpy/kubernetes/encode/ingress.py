@@ -195,12 +195,12 @@ def _addresses(obj: Object, _now_s: float) -> str:
 
 
 def _hosts(obj: Object, _now_s: float) -> str:
-    return ",".join(rule.get("host", "*") for rule in obj["spec"]["rules"]) or "*"
+    return ",".join(rule.get("host", "*") for rule in obj["spec"].get("rules", ())) or "*"
 
 
 INGRESS_COLUMNS = (
     NAME,
-    Column("CLASS", lambda _one, _: "swarmpy"),
+    Column("CLASS", lambda obj, _: obj["spec"].get("ingressClassName", "swarmpy")),
     Column("HOSTS", _hosts),
     Column("ADDRESS", _addresses),
     Column("PORTS", lambda obj, _: "80, 443" if "tls" in obj["spec"] else "80"),

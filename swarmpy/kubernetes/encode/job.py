@@ -16,6 +16,7 @@ from swarmpy.kubernetes.encode.metadata import (
     owner_reference,
     timestamp,
 )
+from swarmpy.kubernetes.encode.stored import job_selector
 from swarmpy.kubernetes.encode.workload import services_of, workload
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, JobStatus, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CONCURRENCY_POLICY_REPLACE
@@ -51,6 +52,7 @@ def job(swarm: ClusterView, service: Service) -> Object:
         completionTime=timestamp(run.ended_at_ms) if run.state == JOB_STATE_COMPLETE else None,
         conditions=_conditions(run),
     )
+    spec["selector"] = job_selector(swarm.name(service.spec.name, service.stack_id))
     obj = workload(swarm, service, spec, status)
     if owner := _owner(swarm, service):
         obj["metadata"]["ownerReferences"] = [owner]
@@ -76,7 +78,7 @@ def _owner(swarm: ClusterView, service: Service) -> dict[str, Any] | None:
     if cron_job is None:
         return None
     name = swarm.name(cron_job.spec.name, cron_job.stack_id)
-    return {**owner_reference("batch/v1", "CronJob", name, cron_job.id), "controller": True}
+    return {**owner_reference("batch/v1", "CronJob", name, swarm.uid(cron_job)), "controller": True}
 
 
 def cron_jobs(swarm: ClusterView) -> Iterator[Object]:

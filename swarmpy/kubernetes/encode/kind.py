@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 
 from swarmpy.core.auth.resources import RESOURCES
-from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.core.model.kubernetes_object import TABLE, object_of
+from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, ClusterView, Object
+from swarmpy.kubernetes.encode.stored import serve
+from swarmpy.kubernetes.machinery.schema import Schema
+from swarmpy.pb.objects_pb2 import KubernetesObject
 
 Cell = Callable[[Object, float], str]
 """(object, current time in seconds since the Unix epoch) -> cell text."""
@@ -18,6 +22,29 @@ class Column:
     cell: Cell
     wide: bool = False
     """Only with `-o wide`."""
+
+
+@dataclass(frozen=True, slots=True)
+class CustomVersion:
+    schema: Schema
+    has_status: bool
+    """Whether `status` is a subresource, which writes of the object itself cannot change."""
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """An object as clients read it, and what it is made from."""
+
+    object: Object
+    row: KubernetesObject | None
+    """None if the object is only a view."""
+    view: Object | None
+    """The view of the native object, whose uid is the native ID. None if there is none."""
+
+    @property
+    def native_id(self) -> str:
+        """Return the ID of the service, task or other native object, or "" if there is none."""
+        return str(self.view["metadata"]["uid"]) if self.view else ""
 
 
 def no_views(_swarm: ClusterView) -> Iterable[Object]:
@@ -40,16 +67,43 @@ class ResourceType:
     """Whether `get all` shows it."""
     is_stored: bool = True
     """Whether clients can store objects of this kind. If not, there are only views."""
+    related_kinds: tuple[str, ...] = ()
+    """Other stored kinds that its views need."""
+    refusal: str = ""
+    """Why no object of this kind can be created. It is served only to report this."""
+    custom_versions: Mapping[str, CustomVersion] = field(default_factory=dict, compare=False)
+    """The served versions of a custom resource. Empty for a built-in kind."""
+    singular: str = ""
+    """The singular name of a custom resource."""
+    categories: tuple[str, ...] = ()
 
     def objects(self, swarm: ClusterView) -> Iterable[Object]:
         """Return all objects of this kind."""
-        return self.views(swarm)
+        return (entry.object for entry in self.entries(swarm))
+
+    def entries(self, swarm: ClusterView) -> Iterator[Entry]:
+        """Yield the stored objects, and the views that do not belong to one of them."""
+        rows = swarm.stored(self.group, self.name, tombstones=True)
+        views: dict[tuple[str, str], Object] = {}
+        for view in self.views(swarm):
+            metadata = view["metadata"]
+            key = metadata.get("namespace", ""), metadata["name"]
+            if key in rows and not (key[0] == DEFAULT_NAMESPACE and swarm.has_no_stack(view)):
+                if key not in views or "deletionTimestamp" not in metadata:
+                    views[key] = view
+            elif not swarm.is_leftover(metadata["uid"]):
+                yield Entry(view, None, view)
+        for key, row in rows.items():
+            if not row.tombstone:
+                obj = object_of(row) if self.custom_versions else serve(swarm, row, views.get(key))
+                obj["apiVersion"] = self.api_version if self.custom_versions else obj["apiVersion"]
+                yield Entry(obj, row, views.get(key))
 
     @property
     def tables(self) -> tuple[str, ...]:
         """Return the store tables that its objects are built from."""
-        resource = RESOURCES.get(self.plural)
-        return resource.tables if resource and self.group in resource.groups else ("stacks",)
+        resource = None if self.custom_versions else RESOURCES.get(self.plural)
+        return (*(resource.tables if resource else ("stacks",)), TABLE)
 
     @property
     def group(self) -> str:
@@ -64,5 +118,5 @@ class ResourceType:
     def matches_name(self, text: str) -> bool:
         """Return whether `text` is one of this type's names, with or without its API group."""
         name, dot, group = text.lower().partition(".")
-        is_name = name in {self.plural, self.name.lower(), *self.short_names}
+        is_name = name in {self.plural, self.name.lower(), self.singular or self.plural, *self.short_names}
         return is_name and (not dot or group in {self.group, self.group.partition(".")[0]})

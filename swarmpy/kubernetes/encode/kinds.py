@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode import columns, rbac
 from swarmpy.kubernetes.encode.autoscaling import (
@@ -32,6 +34,7 @@ from swarmpy.kubernetes.encode.services import services
 from swarmpy.kubernetes.encode.stored_kinds import STORED_KINDS
 from swarmpy.kubernetes.encode.volume import CLAIM_COLUMNS, VOLUME_COLUMNS, claims, volumes
 from swarmpy.kubernetes.encode.workload import (
+    controller_revisions,
     daemon_sets,
     deployments,
     replica_sets,
@@ -105,7 +108,7 @@ SERVICE_COLUMNS = (
 
 
 def _key_count(obj: Object, _now_s: float) -> str:
-    return str(len(obj.get("data", ())) + len(obj.get("binaryData", ())))
+    return str(sum(len(obj.get(name, ())) for name in ("data", "binaryData", "sizes")))
 
 
 CONFIG_MAP_COLUMNS = (NAME, Column("DATA", _key_count), AGE)
@@ -126,8 +129,12 @@ EVENT_COLUMNS = (
 )
 
 
+WORKLOADS = (
+    "CronJob", "DaemonSet", "Deployment", "Job", "Pod", "ReplicaSet", "ReplicationController",
+    "StatefulSet",
+)  # fmt: skip
 KINDS = (
-    ResourceType("Pod", "pods", "v1", pods, POD_COLUMNS, ("po",), in_all=True),
+    ResourceType("Pod", "pods", "v1", pods, POD_COLUMNS, ("po",), in_all=True, related_kinds=WORKLOADS),
     ResourceType(
         "ReplicationController",
         "replicationcontrollers",
@@ -171,6 +178,7 @@ KINDS = (
         replica_sets,
         columns.REPLICA_SET_COLUMNS,
         ("rs",),
+        related_kinds=("Deployment",),
         in_all=True,
     ),
     ResourceType(
@@ -197,6 +205,7 @@ KINDS = (
         "batch/v1",
         jobs,
         columns.JOB_COLUMNS,
+        related_kinds=("CronJob",),
         in_all=True,
     ),
     ResourceType(
@@ -316,19 +325,32 @@ KINDS = (
         events,
         EVENT_COLUMNS,
         ("ev",),
+        related_kinds=(
+            *WORKLOADS, "HorizontalPodAutoscaler", "Ingress", "PersistentVolumeClaim",
+            "PodDisruptionBudget", "Service",
+        ),
         is_stored=False,
+    ),
+    ResourceType(
+        "ControllerRevision",
+        "controllerrevisions",
+        "apps/v1",
+        controller_revisions,
+        (NAME, Column("REVISION", lambda obj, _: str(obj["revision"])), AGE),
+        is_stored=False,
+        related_kinds=("DaemonSet", "StatefulSet"),
     ),
     *STORED_KINDS,
 )
 
 
-def find_kind(name: str) -> ResourceType:
+def find_kind(name: str, kinds: Iterable[ResourceType] = KINDS) -> ResourceType:
     """Return the resource type for a name such as "pods", "pod", "po" or "deployments.apps".
 
     Raises:
         InvalidInput: no type has this name.
     """
-    for kind in KINDS:
+    for kind in kinds:
         if kind.matches_name(name):
             return kind
     raise InvalidInput(

@@ -89,7 +89,7 @@ NETWORK_POLICY_COLUMNS = (
     NAME,
     Column(
         "POD-SELECTOR",
-        lambda obj, _: format_selector(obj["spec"]["podSelector"].get("matchLabels", {})),
+        lambda obj, _: format_selector(obj["spec"].get("podSelector", {}).get("matchLabels", {})),
     ),
     AGE,
 )

@@ -99,7 +99,7 @@ def _role_of(binding: Object, _now_s: float) -> str:
 def _subject_names(binding: Object, _now_s: float) -> str:
     return ",".join(
         f"{subject['namespace']}/{subject['name']}" if "namespace" in subject else subject["name"]
-        for subject in binding["subjects"]
+        for subject in binding.get("subjects", ())
     )
 
 

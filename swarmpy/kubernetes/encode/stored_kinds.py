@@ -7,6 +7,7 @@ objects of that kind. Discovery, OpenAPI, tables, watches and all writes follow 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, NO_VALUE, field_text
@@ -37,6 +38,11 @@ def _quota_usage(quota: Object, _now_s: float) -> str:
     return ", ".join(f"{name}: {used.get(name, 0)}/{hard[name]}" for name in sorted(hard))
 
 
+def _refused_kind(path: str, refusal: str) -> ResourceType:
+    return replace(stored_kind(path, has_namespace=False), is_stored=False, refusal=refusal)
+
+
+_NO_WEBHOOKS = "admission webhooks are not supported, so this one would never be called"
 STORED_KINDS = (
     stored_kind("v1 LimitRange limitranges", short_names=("limits",)),
     stored_kind(
@@ -69,5 +75,19 @@ STORED_KINDS = (
         "apiextensions.k8s.io/v1 CustomResourceDefinition customresourcedefinitions",
         short_names=("crd", "crds"),
         has_namespace=False,
+    ),
+    _refused_kind(
+        "admissionregistration.k8s.io/v1 MutatingWebhookConfiguration "
+        "mutatingwebhookconfigurations",
+        _NO_WEBHOOKS,
+    ),
+    _refused_kind(
+        "admissionregistration.k8s.io/v1 ValidatingWebhookConfiguration "
+        "validatingwebhookconfigurations",
+        _NO_WEBHOOKS,
+    ),
+    _refused_kind(
+        "apiregistration.k8s.io/v1 APIService apiservices",
+        "API aggregation is not supported, so this API would never be served",
     ),
 )

@@ -77,8 +77,8 @@ def _access_mode(volume: Volume) -> str:
 
 
 def _modes(obj: Object, _now_s: float) -> str:
-    short = {"ReadWriteMany": "RWX", "ReadWriteOnce": "RWO"}
-    return ",".join(short[mode] for mode in obj["spec"]["accessModes"])
+    short = {"ReadWriteMany": "RWX", "ReadWriteOnce": "RWO", "ReadOnlyMany": "ROX", "ReadWriteOncePod": "RWOP"}
+    return ",".join(short.get(mode, mode) for mode in obj["spec"].get("accessModes", ()))
 
 
 def _phase(obj: Object, _now_s: float) -> str:
@@ -86,11 +86,11 @@ def _phase(obj: Object, _now_s: float) -> str:
 
 
 def _claimed_by(obj: Object, _now_s: float) -> str:
-    claim = obj["spec"]["claimRef"]
-    return f"{claim['namespace']}/{claim['name']}"
+    claim = obj["spec"].get("claimRef")
+    return f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else ""
 
 
-_CLASS = Column("STORAGECLASS", lambda obj, _: obj["spec"]["storageClassName"])
+_CLASS = Column("STORAGECLASS", lambda obj, _: obj["spec"].get("storageClassName", ""))
 CLAIM_COLUMNS = (
     NAME,
     Column("STATUS", _phase),
@@ -107,5 +107,5 @@ VOLUME_COLUMNS = (
     Column("CLAIM", _claimed_by),
     _CLASS,
     AGE,
-    Column("NODES", lambda obj, _: ",".join(obj["spec"]["nodeNames"]), wide=True),
+    Column("NODES", lambda obj, _: ",".join(obj["spec"].get("nodeNames", ())), wide=True),
 )

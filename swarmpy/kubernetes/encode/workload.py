@@ -1,16 +1,21 @@
 """Encodes services as Deployments, ReplicaSets, ReplicationControllers, Daemon- and StatefulSets.
 
 The ReplicaSets of a Deployment are not stored. One is derived for each distinct pod template in the
-Deployment's revisions, so revisions with the same template share a ReplicaSet.
+Deployment's revisions, so revisions with the same template share a ReplicaSet. The same holds for
+the ControllerRevisions of DaemonSets and StatefulSets.
 """
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION
+from swarmpy.core.orchestrator.eviction import is_eligible_node
+from swarmpy.kubernetes.encode.stored import REVISION
 from swarmpy.core.model.service import API_VERSION, DEPLOYMENT, desired_replicas, kind_of
 from swarmpy.core.model.task import is_ready, is_up, should_run
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object, replica_set_id
@@ -25,7 +30,6 @@ from swarmpy.kubernetes.encode.pod_spec import PodTemplate
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Revision, Service
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST, Budget, UpdateConfig
 
-REVISION = "deployment.kubernetes.io/revision"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +59,7 @@ def services_of(swarm: ClusterView, kind: str) -> Iterator[Service]:
 def workload(swarm: ClusterView, service: Service, spec: Object, status: Object) -> Object:
     """Return the object for a service, adding the fields that all workload kinds share."""
     kind, pod_template = kind_of(service), swarm.template(service)
-    annotations = dict(service.spec.annotations)
+    annotations = _annotations(service)
     if kind == DEPLOYMENT:
         annotations[REVISION] = str(service.revision)
     meta = metadata(
@@ -66,6 +70,8 @@ def workload(swarm: ClusterView, service: Service, spec: Object, status: Object)
         annotations=annotations,
     )
     meta["generation"] = service.spec_version
+    labels = pod_template.labels
+    selector = labels if kind == "ReplicationController" else {"matchLabels": labels}
     if service.removing:
         meta["deletionTimestamp"] = timestamp(service.updated_at_ms)
     return {
@@ -74,11 +80,16 @@ def workload(swarm: ClusterView, service: Service, spec: Object, status: Object)
         "metadata": meta,
         "spec": {
             **spec,
-            "selector": {"matchLabels": pod_template.labels},
+            "selector": spec.get("selector") or selector,
             "template": pod_template.to_object(),
         },
         "status": {"observedGeneration": service.spec_version, **status},
     }
+
+
+def _annotations(source: Service | Revision) -> dict[str, str]:
+    annotations = source.spec.annotations
+    return {key: annotations[key] for key in annotations if key != TEMPLATE_ANNOTATION}
 
 
 def workload_lister(
@@ -141,8 +152,18 @@ def budget(value: Budget) -> int | str | None:
 
 
 def _conditions(service: Service, desired: int, count: ReplicaCounts) -> list[Object]:
-    is_available = count.ready >= desired
-    stopped = service.rollout.state == ROLLOUT_STATE_PAUSED
+    allowed = _strategy(service.spec.update).get("rollingUpdate", {}).get("maxUnavailable", 0)
+    if isinstance(allowed, str):
+        allowed = desired * int(allowed.removesuffix("%")) // 100
+    is_available = count.ready >= max(desired - allowed, min(desired, 1))
+    if count.total == count.updated == count.ready == desired:
+        status, reason = "True", "NewReplicaSetAvailable"
+    elif service.paused:
+        status, reason = "Unknown", "DeploymentPaused"
+    elif service.rollout.state == ROLLOUT_STATE_PAUSED:
+        status, reason = "False", "ProgressDeadlineExceeded"
+    else:
+        status, reason = "True", "ReplicaSetUpdated"
     return [
         {
             "type": "Available",
@@ -151,11 +172,8 @@ def _conditions(service: Service, desired: int, count: ReplicaCounts) -> list[Ob
         },
         {
             "type": "Progressing",
-            "status": str(not stopped),
-            **omit_empty(
-                reason="ProgressDeadlineExceeded" if stopped else "ReplicaSetUpdated",
-                message=service.rollout.message,
-            ),
+            "status": status,
+            **omit_empty(reason=reason, message=service.rollout.message),
         },
     ]
 
@@ -163,13 +181,18 @@ def _conditions(service: Service, desired: int, count: ReplicaCounts) -> list[Ob
 def replicated(swarm: ClusterView, service: Service, count: ReplicaCounts) -> Object:
     """Return a standalone ReplicaSet or ReplicationController."""
     status = {"replicas": count.total, "readyReplicas": count.ready}
-    status["availableReplicas"] = count.ready
+    status |= {"availableReplicas": count.ready, "fullyLabeledReplicas": count.total}
     return workload(swarm, service, {"replicas": desired_replicas(service) or 0}, status)
 
 
 def _daemon_set(swarm: ClusterView, service: Service, count: ReplicaCounts) -> Object:
+    occupied = {task.node_id for task in swarm.tasks_of(service.id) if should_run(task)}
+    eligible = {
+        node.id for node in swarm.rows("nodes") if is_eligible_node(service.spec.task, node)
+    }
     status = {
-        "desiredNumberScheduled": count.total,
+        # Accounts that cannot list nodes do not see their labels and taints.
+        "desiredNumberScheduled": len(occupied or eligible),
         "currentNumberScheduled": count.total,
         "updatedNumberScheduled": count.updated,
         "numberMisscheduled": 0,
@@ -180,7 +203,10 @@ def _daemon_set(swarm: ClusterView, service: Service, count: ReplicaCounts) -> O
 
 
 def _stateful_set(swarm: ClusterView, service: Service, count: ReplicaCounts) -> Object:
-    mode = service.spec.stateful
+    mode, name = service.spec.stateful, swarm.name(service.spec.name, service.stack_id)
+    hashes = [swarm.template(task).hash for task in swarm.tasks_of(service.id) if should_run(task)]
+    newest = swarm.template(service).hash
+    current = min(set(hashes) - {newest}, default=newest)
     spec = {
         "replicas": mode.replicas,
         "podManagementPolicy": "Parallel" if mode.parallel else "OrderedReady",
@@ -190,7 +216,11 @@ def _stateful_set(swarm: ClusterView, service: Service, count: ReplicaCounts) ->
     status = {
         "replicas": count.total,
         "readyReplicas": count.ready,
+        "availableReplicas": count.ready,
         "updatedReplicas": count.updated,
+        "currentReplicas": hashes.count(current),
+        "currentRevision": f"{name}-{current}",
+        "updateRevision": f"{name}-{newest}",
     }
     return workload(swarm, service, spec, status)
 
@@ -206,16 +236,69 @@ _standalone_replica_sets = workload_lister("ReplicaSet", replicated)
 
 def replica_sets(swarm: ClusterView) -> Iterator[Object]:
     yield from _standalone_replica_sets(swarm)
+    for service, pod_template, revision in _template_revisions(swarm, DEPLOYMENT):
+        yield _deployment_replica_set(swarm, service, pod_template, revision)
+
+
+def controller_revisions(swarm: ClusterView) -> Iterator[Object]:
+    """Yield the history of DaemonSets and StatefulSets, which `kubectl rollout undo` reads."""
+    for kind in ("DaemonSet", "StatefulSet"):
+        for service, pod_template, revision in _template_revisions(swarm, kind):
+            template = revision_template(revision, pod_template)
+            labels = {**pod_template.labels, "controller-revision-hash": pod_template.hash}
+            yield {
+                "apiVersion": "apps/v1",
+                "kind": "ControllerRevision",
+                "metadata": _revision_metadata(swarm, service, pod_template, revision, labels),
+                "data": {"spec": {"template": {"$patch": "replace", **template}}},
+                "revision": revision.number,
+            }
+
+
+def revision_template(revision: Revision, encoded: PodTemplate) -> Object:
+    """Return a revision's pod template as it was written, or else as it is encoded."""
+    try:
+        written = json.loads(revision.spec.annotations.get(TEMPLATE_ANNOTATION, ""))
+    except ValueError:
+        written = None
+    is_valid = isinstance(written, dict) and isinstance(written.get("metadata"), dict)
+    return written if is_valid and "spec" in written else encoded.to_object()
+
+
+def _template_revisions(
+    swarm: ClusterView, kind: str
+) -> Iterator[tuple[Service, PodTemplate, Revision]]:
+    """Yield the newest revision of each distinct pod template of the services of a kind."""
     revisions: defaultdict[str, list[Revision]] = defaultdict(list)
     for revision in swarm.rows("revisions"):
         revisions[revision.service_id].append(revision)
-    for service in services_of(swarm, DEPLOYMENT):
+    for service in services_of(swarm, kind):
         newest: dict[str, tuple[PodTemplate, Revision]] = {}
         for revision in sorted(revisions[service.id], key=lambda entry: entry.number):
             pod_template = swarm.build_template(service, revision.spec.task)
             newest[pod_template.hash] = pod_template, revision
-        for pod_template, revision in newest.values():
-            yield _deployment_replica_set(swarm, service, pod_template, revision)
+        for pod_template, revision in () if swarm.is_leftover(service.id) else newest.values():
+            yield service, pod_template, revision
+
+
+def _revision_metadata(
+    swarm: ClusterView,
+    service: Service,
+    pod_template: PodTemplate,
+    revision: Revision,
+    labels: dict[str, str],
+) -> Object:
+    kind, name = kind_of(service), swarm.name(service.spec.name, service.stack_id)
+    number = {REVISION: str(revision.number)} if kind == DEPLOYMENT else {}
+    meta = metadata(
+        revision,
+        f"{name}-{pod_template.hash}",
+        namespace=swarm.namespace(service.stack_id),
+        labels=labels,
+        annotations=_annotations(revision) | number,
+        owner=owner_reference("apps/v1", kind, name, swarm.uid(service)),
+    )
+    return meta | {"uid": replica_set_id(service, pod_template.hash)}
 
 
 def _deployment_replica_set(
@@ -228,25 +311,20 @@ def _deployment_replica_set(
     ]
     ready = sum(map(is_ready, tasks))
     is_newest = swarm.template(service).hash == pod_template.hash
-    name = swarm.name(service.spec.name, service.stack_id)
     labels = {**pod_template.labels, "pod-template-hash": pod_template.hash}
-    meta = metadata(
-        revision,
-        f"{name}-{pod_template.hash}",
-        namespace=swarm.namespace(service.stack_id),
-        labels=labels,
-        annotations={REVISION: str(revision.number)},
-        owner=owner_reference("apps/v1", DEPLOYMENT, name, service.id),
-    )
-    meta["uid"] = replica_set_id(service, pod_template.hash)
+    template = revision_template(revision, pod_template)
+    template_labels = {**template["metadata"].get("labels", {}), "pod-template-hash": pod_template.hash}
     return {
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",
-        "metadata": meta,
+        "metadata": _revision_metadata(swarm, service, pod_template, revision, labels),
         "spec": {
             "replicas": (desired_replicas(service) or 0) if is_newest else len(tasks),
             "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": pod_template.spec},
+            "template": template | {"metadata": template["metadata"] | {"labels": template_labels}},
         },
-        "status": {"replicas": len(tasks), "readyReplicas": ready, "availableReplicas": ready},
+        "status": {
+            **dict.fromkeys(("replicas", "fullyLabeledReplicas"), len(tasks)),
+            **dict.fromkeys(("readyReplicas", "availableReplicas"), ready),
+        },
     }

@@ -9,7 +9,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.parse import duration_s
-from swarmpy.cli.kubectl import jsonpath
+from swarmpy.kubernetes import jsonpath
 from swarmpy.cli.kubectl.flags import (
     DEFAULT_NAMESPACE,
     NamespaceOption,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.cli.kubectl.jsonpath import render
+from swarmpy.kubernetes.jsonpath import render
 from swarmpy.errors import InvalidInput
 
 VALUE = {

@@ -1,0 +1,106 @@
+"""Turns CustomResourceDefinitions into resource types."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from functools import lru_cache
+
+from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes import jsonpath
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.columns import AGE, NAME
+from swarmpy.kubernetes.encode.kind import Column, CustomVersion, ResourceType, no_views
+from swarmpy.kubernetes.encode.metadata import format_age
+from swarmpy.kubernetes.machinery.schema import custom_resources, get_path
+from swarmpy.kubernetes.machinery.errors import Cause, invalid
+from swarmpy.kubernetes.encode.kinds import KINDS
+
+DEFINITION_GROUP, DEFINITION = "apiextensions.k8s.io", "CustomResourceDefinition"
+
+
+def custom_kinds(swarm: ClusterView) -> list[ResourceType]:
+    """Return the types of the stored definitions that serve at least one version."""
+    rows = swarm.stored(DEFINITION_GROUP, DEFINITION)
+    return [kind for key in sorted(rows) if (kind := _cached_kind(rows[key].json))]
+
+
+@lru_cache(maxsize=256)
+def _cached_kind(definition: bytes) -> ResourceType | None:
+    obj = json.loads(definition)
+    return None if definition_errors(obj) else custom_kind(obj)
+
+
+def definition_errors(definition: Object) -> list[Cause]:
+    """Return what is wrong with a defaulted definition."""
+    spec = definition.get("spec", {})
+    group, names = spec.get("group", ""), spec.get("names", {})
+    versions, name = spec.get("versions") or [], definition["metadata"]["name"]
+    strategy = get_path(spec, "conversion.strategy") or "None"
+    is_built_in = "." not in group or any(kind.group == group for kind in KINDS)
+    storage = [version.get("name") for version in versions if version.get("storage")]
+    checks = (
+        (not is_built_in, "spec.group", group, "must be a domain of your own with a dot in it"),
+        (names.get("kind"), "spec.names.kind", "", "is required"),
+        (names.get("plural"), "spec.names.plural", "", "is required"),
+        (name == f"{names.get('plural')}.{group}", "metadata.name", name, 'must be spec.names.plural+"."+spec.group'),
+        (spec.get("scope") in {"Cluster", "Namespaced"}, "spec.scope", spec.get("scope"), "must be Cluster or Namespaced"),
+        (len(storage) == 1, "spec.versions", storage, "must have exactly one version marked as storage version"),
+        (all(version.get("name") for version in versions), "spec.versions", "", "each needs a name"),
+        (strategy == "None", "spec.conversion.strategy", strategy, "conversion webhooks are not supported"),
+    )
+    causes = [invalid(path, value, detail) for holds, path, value, detail in checks if not holds]
+    try:
+        if not causes:
+            custom_resources(definition)
+    except InvalidInput as error:
+        causes.append(invalid("spec.versions", "schema", error.message))
+    return causes
+
+
+def definition_warnings(definition: Object) -> Iterator[str]:
+    """Yield a warning for each part of a valid definition that has no effect."""
+    name, versions = definition["metadata"]["name"], definition["spec"]["versions"]
+    if '"x-kubernetes-validations":' in json.dumps(versions):
+        yield f"{name}: x-kubernetes-validations has no effect: CEL rules are not evaluated"
+    if any(get_path(version, "subresources.scale") for version in versions):
+        yield f"{name}: subresources.scale has no effect: custom resources cannot be scaled"
+
+
+def custom_kind(definition: Object) -> ResourceType | None:
+    """Return the type of a valid definition, or None if it serves no version."""
+    spec, names = definition["spec"], definition["spec"]["names"]
+    schemas = {one.api_version: one.schema for one in custom_resources(definition)}
+    served = [version for version in spec["versions"] if version.get("served")]
+    served.sort(key=lambda version: not version.get("storage"))
+    if not served:
+        return None
+    versions = {}
+    for version in served:
+        api_version = f"{spec['group']}/{version['name']}"
+        has_status = "status" in (version.get("subresources") or {})
+        versions[api_version] = CustomVersion(schemas[api_version], has_status)
+    columns = [*map(_column, served[0].get("additionalPrinterColumns", ()))] or [AGE]
+    return ResourceType(
+        names["kind"],
+        names["plural"],
+        next(iter(versions)),
+        no_views,
+        (NAME, *columns),
+        tuple(names.get("shortNames", ())),
+        has_namespace=spec.get("scope") == "Namespaced",
+        custom_versions=versions,
+        singular=names.get("singular", ""),
+        categories=tuple(names.get("categories", ())),
+    )
+
+
+def _column(column: Object) -> Column:
+    def cell(obj: Object, now_s: float) -> str:
+        try:
+            text = jsonpath.render(f"{{{column['jsonPath']}}}", obj)
+            return format_age(text, now_s) if text and column["type"] == "date" else text
+        except (InvalidInput, ValueError):
+            return "<invalid>"
+
+    return Column(column["name"].upper(), cell, wide=bool(column.get("priority")))

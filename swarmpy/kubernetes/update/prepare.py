@@ -1,0 +1,258 @@
+"""Turns a submitted object into the one to store: converts, defaults and validates it.
+
+These functions are pure. The leader validates the result again, because it trusts no client.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Any
+
+from swarmpy.core.model.kubernetes_object import (
+    LAST_APPLIED,
+    SERVER_SET_METADATA,
+    encode_object,
+    object_of,
+)
+from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes.decode.load import UNKNOWN_FIELD, UnknownFields
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.custom import DEFINITION, definition_errors, definition_warnings
+from swarmpy.kubernetes.encode.kind import Entry, ResourceType
+from swarmpy.kubernetes.encode.stored import has_computed_status, job_selector, without_assigned
+from swarmpy.kubernetes.machinery.defaults import apply_defaults
+from swarmpy.kubernetes.machinery.errors import InvalidObject
+from swarmpy.kubernetes.machinery.immutable import check_update
+from swarmpy.kubernetes.machinery.managed_fields import server_side_apply, track_update
+from swarmpy.kubernetes.machinery.patch import three_way_merge, with_last_applied
+from swarmpy.kubernetes.machinery.schema import ANY, Schema, get_path
+from swarmpy.kubernetes.machinery.validation import (
+    check_types,
+    find_unknown_fields,
+    prune,
+    validate,
+)
+from swarmpy.kubernetes.update.conversion import (
+    default_selector,
+    from_current,
+    restore_hidden_fields,
+    to_current,
+)
+from swarmpy.kubernetes.update.resource import ResourcePath, schema_for, versions_of
+from swarmpy.manifest.scalars import as_boolean, as_integer
+from swarmpy.pb.control_pb2 import KubernetesWrite
+
+CLI_MANAGER = "swarmpy"
+
+
+@dataclass(frozen=True, slots=True)
+class WriteOptions:
+    dry_run: bool = False
+    unknown_fields: UnknownFields = UnknownFields.REJECT
+    manager: str = CLI_MANAGER
+    """The name under which field ownership is recorded."""
+    force: bool = False
+    """Whether a server-side apply takes fields from other managers."""
+    reason: str = field(default="", kw_only=True)
+    """Recorded with the revision of a workload."""
+
+
+@dataclass(frozen=True, slots=True)
+class Preparation:
+    """The write of one object. `entry` is its current state, or None if it is not stored yet."""
+
+    resource: ResourcePath
+    entry: Entry | None
+    options: WriteOptions
+    now_s: float
+    warn: Callable[[str], object]
+
+    def put(self, submitted: Object) -> KubernetesWrite:
+        """Return the write that creates or replaces the object. Raises InvalidInput."""
+        old, new = self._stored, self._accept(submitted)
+        if old is None:
+            default_selector(new)
+        else:
+            restore_hidden_fields(new, old, self.resource.api_version)
+            _keep_unless_set(new, old)
+        new = apply_defaults(self._with_status(new), self._schema)
+        new = track_update(
+            old,
+            new,
+            manager=self.options.manager,
+            now=datetime.fromtimestamp(self.now_s, UTC),
+            subresource=self.resource.subresource,
+            schema=self._schema,
+            has_status=self._has_status,
+        )
+        return self._write(new)
+
+    def server_side_apply(self, submitted: Object) -> KubernetesWrite:
+        """Return the write for a server-side apply. Raises InvalidInput, ApplyConflict."""
+        applied = self._accept(submitted)
+        new = server_side_apply(
+            self._stored,
+            _without_server_metadata(applied),
+            manager=self.options.manager,
+            force=self.options.force,
+            now=datetime.fromtimestamp(self.now_s, UTC),
+            subresource=self.resource.subresource,
+            schema=self._schema,
+            has_status=self._has_status,
+        )
+        return self._write(new)
+
+    def client_side_apply(self, manifest: Object) -> KubernetesWrite:
+        """Return the write for the three-way merge of `kubectl apply`. Raises InvalidInput."""
+        manifest = _without_server_metadata(manifest)
+        manifest["metadata"].pop("managedFields", None)
+        if self._has_status:
+            manifest.pop("status", None)
+        if (old := self._stored) is None or self.entry is None:
+            return self.put(with_last_applied(manifest))
+        manifest = without_assigned(manifest, self.entry.object, old)
+        current = from_current(old, self.resource.api_version)
+        return self.put(three_way_merge(last_applied(old), with_last_applied(manifest), current))
+
+    @property
+    def _stored(self) -> Object | None:
+        if self.entry is None or self.entry.row is None:
+            return None
+        return object_of(self.entry.row) | {"apiVersion": self._version}
+
+    @property
+    def _version(self) -> str:
+        """Return the version to work in. Those of a custom resource are not converted."""
+        kind = self.resource.kind
+        return self.resource.api_version if kind.custom_versions else kind.api_version
+
+    @property
+    def _schema(self) -> Schema:
+        return schema_for(self.resource.kind, self._version)
+
+    @property
+    def _has_status(self) -> bool:
+        custom = self.resource.kind.custom_versions
+        return custom[self._version].has_status if custom else True
+
+    def _accept(self, submitted: Object) -> Object:
+        """Check the fields and types of a submitted object, and convert it to `_version`."""
+        kind, version = self.resource.kind, submitted["apiVersion"]
+        if version not in versions_of(kind):
+            raise InvalidInput(
+                f"{version!r} is not a valid version for {kind.name}",
+                remedy=f"write {kind.api_version}",
+            )
+        schema = schema_for(kind, version)
+        unknown = find_unknown_fields(submitted, schema)
+        if unknown and self.options.unknown_fields is UnknownFields.REJECT:
+            fields = ", ".join(f'unknown field "{path}"' for path in unknown)
+            raise InvalidInput(f"strict decoding error: {fields}", remedy="check the spelling")
+        for path in unknown if self.options.unknown_fields is UnknownFields.WARN else ():
+            self.warn(f'{UNKNOWN_FIELD} "{path}"')
+        obj: Object = prune(submitted, schema)
+        obj = obj if kind.custom_versions else _coerce(obj, schema)
+        if causes := check_types(obj, schema):
+            error = InvalidObject.from_causes(obj, causes)
+            raise error if kind.custom_versions else InvalidInput(error.message)
+        obj = to_current(obj, self._version)
+        metadata = obj.setdefault("metadata", {}) | {"name": self.resource.name}
+        metadata.pop("namespace", None)
+        obj["metadata"] = metadata | ({"namespace": self.resource.namespace} if kind.has_namespace else {})
+        if kind.custom_versions:
+            return obj
+        if self.entry is not None and (old := self._stored) is not None:
+            return without_assigned(obj, self.entry.object, old)
+        if kind.name == "Job" and get_path(obj, "spec.selector") == job_selector(self.resource.name):
+            del obj["spec"]["selector"]
+        return obj
+
+    def _with_status(self, new: Object) -> Object:
+        """Return the object with only the part changed that the request may change."""
+        old = self._stored or {}
+        if not self._has_status:
+            return new
+        rest, source = (old, new) if self.resource.subresource == "status" else (new, old)
+        status = {"status": source["status"]} if "status" in source else {}
+        return {name: value for name, value in rest.items() if name != "status"} | status
+
+    def _write(self, new: Object) -> KubernetesWrite:
+        kind, old = self.resource.kind, self._stored
+        is_definition = kind.name == DEFINITION and not kind.custom_versions
+        causes = validate(new, self._schema) if kind.custom_versions else []
+        if is_definition:
+            causes += definition_errors(new)
+        if old is not None and self.entry is not None and not causes:
+            served = self.entry.object
+            old = served if kind.name == "Service" else old | {"status": served.get("status")}
+            causes += check_update(old, new)
+        if causes:
+            raise InvalidObject.from_causes(new, causes)
+        for warning in definition_warnings(new) if is_definition else ():
+            self.warn(warning)
+        write = self.resource.write()
+        try:
+            write.json = encode_object(new | {"apiVersion": kind.api_version})
+        except ValueError:
+            raise InvalidInput("NaN and Infinity are not valid JSON numbers") from None
+        write.version = self.entry.row.version if self.entry and self.entry.row else 0
+        write.subresource = self.resource.subresource
+        return write
+
+
+def last_applied(obj: Object) -> Object | None:
+    """Return the configuration that a client-side apply recorded in an object."""
+    with suppress(ValueError):
+        found = json.loads((get_path(obj, "metadata.annotations") or {}).get(LAST_APPLIED) or "")
+        return found if isinstance(found, dict) else None
+    return None
+
+
+def has_writable_status(kind: ResourceType, api_version: str) -> bool:
+    """Return whether clients can write the status subresource."""
+    if kind.custom_versions:
+        return kind.custom_versions[api_version].has_status
+    return kind.name == "Ingress"
+
+
+def _without_server_metadata(obj: Object) -> Object:
+    metadata = obj.get("metadata") or {}
+    return obj | {"metadata": {k: v for k, v in metadata.items() if k not in SERVER_SET_METADATA}}
+
+
+def _keep_unless_set(new: Object, old: Object) -> None:
+    """Keep the immutable values that a replacement may omit."""
+    names = {"Service": ("clusterIP", "clusterIPs")}.get(old["kind"], ())
+    if old["apiVersion"] == "apps/v1":
+        names = ("selector",)
+    if get_path(new, "spec.type") != "ExternalName" and new.get("spec"):
+        for name in names:
+            if name in old["spec"] and not new["spec"].get(name):
+                new["spec"][name] = old["spec"][name]
+    if deleted := old["metadata"].get("deletionTimestamp"):
+        new["metadata"]["deletionTimestamp"] = deleted
+
+
+def _coerce(value: Any, schema: Schema) -> Any:
+    """Accept "3" for 3 and 3 for "3", which hand-written manifests often confuse."""
+    if isinstance(value, dict):
+        return {name: _coerce(child, schema.child(name)) for name, child in value.items()}
+    if isinstance(value, list):
+        return [_coerce(item, schema.items or ANY) for item in value]
+    if schema.type == "string" and isinstance(value, int | float):
+        return json.dumps(value)
+    if isinstance(value, str) and schema.type in _PARSERS:
+        parsed = _PARSERS[schema.type](value)
+        return value if parsed is None else parsed
+    return value
+
+
+_PARSERS: dict[str, Callable[[str], object]] = {
+    "int32": as_integer,
+    "int64": as_integer,
+    "boolean": as_boolean,
+}

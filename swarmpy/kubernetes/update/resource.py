@@ -1,0 +1,167 @@
+"""Identifies the objects that a request is about, and reads them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import aclosing
+from dataclasses import dataclass
+
+from swarmpy.client.client import Client
+from swarmpy.client.picture import Picture
+from swarmpy.errors import Conflict
+from swarmpy.kubernetes.decode.kinds import KINDS as MANIFEST_KINDS
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.custom import DEFINITION, custom_kinds
+from swarmpy.kubernetes.encode.kind import Entry, ResourceType
+from swarmpy.kubernetes.encode.kinds import KINDS
+from swarmpy.kubernetes.encode.selectors import Selection, find_by_name
+from swarmpy.kubernetes.machinery.schema import Schema, find_resource, from_openapi
+from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.control_pb2 import KubernetesFilter, KubernetesWrite
+
+
+@dataclass(frozen=True, slots=True)
+class ResourcePath:
+    kind: ResourceType
+    namespace: str | None = None
+    """None means all namespaces, or a cluster-scoped kind."""
+    name: str = ""
+    """Empty for the whole collection."""
+    subresource: str = ""
+    """For example "log" or "scale"."""
+    requested_version: str = ""
+    """The `apiVersion` that the client uses. Empty means the current one."""
+
+    @classmethod
+    def of(cls, kind: ResourceType, obj: Object) -> ResourcePath:
+        namespace = obj["metadata"].get("namespace") if kind.has_namespace else None
+        return cls(kind, namespace, obj["metadata"]["name"], "", obj["apiVersion"])
+
+    @property
+    def api_version(self) -> str:
+        return self.requested_version or self.kind.api_version
+
+    def selection(self, labels: str = "", fields: str = "") -> Selection:
+        return Selection(self.namespace, labels, fields)
+
+    def permission(self, verb: str) -> AccessQuestion:
+        """Return the permission that a caller needs to `verb` this resource."""
+        return AccessQuestion(
+            verb=verb,
+            resource=self.kind.plural,
+            namespace=self.namespace or "",
+            name=self.name,
+            group=self.kind.group if self.kind.custom_versions else "",
+        )
+
+    def write(self) -> KubernetesWrite:
+        """Return a write that names this object."""
+        kind = self.kind
+        return KubernetesWrite(
+            group=kind.group, kind=kind.name, namespace=self.namespace or "", name=self.name
+        )
+
+
+def versions_of(kind: ResourceType) -> tuple[str, ...]:
+    """Return every `apiVersion` that a kind is served under, the current one first."""
+    if kind.custom_versions:
+        return tuple(kind.custom_versions)
+    decoder = MANIFEST_KINDS.get(kind.name)
+    return decoder.versions if decoder else (kind.api_version,)
+
+
+def schema_for(kind: ResourceType, api_version: str = "") -> Schema:
+    """Return the schema of one of a kind's versions, by default the current one."""
+    version = api_version or kind.api_version
+    if kind.custom_versions:
+        return kind.custom_versions[version].schema
+    found = find_resource(version, kind.name) or find_resource(kind.api_version, kind.name)
+    return found.schema if found else from_openapi({}, root=True)
+
+
+def stored_filter(kinds: Iterable[ResourceType], namespace: str | None = None) -> KubernetesFilter:
+    """Return the filter for the stored objects that are needed to list these kinds."""
+    names = {name for kind in kinds for name in (kind.name, *kind.related_kinds)}
+    return KubernetesFilter(kinds=sorted(names), namespace=namespace or "")
+
+
+async def read_tables(
+    client: Client,
+    tables: Iterable[str],
+    stored: KubernetesFilter,
+    reads: Iterable[AccessQuestion] = (),
+) -> Picture:
+    """Return a snapshot. Raises PermissionDenied if one of `reads` is not allowed."""
+    picture = Picture()
+    watch = client.watch(sorted(set(tables)), reads=list(reads), kubernetes=stored)
+    async with aclosing(watch) as changes:
+        picture.take(await anext(changes))
+    return picture
+
+
+async def fetch_snapshot(
+    client: Client, resource: ResourcePath, verb: str, extra_tables: Iterable[str] = ()
+) -> Picture:
+    """Return a snapshot of the tables that a kind is built from, plus `extra_tables`.
+
+    Without a `verb`, the snapshot has whatever the caller may read.
+
+    Raises:
+        PermissionDenied: the caller may not `verb` the resource.
+    """
+    return await read_tables(
+        client,
+        (*resource.kind.tables, *extra_tables),
+        stored_filter([resource.kind], resource.namespace),
+        [resource.permission(verb)] if verb else [],
+    )
+
+
+async def fetch_kinds(client: Client) -> list[ResourceType]:
+    """Return the built-in types, followed by those of the stored CustomResourceDefinitions."""
+    picture = await read_tables(client, ["stacks"], KubernetesFilter(kinds=[DEFINITION]))
+    return [*KINDS, *custom_kinds(ClusterView(picture))]
+
+
+def find_entry(picture: Picture, resource: ResourcePath) -> Entry:
+    """Return the object that a path names. Raises NotFound, Ambiguous."""
+    kind = resource.kind
+    entries = {entry.object["metadata"]["uid"]: entry for entry in kind.entries(ClusterView(picture))}
+    objects = resource.selection().filter(kind, (entry.object for entry in entries.values()))
+    [found] = find_by_name(kind, objects, [resource.name])
+    return entries[found["metadata"]["uid"]]
+
+
+def entry_of(picture: Picture, kind: ResourceType, obj: Object) -> Entry:
+    """Return the entry of an object that was listed from this snapshot."""
+    return find_entry(picture, ResourcePath(kind, None, obj["metadata"]["uid"]))
+
+
+@dataclass(frozen=True, slots=True)
+class Preconditions:
+    uid: str | None = None
+    resource_version: str | None = None
+
+    @classmethod
+    def of(cls, submitted: Object) -> Preconditions:
+        """Return the preconditions that the metadata of an update implies."""
+        metadata = submitted.get("metadata", {})
+        return cls(metadata.get("uid") or None, metadata.get("resourceVersion") or None)
+
+    def check(self, entry: Entry, index: int) -> None:
+        """Raise Conflict unless the object, read at commit `index`, meets them.
+
+        A change of a computed status gives an object a newer resourceVersion but is not a write.
+        Any version since the last write therefore matches.
+        """
+        metadata, version = entry.object["metadata"], str(self.resource_version)
+        written = entry.row.version if entry.row else int(metadata["resourceVersion"])
+        is_recent = version.isdecimal() and len(version) < 20 and written <= int(version) <= index
+        expected = {"uid": self.uid, "resourceVersion": None if is_recent else self.resource_version}
+        for name, value in expected.items():
+            if value not in (None, metadata[name]):
+                raise Conflict(
+                    f"precondition failed: {metadata['name']} has {name} {metadata[name]!r}, "
+                    f"not {value!r}",
+                    remedy="read the object again and retry",
+                )
