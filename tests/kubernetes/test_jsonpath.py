@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.kubernetes.jsonpath import render
 from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes.jsonpath import render
 
 VALUE = {
     "kind": "List",

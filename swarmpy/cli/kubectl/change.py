@@ -3,32 +3,49 @@
 from __future__ import annotations
 
 import copy
-import json
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.objects import Target, fetch_snapshot, parse_targets, select_objects
+from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import write_lines
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.selectors import Selection
-from swarmpy.kubernetes.update.rewrite import write_back
+from swarmpy.kubernetes.update.prepare import WriteOptions
+from swarmpy.kubernetes.update.resource import ResourcePath
+from swarmpy.kubernetes.update.writer import Writer
 
 Change = Callable[[ResourceType, Object], None]
 """Modifies an object in place. Raises InvalidInput if the change does not apply to it."""
 
 
 def change_objects(args: Sequence[str], selection: Selection, change: Change, outcome: str) -> None:
-    """Apply `change` to each selected object. Print `outcome` after the name of each
-    changed one.
-    """
+    """Apply `change` to each selected object, and print its name with `outcome` or "unchanged"."""
     targets: list[Target] = parse_targets(args)
     with SyncClient.connect() as client:
-        picture = fetch_snapshot(client, targets, selection, ["stacks"])
+        picture = fetch_snapshot(client, targets, selection)
         for kind, obj in select_objects(picture, targets, selection):
             after = copy.deepcopy(obj)
             change(kind, after)
             if after != obj:
-                client.run(write_back(client.client, picture, obj, json.dumps(after), outcome))
+                change_object(client, kind, obj, change, outcome)
             result = outcome if after != obj else "unchanged"
             write_lines([f"{kind.resource}/{obj['metadata']['name']} {result}"])
+
+
+def change_object(
+    client: SyncClient, kind: ResourceType, obj: Object, change: Change, reason: str
+) -> None:
+    """Apply `change` to the current state of one object. `reason` is recorded with a revision."""
+
+    def changed(current: Object) -> Object:
+        change(kind, current)
+        return current
+
+    resource = replace(ResourcePath.of(kind, obj), uid=obj["metadata"]["uid"])
+    writer = Writer(client.client, resource, WriteOptions(reason=reason), time.now_ms() / 1000)
+    client.run(writer.change(changed))
+    for warning in writer.warnings:
+        render.warn(warning)

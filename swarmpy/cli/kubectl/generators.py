@@ -22,17 +22,17 @@ from swarmpy.cli.flags.files import (
 )
 from swarmpy.cli.flags.parse import duration_s, read_input_file
 from swarmpy.cli.kubectl.flags import NamespaceOption
-from swarmpy.cli.kubectl.manifests import ApplyFlags
+from swarmpy.cli.kubectl.manifests import ApplyFlags, submit
 from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
 from swarmpy.cli.kubectl.output import print_objects
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import write_lines
 from swarmpy.core.auth.resources import ACCESS, CORE, RESOURCES
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.decode.load import apply_outcomes, load_objects
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.manifest import read_manifests
 from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE
 
 
@@ -56,17 +56,13 @@ def create_object(obj: Object, flags: GeneratorFlags, *, quiet: bool = False) ->
     Raises:
         AlreadyExists: an object with this name exists.
     """
-    loaded = load_objects([(obj["kind"].lower(), json.dumps(obj))], namespace=flags.namespace)
+    loaded = read_manifests([(obj["kind"].lower(), json.dumps(obj))], namespace=flags.namespace)
     for warning in loaded.warnings:
         render.warn(warning)
-    request = loaded.builder.request()
-    request.mode, request.dry_run = APPLY_MODE_CREATE, flags.dry_run
     if not (flags.dry_run and flags.output):
         with SyncClient.connect() as client:
-            changes = client.apply_objects(request).changes
-        for name, outcome in (
-            apply_outcomes(loaded.builder.objects, changes) if not (flags.output or quiet) else ()
-        ):
+            applied = submit(client, loaded, APPLY_MODE_CREATE, dry_run=flags.dry_run)
+        for name, outcome in () if flags.output or quiet else applied.outcomes:
             write_lines([f"{name} {outcome}" + (" (dry run)" if flags.dry_run else "")])
     if flags.output:
         print_objects([(find_kind(obj["kind"]), obj)], flags.output, as_list=False)

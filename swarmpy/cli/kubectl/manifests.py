@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -11,19 +12,22 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags.base import DEFAULT_TIMEOUT, WaitFlags
 from swarmpy.cli.flags.parse import duration_s, pairs
 from swarmpy.cli.kubectl.flags import NAMESPACE_VARIABLE
-from swarmpy.cli.output import render
+from swarmpy.cli.kubectl.objects import fetch_all_kinds, wait_until
+from swarmpy.cli.output import render, time
 from swarmpy.cli.output.progress import wait
+from swarmpy.client.picture import Picture
+from swarmpy.core.model.kubernetes_object import TABLE, display_name
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.kubernetes.decode.load import (
-    MISSING,
-    LoadedObjects,
-    apply_outcomes,
-    load_objects,
-    read_sources,
-)
-from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
+from swarmpy.kubernetes.decode.load import MISSING, read_sources
+from swarmpy.kubernetes.encode.kinds import WORKLOADS
 from swarmpy.kubernetes.encode.pod_spec import random_name_suffix
+from swarmpy.kubernetes.update.batch import Applied, apply_documents, delete_documents
+from swarmpy.kubernetes.update.manifest import Manifests, read_manifests
+from swarmpy.kubernetes.update.prepare import WriteOptions
 from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE, ApplyMode
+from swarmpy.pb.objects_pb2 import KubernetesObject
+
+_OCCURRENCES = re.compile(r" \(\d+ occurrences\)$")
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,43 +69,75 @@ class ApplyFlags(ManifestFlags):
     waits: Annotated[bool, typer.Option("--wait", help="Wait until all pods are running.")] = False
 
 
-def load_manifests(flags: ManifestFlags, *, generate_names: bool = False) -> LoadedObjects:
+def load_manifests(flags: ManifestFlags, *, generate_names: bool = False) -> Manifests:
     """Load the manifests and print any warnings."""
     if not flags.files:
         raise InvalidInput("no manifest was given", remedy="use -f FILE")
-    loaded = load_objects(
+    loaded = read_manifests(
         read_sources(flags.files, recursive=flags.recursive),
         namespace=flags.namespace,
         values=pairs(flags.values or []),
         generate_suffix=random_name_suffix if generate_names else None,
+        stored_kinds=fetch_all_kinds,
     )
     for warning in loaded.warnings:
         render.warn(warning)
     return loaded
 
 
-def apply_manifests(flags: ApplyFlags, mode: ApplyMode.ValueType) -> ApplyRequestBuilder:
+def submit(
+    client: SyncClient, loaded: Manifests, mode: ApplyMode.ValueType, *, dry_run: bool
+) -> Applied:
+    """Write the objects, and print the warnings that loading them has not printed already."""
+    options, now_s = WriteOptions(dry_run), time.now_ms() / 1000
+    applied = client.run(apply_documents(client.client, loaded.documents, mode, options, now_s))
+    for warning in dict.fromkeys(applied.warnings):
+        message = _OCCURRENCES.sub("", warning.rpartition(": ")[2])
+        if not any(message in printed for printed in loaded.warnings):
+            render.warn(warning)
+    return applied
+
+
+def apply_manifests(flags: ApplyFlags, mode: ApplyMode.ValueType) -> Manifests:
     """Apply the manifests, print the outcome for each object, and return what was applied."""
     loaded = load_manifests(flags, generate_names=mode == APPLY_MODE_CREATE)
-    request = loaded.builder.request()
-    request.mode, request.dry_run = mode, flags.dry_run
     with SyncClient.connect() as client:
-        response = client.apply_objects(request)
-        for name, outcome in apply_outcomes(loaded.builder.objects, response.changes):
+        applied = submit(client, loaded, mode, dry_run=flags.dry_run)
+        for name, outcome in applied.outcomes:
             render.echo(f"{name} {outcome}{dry_run_suffix(flags)}")
-        for service in response.services if flags.waits else ():
-            wait(client, service, WaitFlags(timeout=flags.timeout))
-    return loaded.builder
+        if flags.waits and not flags.dry_run:
+            waiting = (row for row in applied.waiting if row.kind in WORKLOADS)
+            later = [
+                name for row in waiting for name in _wait_for_services(client, row, flags.timeout)
+            ]
+            for name in dict.fromkeys([*applied.services, *later]):
+                wait(client, client.service(name), WaitFlags(timeout=flags.timeout))
+    return loaded
+
+
+def _wait_for_services(client: SyncClient, row: KubernetesObject, timeout_s: float) -> list[str]:
+    """Wait until a workload has what it refers to, and return the names of its services."""
+    names: list[str] = []
+
+    def has_taken_effect(now: Picture) -> bool:
+        current = now.tables[TABLE].get(row.id, row)
+        names[:] = [part.name for part in current.derived if part.kind == "service"]
+        return not current.waiting
+
+    description = f"{display_name(row)}: {row.waiting}"
+    wait_until(client, [TABLE], has_taken_effect, timeout_s=timeout_s, description=description)
+    return names
 
 
 def delete_manifests(flags: ManifestFlags, *, wait: bool, ignore_missing: bool) -> None:
     """Delete the objects in the manifests. Raises NotFound if one does not exist."""
-    loaded = load_manifests(flags)
-    objects = [part for obj in loaded.builder.objects for part in obj.parts]
+    documents = load_manifests(flags).documents
+    objects = [part for document in documents for part in document.parts]
     missing = []
     with SyncClient.connect() as client:
-        changes = client.delete_objects(objects, dry_run=flags.dry_run)
-        for name, outcome in apply_outcomes(loaded.builder.objects, changes):
+        for name, outcome in client.run(
+            delete_documents(client.client, documents, dry_run=flags.dry_run)
+        ):
             if outcome != MISSING:
                 render.echo(f"{name} {outcome}{dry_run_suffix(flags)}")
             elif not ignore_missing:

@@ -7,17 +7,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 
 from swarmpy import Client, SyncClient
 from swarmpy.client.picture import Picture
+from swarmpy.core.model.kubernetes_object import TABLE
 from swarmpy.errors import InvalidInput, NotFound, TimedOut
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.kinds import KINDS, find_kind
 from swarmpy.kubernetes.encode.selectors import Selection, find_by_name, has_labels
+from swarmpy.kubernetes.update.resource import entry_of, fetch_kinds, stored_filter
 from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.control_pb2 import KubernetesFilter
 
 
 def wait_until(
@@ -86,11 +89,24 @@ def _parse_kind_and_name(arg: str) -> Target:
             f"{arg!r} is not in KIND/NAME form",
             remedy="use that form for all arguments or for none",
         )
-    return Target(find_kind(kind), (name,))
+    return Target(_find_kind(kind), (name,))
 
 
 def _expand_kind(arg: str) -> list[ResourceType]:
-    return [kind for kind in KINDS if kind.in_all] if arg == ALL else [find_kind(arg)]
+    return [kind for kind in KINDS if kind.in_all] if arg == ALL else [_find_kind(arg)]
+
+
+def _find_kind(name: str) -> ResourceType:
+    """Return a built-in type, or else a custom one. Raises InvalidInput."""
+    with suppress(InvalidInput):
+        return find_kind(name)
+    return find_kind(name, fetch_all_kinds())
+
+
+def fetch_all_kinds() -> list[ResourceType]:
+    """Return the built-in and the custom resource types."""
+    with SyncClient.connect() as client:
+        return client.run(fetch_kinds(client.client))
 
 
 def required_tables(targets: Iterable[Target]) -> list[str]:
@@ -108,6 +124,7 @@ def required_permissions(
             resource=target.kind.plural,
             namespace=(selection.namespace or "") if target.kind.has_namespace else "",
             name=name,
+            group=target.kind.group if target.kind.custom_versions else "",
         )
         for target in targets
         for name in target.names or ("",)
@@ -118,7 +135,7 @@ def fetch_snapshot(
     client: SyncClient,
     targets: Sequence[Target],
     selection: Selection,
-    extra_tables: Iterable[str] = (),
+    extra_tables: Sequence[str] = (),
 ) -> Picture:
     """Return a snapshot of the tables that the targets are built from, plus `extra_tables`.
 
@@ -126,15 +143,20 @@ def fetch_snapshot(
         PermissionDenied: the caller may not read the targets.
     """
     tables = sorted({*required_tables(targets), *extra_tables})
-    return fetch_tables(client, tables, required_permissions(targets, selection))
+    # Extra tables may belong to other kinds, whose stored objects are then needed too.
+    stored = None if TABLE in extra_tables else stored_filter(target.kind for target in targets)
+    return fetch_tables(client, tables, required_permissions(targets, selection), stored)
 
 
 def fetch_tables(
-    client: SyncClient, tables: Sequence[str], reads: Sequence[AccessQuestion] = ()
+    client: SyncClient,
+    tables: Sequence[str],
+    reads: Sequence[AccessQuestion] = (),
+    stored: KubernetesFilter | None = None,
 ) -> Picture:
     """Return a snapshot of the tables, limited to what the caller may read."""
     picture = Picture()
-    changes = client.watch(tables, reads=reads)
+    changes = client.watch(tables, reads=reads, kubernetes=stored)
     picture.take(next(changes))
     changes.close()  # type: ignore[attr-defined]  # it is a generator
     return picture
@@ -160,23 +182,31 @@ POD_TABLES = ("stacks", "services", "tasks", "nodes", "revisions", "cron_jobs", 
 def find_pods(client: SyncClient, arg: str, selection: Selection) -> list[Object]:
     """Return the pod POD or the pods of TYPE/NAME. If `arg` is empty, use only the selection.
 
+    The uid of each returned pod is the ID of its task.
+
     Raises:
         NotFound: the object does not exist or has no pods.
     """
     pod = find_kind("pod")
-    picture = fetch_tables(client, POD_TABLES)
+    picture = fetch_tables(client, POD_TABLES, stored=stored_filter([pod, find_kind("service")]))
+    views = list(pod.views(ClusterView(picture)))
     if not arg:
-        return [obj for _, obj in select_objects(picture, [Target(pod)], selection)]
+        return selection.filter(pod, views)
     [target] = parse_targets([arg] if "/" in arg else ["pod", arg])
     [(_, found)] = select_objects(picture, [target], selection)
+    entry = entry_of(picture, target.kind, found)
     if target.kind is pod:
-        return [found]
-    pods = [
-        obj for _, obj in select_objects(picture, [Target(pod)], Selection(selection.namespace))
-    ]
-    related = [obj for obj in pods if _is_owned_by(obj, found) or _is_selected_by(obj, found)]
+        related = [entry.view] if entry.view else []
+    else:
+        uids = {found["metadata"]["uid"], entry.native_id} - {""}
+        related = [
+            obj
+            for obj in Selection(selection.namespace).filter(pod, views)
+            if _is_owned_by(obj, uids) or _is_selected_by(obj, found)
+        ]
     if not related:
-        raise NotFound(f"{arg} has no pods")
+        waiting = f": {entry.row.waiting}" if entry.row and entry.row.waiting else ""
+        raise NotFound(f"{arg} has no pods{waiting}")
     return sorted(related, key=lambda obj: obj["status"]["phase"] != "Running")
 
 
@@ -186,8 +216,7 @@ def _is_selected_by(pod: Object, service: Object) -> bool:
     return bool(selector) and has_labels(pod, selector)
 
 
-def _is_owned_by(pod: Object, owner_object: Object) -> bool:
-    """Return whether the object owns the pod. A Deployment owns pods through its ReplicaSets."""
-    uid = owner_object["metadata"]["uid"]
+def _is_owned_by(pod: Object, uids: Iterable[str]) -> bool:
+    """Return whether one of `uids` owns the pod. A Deployment owns pods through its ReplicaSets."""
     owners: Sequence[Object] = pod["metadata"].get("ownerReferences", ())
-    return any(f"{owner['uid']}-".startswith(f"{uid}-") for owner in owners)
+    return any(f"{owner['uid']}-".startswith(f"{uid}-") for owner in owners for uid in uids)

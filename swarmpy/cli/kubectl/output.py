@@ -11,11 +11,12 @@ from typing import Annotated, Any
 
 import typer
 
-from swarmpy.kubernetes import jsonpath
 from swarmpy.cli.output.table import align_rows, write_lines, write_text
 from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes import jsonpath
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.columns import NO_VALUE, format_selector
+from swarmpy.kubernetes.encode.config import write_only_warnings
 from swarmpy.kubernetes.encode.kind import Column, ResourceType
 
 INDENT = "  "
@@ -128,6 +129,10 @@ def print_objects(found: Sequence[TypedObject], output: str, *, as_list: bool) -
     """
     objects = [obj for _, obj in found]
     format_name, _, template = output.partition("=")
+    if format_name in {"json", "yaml"}:
+        objects = [*map(without_managed_fields, objects)]
+    for warning in write_only_warnings(objects) if format_name != "name" else ():
+        typer.echo(f"Warning: {warning}", err=True)
     is_list = as_list or len(objects) != 1
     value = {"apiVersion": "v1", "kind": "List", "items": objects} if is_list else objects[0]
     match format_name:
@@ -145,6 +150,12 @@ def print_objects(found: Sequence[TypedObject], output: str, *, as_list: bool) -
             _custom_columns(objects, template)
         case _:
             raise InvalidInput(f"unknown output format {output!r}", remedy=f"use {FORMATS}")
+
+
+def without_managed_fields(obj: Object) -> Object:
+    """Hide field ownership, as kubectl does by default."""
+    metadata = {name: value for name, value in obj["metadata"].items() if name != "managedFields"}
+    return obj | {"metadata": metadata}
 
 
 def _custom_columns(objects: Sequence[Object], column_spec: str) -> None:

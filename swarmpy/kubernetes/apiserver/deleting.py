@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import aclosing
+
 from swarmpy.client.client import Client
-from swarmpy.errors import InvalidInput
+from swarmpy.client.picture import Picture
+from swarmpy.errors import InvalidInput, TimedOut
 from swarmpy.kubernetes.apiserver import reviews
 from swarmpy.kubernetes.apiserver.options import DeleteOptions
-from swarmpy.kubernetes.apiserver.reading import fetch_snapshot
-from swarmpy.kubernetes.apiserver.request import ResourcePath
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.selectors import Selection, check_selectors, find_by_name
-from swarmpy.kubernetes.update.delete import TABLES, check_removal, remove
+from swarmpy.kubernetes.update.delete import TABLES, RowRef, are_gone, check_removal, remove
+from swarmpy.kubernetes.update.resource import Preconditions, ResourcePath, entry_of, fetch_snapshot
+from swarmpy.kubernetes.update.writer import retrying
 
 HAS_DEPENDENTS = frozenset(
     {
@@ -19,6 +23,7 @@ HAS_DEPENDENTS = frozenset(
     }
 )  # fmt: skip
 """Kinds whose deletion removes other objects, which cannot exist without their owner."""
+FOREGROUND_TIMEOUT_S = 120
 
 
 async def delete(
@@ -40,6 +45,32 @@ async def delete(
             "so nothing was deleted",
             remedy="to delete them too, use --cascade=background or propagationPolicy: Background",
         )
+    found, warnings, rows = await retrying(lambda: _delete(client, resource, selection, options))
+    if options.foreground:
+        await _wait_for_pods(client, [row for row in rows if row[0] == "services"])
+    return found, warnings
+
+
+async def _wait_for_pods(client: Client, services: list[RowRef]) -> None:
+    """A stored workload is gone at once, so a foreground deletion delays its reply instead."""
+    picture = Picture()
+    try:
+        async with (
+            asyncio.timeout(FOREGROUND_TIMEOUT_S),
+            aclosing(client.watch(["services"])) as watch,
+        ):
+            async for changes in watch:
+                picture.take(changes)
+                if are_gone(picture, services):
+                    return
+    except TimeoutError:
+        raise TimedOut("the object was deleted, but its pods are still stopping") from None
+
+
+async def _delete(
+    client: Client, resource: ResourcePath, selection: Selection, options: DeleteOptions
+) -> tuple[list[Object], list[str], list[RowRef]]:
+    kind = resource.kind
     picture = await fetch_snapshot(client, resource, "get" if resource.name else "list", TABLES)
     objects = list(kind.objects(ClusterView(picture)))
     if resource.name:
@@ -53,7 +84,7 @@ async def delete(
             remedy="remove the limit or narrow the selector",
         )
     for obj in found:
-        options.preconditions.check(obj)
+        options.preconditions.check(entry_of(picture, kind, obj), picture.index)
         if options.dry_run:
             metadata = obj["metadata"]
             target = ResourcePath(kind, metadata.get("namespace"), metadata["name"])
@@ -61,6 +92,17 @@ async def delete(
         if options.dry_run or len(found) > 1:
             await check_removal(client, picture, kind, obj)
     warnings: list[str] = []
+    rows: list[RowRef] = []
     for obj in () if options.dry_run else found:
-        await remove(client, picture, kind, obj, grace_s=options.grace_s, warn=warnings.append)
-    return found, warnings
+        removed = await remove(
+            client,
+            picture,
+            kind,
+            obj,
+            grace_s=options.grace_s,
+            orphan=options.orphan,
+            if_unchanged=options.preconditions != Preconditions(),
+            warn=warnings.append,
+        )
+        rows += removed if entry_of(picture, kind, obj).row else ()
+    return found, warnings, rows

@@ -6,18 +6,23 @@ Source: https://kubernetes.io/docs/concepts/overview/kubernetes-api/
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
 from typing import Any
 
 from swarmpy.kubernetes.apiserver import metrics
-from swarmpy.kubernetes.apiserver.request import NAMESPACES, versions_of
 from swarmpy.kubernetes.apiserver.reviews import REVIEWS
 from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.kinds import KINDS
+from swarmpy.kubernetes.machinery.openapi import openapi_v2_protobuf, openapi_v3, openapi_v3_index
+from swarmpy.kubernetes.machinery.schema import Resource
+from swarmpy.kubernetes.update.prepare import has_writable_status
+from swarmpy.kubernetes.update.resource import schema_for, versions_of
 
 READ_VERBS, WRITE_VERBS = (
     ("get", "list", "watch"),
     ("create", "delete", "deletecollection", "patch", "update"),
 )
+READ_ONLY = frozenset({"controllerrevisions", "events"})
 CORE = "v1"
 SCALE = {"scale": ("get", "patch", "update")}
 SUBRESOURCES: Mapping[str, Mapping[str, Sequence[str]]] = {
@@ -39,33 +44,44 @@ SUBRESOURCE_KINDS = {
     "scale": {"group": "autoscaling", "version": "v1", "kind": "Scale"},
 }
 """Subresources whose kind differs from that of their parent."""
-KUBERNETES_MINOR_VERSION = "33"
+KUBERNETES_MINOR_VERSION = "34"
 """The Kubernetes minor version that this API reports. Clients reject much older servers."""
 
 
-def group_versions() -> list[str]:
+def group_versions(kinds: Sequence[ResourceType] = KINDS) -> list[str]:
     """Return all group versions, current ones before deprecated ones."""
-    current = [kind.api_version for kind in KINDS]
-    old = [version for kind in KINDS for version in versions_of(kind)]
+    current = [kind.api_version for kind in kinds]
+    old = [version for kind in kinds for version in versions_of(kind)]
     others = [review.version for review in REVIEWS]
     return list(dict.fromkeys([*current, *old, *others, metrics.VERSION]))
 
 
-def discovery_document(path: str) -> dict[str, Any] | None:
+def lists_custom_kinds(path: str) -> bool:
+    """Return whether the response for a path depends on the CustomResourceDefinitions."""
+    match path.strip("/").split("/"):
+        case ["apis"] | ["openapi", "v2" | "v3"]:
+            return True
+        case ["apis", group, *_] | ["openapi", "v3", "apis", group, *_]:
+            return group not in _BUILT_IN_GROUPS
+        case _:
+            return False
+
+
+def discovery_document(path: str, kinds: Sequence[ResourceType] = KINDS) -> dict[str, Any] | None:
     """Return the discovery document for a path, or None if it is not a discovery path."""
-    document: dict[str, Any]
+    document: dict[str, Any] | None
     match path.strip("/").split("/"):
         case ["api"]:
             document = {"kind": "APIVersions", "apiVersion": "v1", "versions": [CORE]}
         case ["apis"]:
-            document = {"kind": "APIGroupList", "apiVersion": "v1", "groups": list(_groups())}
+            document = {"kind": "APIGroupList", "apiVersion": "v1", "groups": list(_groups(kinds))}
         case ["apis", name] if group := next(
-            (candidate for candidate in _groups() if candidate["name"] == name), None
+            (candidate for candidate in _groups(kinds) if candidate["name"] == name), None
         ):
             document = {"kind": "APIGroup", "apiVersion": "v1", **group}
-        case ["api" | "apis", *parts] if (version := "/".join(parts)) in group_versions():
+        case ["api" | "apis", *parts] if (version := "/".join(parts)) in group_versions(kinds):
             document = {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version}
-            document["resources"] = list(_resources(version))
+            document["resources"] = list(_resources(version, kinds))
         case ["version"]:
             document = {
                 "major": "1",
@@ -73,7 +89,7 @@ def discovery_document(path: str) -> dict[str, Any] | None:
                 "gitVersion": f"v1.{KUBERNETES_MINOR_VERSION}.0+swarmpy",
             }
         case ["openapi", "v3", *parts]:
-            document = _openapi_document("/".join(parts))
+            document = _openapi_v3("/".join(parts), _openapi_resources(kinds))
         case ["healthz" | "livez" | "readyz"]:
             document = {"status": "ok"}
         case _:
@@ -81,9 +97,9 @@ def discovery_document(path: str) -> dict[str, Any] | None:
     return document
 
 
-def _groups() -> Iterator[dict[str, Any]]:
+def _groups(kinds: Sequence[ResourceType]) -> Iterator[dict[str, Any]]:
     by_group: dict[str, list[dict[str, str]]] = {}
-    for version in group_versions():
+    for version in group_versions(kinds):
         group, _, number = version.rpartition("/")
         if group:
             by_group.setdefault(group, []).append({"groupVersion": version, "version": number})
@@ -91,26 +107,34 @@ def _groups() -> Iterator[dict[str, Any]]:
         yield {"name": group, "versions": entries, "preferredVersion": entries[0]}
 
 
-def _resources(version: str) -> Iterator[dict[str, Any]]:
+def _resources(version: str, kinds: Sequence[ResourceType]) -> Iterator[dict[str, Any]]:
     for review in REVIEWS:
         if version == review.version:
             yield _resource(review.plural, review.kind, has_namespace=False, verbs=["create"])
     if version == metrics.VERSION:
         yield _resource("nodes", "NodeMetrics", has_namespace=False, verbs=["get", "list"])
         yield _resource("pods", "PodMetrics", has_namespace=True, verbs=["get", "list"])
-    for kind in KINDS:
+    for kind in kinds:
         if version not in versions_of(kind):
             continue
         is_current = version == kind.api_version
-        verbs = READ_VERBS if kind.name == "Event" else (*READ_VERBS, *WRITE_VERBS)
+        categories = ("all",) if kind.in_all else kind.categories
+        verbs: Sequence[str] = (
+            READ_VERBS if kind.plural in READ_ONLY else (*READ_VERBS, *WRITE_VERBS)
+        )
         yield {
             **_resource(kind.plural, kind.name, has_namespace=kind.has_namespace, verbs=verbs),
-            "singularName": kind.name.lower(),
+            "singularName": kind.singular or kind.name.lower(),
             # Only in the current version: kubectl warns about ambiguous short names.
             **({"shortNames": kind.short_names} if is_current and kind.short_names else {}),
-            **({"categories": ["all"]} if is_current and kind.in_all else {}),
+            **({"categories": categories} if is_current and categories else {}),
         }
-        for subresource, allowed in SUBRESOURCES.get(kind.plural, {}).items():
+        if has_writable_status(kind, version):
+            name, verbs = f"{kind.plural}/status", ("get", "patch", "update")
+            yield _resource(name, kind.name, has_namespace=kind.has_namespace, verbs=verbs)
+        for subresource, allowed in (
+            {} if kind.custom_versions else SUBRESOURCES.get(kind.plural, {})
+        ).items():
             name = f"{kind.plural}/{subresource}"
             entry = _resource(name, kind.name, has_namespace=kind.has_namespace, verbs=allowed)
             yield {**entry, **SUBRESOURCE_KINDS.get(subresource, {})}
@@ -126,36 +150,27 @@ def _resource(name: str, kind: str, *, has_namespace: bool, verbs: Sequence[str]
     }
 
 
-def _openapi_document(path: str) -> dict[str, Any]:
-    """Return the OpenAPI document for a path such as "apis/apps/v1", or the index for "".
-
-    The documents only declare the dryRun and fieldValidation parameters. With these, kubectl leaves
-    validation to the server and allows server-side dry runs.
-    """
-    version = path.partition("/")[2]
-    if not version:
-        roots = [
-            f"api/{group_version}" if group_version == CORE else f"apis/{group_version}"
-            for group_version in group_versions()
-        ]
-        return {"paths": {root: {"serverRelativeURL": f"/openapi/v3/{root}"} for root in roots}}
-    paths: dict[str, Any] = {}
-    for kind in KINDS:
-        if version in versions_of(kind):
-            prefix = f"/{path}" + (f"/{NAMESPACES}/{{namespace}}" if kind.has_namespace else "")
-            paths[f"{prefix}/{kind.plural}"] = {"post": _operation(kind, version)}
-            paths[f"{prefix}/{kind.plural}/{{name}}"] = {"patch": _operation(kind, version)}
-    info = {"title": "SwarmPy", "version": version}
-    return {"openapi": "3.0.0", "info": info, "paths": paths, "components": {"schemas": {}}}
+def openapi_v2(kinds: Sequence[ResourceType]) -> bytes:
+    """Return the protobuf document with which kubectl and helm validate on the client."""
+    return _openapi_v2(_openapi_resources(kinds))
 
 
-def _operation(kind: ResourceType, version: str) -> dict[str, Any]:
-    group, _, number = version.rpartition("/")
-    return {
-        "parameters": [
-            {"name": name, "in": "query", "schema": {"type": "string"}}
-            for name in ("dryRun", "fieldValidation")
-        ],
-        "responses": {},
-        "x-kubernetes-group-version-kind": {"group": group, "version": number, "kind": kind.name},
-    }
+def _openapi_resources(kinds: Sequence[ResourceType]) -> tuple[Resource, ...]:
+    return tuple(
+        Resource(version, kind.name, kind.plural, kind.has_namespace, schema_for(kind, version))
+        for kind in kinds
+        for version in versions_of(kind)
+    )
+
+
+@lru_cache(maxsize=1)
+def _openapi_v2(resources: tuple[Resource, ...]) -> bytes:
+    return openapi_v2_protobuf(resources)
+
+
+@lru_cache(maxsize=64)
+def _openapi_v3(root: str, resources: tuple[Resource, ...]) -> dict[str, Any] | None:
+    return openapi_v3(resources, root) if root else openapi_v3_index(resources)
+
+
+_BUILT_IN_GROUPS = frozenset(version.partition("/")[0] for version in group_versions())

@@ -9,9 +9,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
 from swarmpy.client.client import Client
-from swarmpy.kubernetes.apiserver.request import ResourcePath, parse_resource_path
+from swarmpy.kubernetes.apiserver.request import parse_resource_path
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.metadata import timestamp
+from swarmpy.kubernetes.update.resource import ResourcePath
 from swarmpy.pb.control_pb2 import TaskUse
 
 VERSION = "metrics.k8s.io/v1beta1"

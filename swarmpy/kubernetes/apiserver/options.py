@@ -15,10 +15,12 @@ from typing import Any
 
 from starlette.datastructures import QueryParams
 
-from swarmpy.errors import Conflict, InvalidInput
+from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.apiserver.request import parse_json
 from swarmpy.kubernetes.decode.load import UnknownFields
 from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.update.prepare import WriteOptions
+from swarmpy.kubernetes.update.resource import Preconditions
 
 DRY_RUN = "dryRun"
 FIELD_VALIDATION = {
@@ -29,6 +31,7 @@ FIELD_VALIDATION = {
 }
 PROPAGATION_POLICIES = ("Background", "Foreground", "Orphan")
 IGNORE_READ_ERRORS = "ignoreStoreReadErrorWithClusterBreakingPotential"
+MANAGER_MAX_CHARS = 128
 GRACE_MAX_S = 7 * 24 * 3600
 
 _DELETE_FIELDS = ("gracePeriodSeconds", "orphanDependents", "propagationPolicy", IGNORE_READ_ERRORS)
@@ -38,61 +41,40 @@ _BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
 
 
 @dataclass(frozen=True, slots=True)
-class Preconditions:
-    uid: str | None = None
-    resource_version: str | None = None
-
-    @classmethod
-    def of(cls, submitted: Object) -> Preconditions:
-        """Return the preconditions that the metadata of an update implies."""
-        metadata = submitted.get("metadata", {})
-        return cls(metadata.get("uid") or None, metadata.get("resourceVersion") or None)
-
-    def check(self, current: Object) -> None:
-        """Raise Conflict unless the object meets them."""
-        metadata = current["metadata"]
-        for name, expected in (("uid", self.uid), ("resourceVersion", self.resource_version)):
-            if expected is not None and expected != metadata[name]:
-                raise Conflict(
-                    f"precondition failed: {metadata['name']} has {name} {metadata[name]!r}, "
-                    f"not {expected!r}",
-                    remedy="read the object again and retry",
-                )
-
-
-@dataclass(frozen=True, slots=True)
-class WriteOptions:
-    """`fieldManager` and `force` are absent: field ownership is not tracked."""
-
-    dry_run: bool = False
-    unknown_fields: UnknownFields = UnknownFields.REJECT
-
-
-@dataclass(frozen=True, slots=True)
 class DeleteOptions:
     dry_run: bool = False
     orphan: bool = False
+    foreground: bool = False
     grace_s: int | None = None
     preconditions: Preconditions = Preconditions()
     limit: int = 0
     """The most objects that a collection delete may remove; 0 is unlimited."""
 
 
-def write_options(query: QueryParams, body: str) -> WriteOptions:
+def write_options(query: QueryParams, body: str, user_agent: str = "") -> WriteOptions:
     """Return the options of a create, update or patch. Raises InvalidInput."""
-    _reject_misspelled(query, (DRY_RUN, "fieldValidation"))
+    _reject_misspelled(query, (DRY_RUN, "fieldValidation", "fieldManager", "force"))
     validation = _single(query, "fieldValidation") or ""
     if validation not in FIELD_VALIDATION:
         raise _invalid("fieldValidation", validation, "Strict, Warn or Ignore")
-    submitted = parse_json(body)
+    submitted = parse_json(body) if body.lstrip().startswith(("{", "[")) else None
     for name in submitted if isinstance(submitted, dict) else ():
         if _normalized(name) == _normalized(DRY_RUN):
             raise InvalidInput(
                 f"{name} is not a field of the object", remedy="add ?dryRun=All to the URL"
             )
-    if validation == "Strict":
+    if validation == "Strict" and body.lstrip().startswith(("{", "[")):
         json.loads(body, object_pairs_hook=_reject_duplicates)
-    return WriteOptions(_dry_run(query.getlist(DRY_RUN)), FIELD_VALIDATION[validation])
+    manager = _single(query, "fieldManager") or ""
+    if len(manager) > MANAGER_MAX_CHARS or not manager.isprintable():
+        raise _invalid("fieldManager", manager, f"at most {MANAGER_MAX_CHARS} printable characters")
+    return WriteOptions(
+        _dry_run(query.getlist(DRY_RUN)),
+        FIELD_VALIDATION[validation],
+        manager or user_agent.partition("/")[0][:MANAGER_MAX_CHARS] or "unknown",
+        _boolean("force", _single(query, "force")),
+        reason="changed",
+    )
 
 
 def delete_options(query: QueryParams, body: str) -> DeleteOptions:
@@ -141,6 +123,7 @@ def _delete_options(query: QueryParams, body: Any) -> DeleteOptions:
     return DeleteOptions(
         dry_run=any(dry_run),
         orphan=policy == "Orphan" or _boolean("orphanDependents", orphan),
+        foreground=policy == "Foreground",
         grace_s=_grace_s(grace_s),
         preconditions=_preconditions(query, given.get("preconditions")),
         limit=_integer("limit", _single(query, "limit") or "0"),

@@ -17,10 +17,11 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 from swarmpy.client.client import Client
 from swarmpy.errors import SwarmPyError
 from swarmpy.kubernetes.apiserver.port_forward import forward_to_pod
-from swarmpy.kubernetes.apiserver.request import ResourcePath, query_number
+from swarmpy.kubernetes.apiserver.request import query_number
 from swarmpy.kubernetes.apiserver.reviews import require
 from swarmpy.kubernetes.apiserver.status import failure, status_of
 from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.update.resource import ResourcePath
 
 PROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 STDIN, STDOUT, STDERR, STATUS, CLOSED = 0, 1, 2, 3, 255

@@ -7,18 +7,19 @@ version is no longer cached gets 410 Expired and lists again, as in Kubernetes.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 
 from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
-from swarmpy.kubernetes.apiserver.request import ResourcePath
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.resource import ResourcePath, stored_filter
 
 CACHED_OBJECTS_MAX = 20_000
 """Total number of objects in cached listings. The oldest listings are evicted first."""
+LISTINGS_MAX = 200
 ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
 
 
@@ -40,41 +41,38 @@ class ListingCache:
     """Recently served listings, from which a watch can resume."""
 
     def __init__(self) -> None:
-        self._cached: OrderedDict[tuple[str, int], Listing] = OrderedDict()
+        self._cached: OrderedDict[tuple[object, ...], Listing] = OrderedDict()
+        self._size = 0
 
     def add(self, resource: ResourcePath, listing: Listing) -> None:
-        self._cached[resource.kind.plural, listing.index] = listing
-        while len(self._cached) > 1 and sum(map(_size, self._cached.values())) > CACHED_OBJECTS_MAX:
-            self._cached.popitem(last=False)
+        if (key := _key(resource, listing.index)) not in self._cached:
+            self._cached[key] = listing
+            self._size += _size(listing)
+        while len(self._cached) > LISTINGS_MAX or (
+            len(self._cached) > 1 and self._size > CACHED_OBJECTS_MAX
+        ):
+            self._size -= _size(self._cached.popitem(last=False)[1])
 
     def find(self, resource: ResourcePath, index: int) -> Listing | None:
-        return self._cached.get((resource.kind.plural, index))
+        return self._cached.get(_key(resource, index))
+
+
+def _key(resource: ResourcePath, index: int) -> tuple[object, ...]:
+    return resource.kind.group, resource.kind.plural, resource.namespace, index
 
 
 def _size(listing: Listing) -> int:
     return len(listing.by_uid) + 1
 
 
-async def fetch_snapshot(
-    client: Client, resource: ResourcePath, verb: str, extra_tables: Iterable[str] = ()
-) -> Picture:
-    """Return a snapshot of the tables that a kind is built from, plus `extra_tables`.
-
-    Raises:
-        PermissionDenied: the caller may not `verb` the resource.
-    """
-    picture = Picture()
-    tables = sorted({*resource.kind.tables, *extra_tables})
-    async with aclosing(client.watch(tables, reads=[resource.permission(verb)])) as changes:
-        picture.take(await anext(changes))
-    return picture
-
-
 async def watch_listings(client: Client, resource: ResourcePath) -> AsyncGenerator[Listing, None]:
     """Yield the current listing, then a new one after each change."""
     picture = Picture()
     reads = [resource.permission("watch")]
-    async with aclosing(client.watch(resource.kind.tables, reads=reads)) as changes:
+    stored = stored_filter([resource.kind], resource.namespace)
+    async with aclosing(
+        client.watch(resource.kind.tables, reads=reads, kubernetes=stored)
+    ) as changes:
         async for change in changes:
             picture.take(change)
             yield Listing.of(picture, resource)

@@ -4,61 +4,34 @@ A path names a kind and, optionally, a namespace, an object and a subresource:
 
     /apis/apps/v1/deployments    /api/v1/namespaces/shop/pods/web-0/log
 
-kubectl's built-in commands send Kubernetes' protobuf encoding. kubernetes.proto defines the
-supported fields; any other field is rejected, because it would be lost.
+kubectl's built-in commands and client-go send Kubernetes' protobuf encoding.
 """
 
 from __future__ import annotations
 
-import base64
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
-from google.protobuf.message import DecodeError, Message
-from google.protobuf.unknown_fields import UnknownFieldSet
 from starlette.requests import Request
 
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
-from swarmpy.kubernetes.decode.kinds import KINDS as MANIFEST_KINDS
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.kubernetes.encode.selectors import Selection
-from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.kubernetes_pb2 import Kubernetes
+from swarmpy.kubernetes.machinery.protobuf import decode_protobuf
+from swarmpy.kubernetes.machinery.schema import ANY
+from swarmpy.kubernetes.update.manifest import to_json
+from swarmpy.kubernetes.update.resource import ResourcePath
+from swarmpy.kubernetes.update.writer import check_object
+from swarmpy.manifest.problems import Problems
+from swarmpy.manifest.yaml_tree import read_yaml
 
 NAMESPACES = "namespaces"
 
 
-@dataclass(frozen=True, slots=True)
-class ResourcePath:
-    kind: ResourceType
-    namespace: str | None = None
-    """None means all namespaces, or a cluster-scoped kind."""
-    name: str = ""
-    """Empty for the whole collection."""
-    subresource: str = ""
-    """For example "log" or "scale"."""
-
-    def selection(self, labels: str = "", fields: str = "") -> Selection:
-        return Selection(self.namespace, labels, fields)
-
-    def permission(self, verb: str) -> AccessQuestion:
-        """Return the permission that a caller needs to `verb` this resource."""
-        return AccessQuestion(
-            verb=verb, resource=self.kind.plural, namespace=self.namespace or "", name=self.name
-        )
-
-
-def versions_of(kind: ResourceType) -> tuple[str, ...]:
-    """Return every `apiVersion` that a kind is served under, the current one first."""
-    decoder = MANIFEST_KINDS.get(kind.name)
-    return decoder.versions if decoder else (kind.api_version,)
-
-
-def parse_resource_path(path: str) -> ResourcePath:
+def parse_resource_path(path: str, kinds: Iterable[ResourceType] = KINDS) -> ResourcePath:
     """Parse a resource path. Raises NotFound."""
     match path.strip("/").split("/"):
         case ["api", version, *rest]:
@@ -68,74 +41,15 @@ def parse_resource_path(path: str) -> ResourcePath:
         case _:
             version, rest = "", []
     namespace = None
-    if len(rest) > 2 and rest[0] == NAMESPACES:
+    if len(rest) > 2 and rest[0] == NAMESPACES and (version, *rest[2:]) != ("v1", "status"):
         _, namespace, *rest = rest
     plural, name, subresource, *more = [*rest, "", "", ""]
-    for kind in KINDS:
+    for kind in kinds:
         if kind.plural == plural and version in versions_of(kind) and not any(more):
-            return ResourcePath(kind, namespace, name, subresource)
+            if namespace and not kind.has_namespace:
+                break
+            return ResourcePath(kind, namespace, name, subresource, version)
     raise NotFound("the server could not find the requested resource")
-
-
-MAGIC = b"k8s\0"
-USE_JSON_REMEDY = "write a manifest: --dry-run=client -o yaml | kubectl create -f -"
-
-
-def decode_protobuf(data: bytes) -> Object:
-    """Decode a protobuf request body into its JSON form. Raises InvalidInput."""
-    try:
-        envelope = Kubernetes.Envelope.FromString(data.removeprefix(MAGIC))
-        type_meta = envelope.type_meta
-        kind: type[Message] | None = getattr(Kubernetes, type_meta.kind, None)
-        if kind is None:
-            raise InvalidInput(
-                f"{type_meta.kind} is only supported as JSON", remedy=USE_JSON_REMEDY
-            )
-        fields = _message_to_json(kind.FromString(envelope.raw))
-    except DecodeError as error:
-        raise InvalidInput(f"invalid protobuf body: {error}") from error
-    return {"apiVersion": type_meta.api_version, "kind": type_meta.kind, **fields}
-
-
-def _message_to_json(message: Message) -> Any:
-    if isinstance(message, Kubernetes.IntOrString):
-        return message.string_value if message.is_string else message.int_value
-    if isinstance(message, Kubernetes.Quantity):
-        return message.string
-    if isinstance(message, Kubernetes.Status):
-        return {}
-    _reject_unknown_fields(message)
-    fields: Object = {}
-    for field, value in message.ListFields():
-        if field.name == "inline":
-            fields.update(_message_to_json(value))
-        else:
-            fields[field.json_name] = _value_to_json(value)
-    return fields
-
-
-def _value_to_json(value: Any) -> Any:
-    if isinstance(value, bytes):
-        return base64.b64encode(value).decode()
-    if isinstance(value, Message):
-        return _message_to_json(value)
-    if hasattr(value, "items"):
-        return {key: _value_to_json(item) for key, item in value.items()}
-    if hasattr(value, "append"):
-        return [_value_to_json(item) for item in value]
-    return value
-
-
-def _reject_unknown_fields(message: Message) -> None:
-    """Raise InvalidInput if an unknown field has a non-zero value."""
-    fields: Iterable[Any] = UnknownFieldSet(message)  # type: ignore[assignment]  # it is a sequence
-    for field in fields:
-        if any(field.data) if isinstance(field.data, bytes) else field.data:
-            name = message.DESCRIPTOR.name
-            raise InvalidInput(
-                f"field {field.field_number} of {name} is only supported as JSON",
-                remedy=USE_JSON_REMEDY,
-            )
 
 
 BODY_BYTES_MAX = 3 << 20
@@ -172,6 +86,10 @@ def wants_table(request: Request) -> bool:
     return "as=Table" in request.headers.get("accept", "")
 
 
+def wants_metadata(request: Request) -> bool:
+    return "as=PartialObjectMetadata" in request.headers.get("accept", "")
+
+
 def patch_type(request: Request) -> str:
     """Return the patch type that the Content-Type header selects. Raises InvalidInput."""
     content_type = request.headers.get("content-type", "").partition(";")[0]
@@ -201,7 +119,7 @@ def parse_json(text: str) -> Any:
     """Parse a JSON body. Raises InvalidInput."""
     try:
         return json.loads(text)
-    except json.JSONDecodeError as error:
+    except (ValueError, RecursionError) as error:
         raise InvalidInput(f"the request body is not valid JSON: {error}") from None
 
 
@@ -210,14 +128,8 @@ def parse_object(text: str) -> Object:
     return check_object(parse_json(text))
 
 
-def check_object(value: Any) -> Object:
-    """Check the types of an object's top-level fields and return it. Raises InvalidInput."""
-    if not isinstance(value, dict):
-        raise InvalidInput("expected a JSON object")
-    for name in ("metadata", "spec"):
-        if not isinstance(value.get(name, {}), dict):
-            raise InvalidInput(f"{name}: found {value[name]!r}, expected an object")
-    for name in ("labels", "annotations"):
-        if not isinstance(value.get("metadata", {}).get(name) or {}, dict):
-            raise InvalidInput(f"metadata.{name}: expected a map of keys to values")
-    return value
+def parse_apply_patch(text: str) -> Object:
+    """Parse the body of a server-side apply, which is JSON or YAML. Raises InvalidInput."""
+    if text.lstrip().startswith("{"):
+        return parse_object(text)
+    return check_object(to_json(read_yaml(text, "request"), ANY, "", Problems()))

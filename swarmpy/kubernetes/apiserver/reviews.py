@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from swarmpy.client.client import Client
 from swarmpy.errors import NotFound
-from swarmpy.kubernetes.apiserver.request import ResourcePath
 from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.update.resource import ResourcePath
 from swarmpy.pb.access_pb2 import AccessQuestion
 
 

@@ -5,9 +5,12 @@ request ─► resource path ─► reading | watching | writing | pods ─► J
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
+from functools import partial
+from itertools import islice
 
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -22,7 +25,6 @@ from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.kubernetes.apiserver import discovery, metrics, pods, reviews
 from swarmpy.kubernetes.apiserver.caller_metadata import CallerMetadata
 from swarmpy.kubernetes.apiserver.deleting import delete
-from swarmpy.kubernetes.apiserver.last_applied import LastApplied
 from swarmpy.kubernetes.apiserver.options import (
     DeleteOptions,
     delete_options,
@@ -33,11 +35,10 @@ from swarmpy.kubernetes.apiserver.options import (
 from swarmpy.kubernetes.apiserver.reading import (
     Listing,
     ListingCache,
-    fetch_snapshot,
     watch_listings,
 )
 from swarmpy.kubernetes.apiserver.request import (
-    ResourcePath,
+    parse_apply_patch,
     parse_json,
     parse_object,
     parse_resource_path,
@@ -46,41 +47,46 @@ from swarmpy.kubernetes.apiserver.request import (
     read_body,
     reject_cross_origin,
     request_selection,
+    wants_metadata,
     wants_table,
 )
-from swarmpy.kubernetes.apiserver.scale import scale_of
 from swarmpy.kubernetes.apiserver.status import failure, status_of, success
-from swarmpy.kubernetes.apiserver.table import table
+from swarmpy.kubernetes.apiserver.table import partial_metadata, table
 from swarmpy.kubernetes.apiserver.warning_headers import WarningHeaders
 from swarmpy.kubernetes.apiserver.watching import DEFAULT_TIMEOUT_S, Watch
-from swarmpy.kubernetes.apiserver.writing import Change, Writer
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.config import write_only_warnings
+from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.kubernetes.encode.selectors import check_selectors, find_by_name
+from swarmpy.kubernetes.machinery.openapi import OPENAPI_V2_CONTENT_TYPE
+from swarmpy.kubernetes.machinery.patch import PATCHES
 from swarmpy.kubernetes.ui import files as ui
+from swarmpy.kubernetes.update.conversion import from_current
 from swarmpy.kubernetes.update.delete import TABLES, may_be_evicted
-from swarmpy.kubernetes.update.patch import PATCHES, merge_patch
+from swarmpy.kubernetes.update.prepare import has_writable_status
+from swarmpy.kubernetes.update.resource import ResourcePath, fetch_kinds, fetch_snapshot, find_entry
+from swarmpy.kubernetes.update.scale import scale_of
+from swarmpy.kubernetes.update.writer import Change, Writer
 
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE")
+WARNINGS_MAX = 10
 LOCAL_HOSTS = ("localhost", "127.0.0.1")
 RETURNED_ON_DELETE = frozenset(
     {"PersistentVolume", "PersistentVolumeClaim", "Pod", "Service", "ServiceAccount"}
 )
 """Kinds for which DELETE returns the object. For other kinds it returns a Status."""
 OPENAPI_V2_PATH = "/openapi/v2"
-OPENAPI_V2_MEDIA_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 
 
 class ApiServer:
     """The Kubernetes API for one client identity."""
 
-    def __init__(
-        self, client: Client, now_s: Callable[[], float], applied: LastApplied | None = None
-    ) -> None:
+    def __init__(self, client: Client, now_s: Callable[[], float]) -> None:
         """`now_s` returns seconds since the Unix epoch."""
         self._client = client
         self._now_s = now_s
         self._listings = ListingCache()
-        self._applied = LastApplied() if applied is None else applied
         self.handlers: dict[
             tuple[str, str], Callable[[Request, ResourcePath], Awaitable[Response]]
         ] = {
@@ -89,6 +95,8 @@ class ApiServer:
             ("POST", ""): self._write,
             ("PUT", ""): self._write,
             ("PATCH", ""): self._write,
+            ("PUT", "status"): self._write,
+            ("PATCH", "status"): self._write,
             ("DELETE", ""): self._handle_delete,
             ("POST", "eviction"): self._evict,
             ("GET", "scale"): self._read_scale,
@@ -113,31 +121,44 @@ class ApiServer:
     async def _handle(self, request: Request) -> Response:
         try:
             reject_cross_origin(request.headers)
-            return await self._handle_non_resource(request) or await self._handle_resource(request)
+            is_custom = discovery.lists_custom_kinds(_path(request))
+            kinds = await fetch_kinds(self._client) if is_custom else KINDS
+            response = await self._handle_non_resource(request, kinds)
+            return response or await self._handle_resource(request, kinds)
         except SwarmPyError as error:
             return _error_response(error)
 
-    async def _handle_non_resource(self, request: Request) -> Response | None:
+    async def _handle_non_resource(
+        self, request: Request, kinds: Sequence[ResourceType]
+    ) -> Response | None:
         """Serve the UI, discovery, metrics and reviews. Return None for any other path."""
         path = _path(request)
         if path.startswith(ui.ROOT):
             return ui.serve_file(path)
-        found = discovery.discovery_document(path)
+        found = discovery.discovery_document(path, kinds)
         if found is not None:
             return JSONResponse(found)
         if path == OPENAPI_V2_PATH:
-            # An empty schema disables client-side validation in kubectl.
-            return Response(media_type=OPENAPI_V2_MEDIA_TYPE)
+            document = await asyncio.to_thread(discovery.openapi_v2, kinds)
+            return Response(document, media_type=OPENAPI_V2_CONTENT_TYPE)
         if path.startswith(metrics.PATH):
             return await self._read_metrics(request, metrics.parse_metrics_path(path))
-        if request.method == "POST" and path.endswith("reviews"):
+        if request.method == "POST" and path.endswith("reviews") and kinds is KINDS:
             review = parse_object(await read_body(request))
             return JSONResponse(await reviews.create_review(self._client, path, review), 201)
         return None
 
-    async def _handle_resource(self, request: Request) -> Response:
-        resource = parse_resource_path(_path(request))
+    async def _handle_resource(self, request: Request, kinds: Sequence[ResourceType]) -> Response:
+        resource = parse_resource_path(_path(request), kinds)
         handler = self.handlers.get((request.method, resource.subresource))
+        if (
+            resource.subresource == "status"
+            and request.method != "GET"
+            and not has_writable_status(resource.kind, resource.api_version)
+        ):
+            raise InvalidInput(
+                f"a {resource.kind.name} has no status subresource that can be written"
+            )
         if handler is None:
             raise InvalidInput(
                 f"{request.method} is not supported for {resource.subresource or 'this resource'}",
@@ -160,25 +181,35 @@ class ApiServer:
         return self._respond_with(request, resource, found, listing.index)
 
     async def _find(self, resource: ResourcePath) -> Object:
-        listing = Listing.of(await fetch_snapshot(self._client, resource, "get"), resource)
-        objects = resource.selection().filter(resource.kind, listing.by_uid.values())
-        [found] = find_by_name(resource.kind, objects, [resource.name])
-        return found
+        return find_entry(await fetch_snapshot(self._client, resource, "get"), resource).object
+
+    async def _find_pod(self, resource: ResourcePath) -> Object:
+        """Return the view of a pod, whose uid is the ID of its task."""
+        if resource.kind.name != "Pod":
+            raise NotFound(f"a {resource.kind.name} has no {resource.subresource} subresource")
+        entry = find_entry(await fetch_snapshot(self._client, resource, "get"), resource)
+        if entry.view is None:
+            reason = entry.object["status"].get("message", "it has not been created yet")
+            raise InvalidInput(f"pod {resource.name} is waiting to start: {reason}")
+        return entry.view
 
     def _respond_with(
         self, request: Request, resource: ResourcePath, objects: Sequence[Object], index: int
     ) -> Response:
         if wants_table(request):
             return JSONResponse(self._table(request, resource, objects, index))
+        items = [_as_requested(request, resource, obj) for obj in objects]
         if resource.name:
-            return JSONResponse(self._applied.annotate(objects[0]))
-        return JSONResponse(
-            {
-                "kind": f"{resource.kind.name}List",
-                "apiVersion": resource.kind.api_version,
-                "metadata": {"resourceVersion": str(index)},
-                "items": objects,
-            }
+            return _with_warnings(JSONResponse(items[0]), write_only_warnings(objects))
+        is_partial = wants_metadata(request)
+        listing = {
+            "kind": f"{'PartialObjectMetadata' if is_partial else resource.kind.name}List",
+            "apiVersion": "meta.k8s.io/v1" if is_partial else resource.api_version,
+            "metadata": {"resourceVersion": str(index)},
+            "items": items,
+        }
+        return _with_warnings(
+            JSONResponse(listing), islice(write_only_warnings(objects), WARNINGS_MAX)
         )
 
     def _table(
@@ -206,6 +237,8 @@ class ApiServer:
             known.by_uid if known else None,
             send_initial_events=send_initial_events,
             timeout_s=query_number(query, "timeoutSeconds", DEFAULT_TIMEOUT_S),
+            since_index=known.index if known else 0,
+            on_change=partial(self._listings.add, resource),
         )
 
         async def lines() -> AsyncIterator[bytes]:
@@ -213,6 +246,8 @@ class ApiServer:
                 async for event in events:
                     if wants_table(request) and event.is_object_change:
                         payload = self._table(request, resource, [event.object], current.index)
+                    elif event.type != "ERROR":
+                        payload = _as_requested(request, resource, event.object)
                     else:
                         payload = event.object
                     yield json.dumps({"type": event.type, "object": payload}).encode() + b"\n"
@@ -222,7 +257,7 @@ class ApiServer:
     async def _read_metrics(self, request: Request, resource: ResourcePath) -> Response:
         picture = await fetch_snapshot(self._client, resource, "list")
         objects = request_selection(request, resource).filter(
-            resource.kind, resource.kind.objects(ClusterView(picture))
+            resource.kind, resource.kind.views(ClusterView(picture))
         )
         if resource.name:
             objects = find_by_name(resource.kind, objects, [resource.name])
@@ -236,23 +271,26 @@ class ApiServer:
     # --- writing
 
     async def _write(self, request: Request, resource: ResourcePath) -> Response:
-        text, code = await read_body(request), 200
-        options = write_options(request.query_params, text)
-        writer = Writer(self._client, resource, options)
+        text = await read_body(request)
+        writer = self._writer(request, resource, text)
+        if bool(resource.name) == (request.method == "POST"):
+            raise InvalidInput(f"{request.method} is not supported for this path")
         if request.method == "POST":
-            obj, code = await writer.create(text), 201
+            obj = await writer.create(parse_object(text))
         elif request.method == "PATCH" and patch_type(request) == "apply":
-            obj = await writer.apply(text)
+            obj = await writer.apply(parse_apply_patch(text))
         else:
-            obj = await writer.change(_update_function(request, text))
-        if not options.dry_run:
-            self._applied.record(obj, writer.submitted)
-        return _with_warnings(JSONResponse(obj, code), writer.warnings)
+            obj = await writer.change(_update_function(request, resource, text))
+        return _with_warnings(JSONResponse(obj, 201 if writer.created else 200), writer.warnings)
+
+    def _writer(self, request: Request, resource: ResourcePath, text: str) -> Writer:
+        options = write_options(request.query_params, text, request.headers.get("user-agent", ""))
+        return Writer(self._client, resource, options, self._now_s())
 
     async def _write_scale(self, request: Request, resource: ResourcePath) -> Response:
         text = await read_body(request)
-        writer = Writer(self._client, resource, write_options(request.query_params, text))
-        scale = await writer.scale(_update_function(request, text))
+        writer = self._writer(request, resource, text)
+        scale = await writer.scale(_update_function(request, resource, text))
         return _with_warnings(JSONResponse(scale), writer.warnings)
 
     async def _handle_delete(self, request: Request, resource: ResourcePath) -> Response:
@@ -264,7 +302,8 @@ class ApiServer:
             raise NotFound(f"a {resource.kind.name} has no eviction subresource")
         options = eviction_options(request.query_params, await read_body(request), resource.name)
         picture = await fetch_snapshot(self._client, resource, "get", TABLES)
-        if not may_be_evicted(picture, await self._find(resource)):
+        view = find_entry(picture, resource).view
+        if view is not None and not may_be_evicted(picture, view):
             message = f"cannot evict {resource.name} now: it would violate a disruption budget"
             return JSONResponse(failure(429, "TooManyRequests", message), 429)
         return await self._delete(request, resource, options)
@@ -287,7 +326,7 @@ class ApiServer:
     # --- pod subresources
 
     async def _read_log(self, request: Request, resource: ResourcePath) -> Response:
-        pod = await self._find(resource)
+        pod = await self._find_pod(resource)
         await reviews.require(self._client, resource, "get")
         lines = pods.stream_logs(self._client, pod, request.query_params, self._now_s())
         return StreamingResponse(lines, media_type="text/plain")
@@ -297,7 +336,9 @@ class ApiServer:
             reject_cross_origin(socket.headers)
             reject_dry_run(socket.query_params)
             resource = parse_resource_path(_path(socket))
-            serve = await pods.websocket_handler(self._client, resource, await self._find(resource))
+            serve = await pods.websocket_handler(
+                self._client, resource, await self._find_pod(resource)
+            )
         except SwarmPyError as error:
             await socket.send_denial_response(_error_response(error))
             return
@@ -309,13 +350,27 @@ def _path(connection: HTTPConnection) -> str:
     return f"/{connection.path_params['path']}"
 
 
-def _update_function(request: Request, text: str) -> Change:
+def _as_requested(request: Request, resource: ResourcePath, obj: Object) -> Object:
+    """Return an object in the version and form that the client asked for."""
+    if wants_metadata(request):
+        return partial_metadata(obj)
+    return from_current(obj, resource.api_version)
+
+
+def _update_function(request: Request, resource: ResourcePath, text: str) -> Change:
     """Return the function that a PUT or PATCH applies to the current object."""
     if request.method == "PUT":
         replacement = parse_object(text)
         return lambda _: replacement
+    name = patch_type(request)
+    if name == "strategic" and resource.kind.custom_versions:
+        raise InvalidInput(
+            "a strategic merge patch is not supported for custom resources",
+            remedy="use --type=merge or --type=json",
+        )
     # Server-side apply only gets here for a scale, where it is the same as a merge patch.
-    patch, body = PATCHES.get(patch_type(request), merge_patch), parse_json(text)
+    patch = PATCHES.get(name, PATCHES["merge"])
+    body = parse_apply_patch(text) if name == "apply" else parse_json(text)
     return lambda current: patch(current, body)
 
 

@@ -5,6 +5,8 @@ Source: https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/s
 
 from __future__ import annotations
 
+import re
+from dataclasses import asdict
 from typing import Any
 
 from swarmpy.errors import (
@@ -18,8 +20,10 @@ from swarmpy.errors import (
     TokenRefused,
     Unavailable,
 )
+from swarmpy.kubernetes.machinery.errors import InvalidObject
 
 REASONS: tuple[tuple[type[SwarmPyError], int, str], ...] = (
+    (InvalidObject, 422, "Invalid"),
     (InvalidInput, 400, "BadRequest"),
     (AlreadyExists, 409, "AlreadyExists"),
     (Clash, 409, "Conflict"),
@@ -37,7 +41,11 @@ def status_of(error: SwarmPyError) -> dict[str, Any]:
     """Return the Status for an error, with the remedy in its message."""
     code, reason = next((code, reason) for cls, code, reason in REASONS if isinstance(error, cls))
     message = f"{error.message} ({error.remedy})" if error.remedy else error.message
-    return failure(code, reason, message)
+    if not (causes := [asdict(cause) for cause in getattr(error, "causes", ())]):
+        return failure(code, reason, message)
+    subject = re.match(r'([^. ]+)\.?(\S*) "(.*?)" is invalid', message)
+    details = dict(zip(("kind", "group", "name"), subject.groups(), strict=True)) if subject else {}
+    return failure(code, reason, message) | {"details": details | {"causes": causes}}
 
 
 def failure(code: int, reason: str, message: str) -> dict[str, Any]:

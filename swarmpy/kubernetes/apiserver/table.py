@@ -39,14 +39,14 @@ def table(
         "rows": [
             {
                 "cells": [column.cell(obj, now_s) for column in kind.columns],
-                "object": obj if include_objects else _partial_metadata(obj),
+                "object": obj if include_objects else partial_metadata(obj),
             }
             for obj in objects
         ],
     }
 
 
-def _partial_metadata(obj: Object) -> Object:
+def partial_metadata(obj: Object) -> Object:
     return {
         "kind": "PartialObjectMetadata",
         "apiVersion": "meta.k8s.io/v1",

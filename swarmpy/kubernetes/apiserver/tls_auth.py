@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections import defaultdict
 from collections.abc import Callable
 
 import uvicorn
@@ -18,7 +17,6 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from swarmpy.client.client import Client
 from swarmpy.core.auth.audit import ANONYMOUS, printable
 from swarmpy.kubernetes.apiserver.caller_metadata import source_of
-from swarmpy.kubernetes.apiserver.last_applied import LastApplied
 from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.kubernetes.apiserver.status import failure
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
@@ -45,8 +43,6 @@ class ClientCertificateApp:
         self._now_s = now_s
         self._audit = audit
         self._apps: dict[x509.Certificate, tuple[Client, Starlette]] = {}
-        self._applied: defaultdict[str, LastApplied] = defaultdict(LastApplied)
-        """By account: a new credential continues where the previous one stopped."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         der: bytes | None = scope["state"].get(CERTIFICATE)
@@ -67,7 +63,7 @@ class ClientCertificateApp:
         if certificate not in self._apps:
             peer = peer_of_certificate(certificate)
             client = self._client_of(peer.certificate)
-            api = ApiServer(client, self._now_s, self._applied[peer.account_id])
+            api = ApiServer(client, self._now_s)
             self._apps[certificate] = client, api.app(hosts=["*"])
         app = self._apps[certificate][1]
         for expired in [

@@ -6,16 +6,16 @@ Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-d
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
 
 from swarmpy.errors import SwarmPyError
 from swarmpy.kubernetes.apiserver.reading import ADDED, DELETED, MODIFIED, Listing, diff_listings
-from swarmpy.kubernetes.apiserver.request import ResourcePath
 from swarmpy.kubernetes.apiserver.status import failure, status_of
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.resource import ResourcePath
 
 DEFAULT_TIMEOUT_S = 3600.0
 """How long a watch lasts if the client sets no timeout. Clients then start another."""
@@ -41,6 +41,10 @@ class Watch:
     send_initial_events: bool
     """Whether to send the existing objects first, followed by a bookmark."""
     timeout_s: float
+    since_index: int = 0
+    """The resourceVersion of `since`, or 0 if the client has no objects."""
+    on_change: Callable[[Listing], object] = lambda _listing: None
+    """Receives each listing for which events are sent, so that a later watch can resume there."""
 
     async def events(
         self, listings: AsyncGenerator[Listing, None]
@@ -51,16 +55,17 @@ class Watch:
                 "ERROR", failure(410, "Expired", "the resource version is too old; list again")
             )
             return
-        known = self.since
+        known, known_index = self.since, self.since_index
         bookmark_sent = not self.send_initial_events
         try:
             async with asyncio.timeout(self.timeout_s), aclosing(listings):
                 async for listing in listings:
-                    for event_type, obj in diff_listings(
-                        known, listing.by_uid, self.selection, self.resource
-                    ):
-                        yield WatchEvent(event_type, obj)
-                    known = listing.by_uid
+                    changes = diff_listings(known, listing.by_uid, self.selection, self.resource)
+                    if changes or not bookmark_sent:
+                        self.on_change(listing)
+                    for event_type, obj in changes:
+                        yield WatchEvent(event_type, _newer_than(obj, known_index, listing.index))
+                    known, known_index = listing.by_uid, listing.index
                     if not bookmark_sent:
                         bookmark_sent = True
                         yield WatchEvent("BOOKMARK", self._bookmark(listing.index))
@@ -73,6 +78,13 @@ class Watch:
         annotations = {"k8s.io/initial-events-end": "true"}
         return {
             "kind": self.resource.kind.name,
-            "apiVersion": self.resource.kind.api_version,
+            "apiVersion": self.resource.api_version,
             "metadata": {"resourceVersion": str(index), "annotations": annotations},
         }
+
+
+def _newer_than(obj: Object, known_index: int, index: int) -> Object:
+    """Give an object the version `index` if a change of its computed parts left its own as is."""
+    if not known_index or int(obj["metadata"]["resourceVersion"]) > known_index:
+        return obj
+    return obj | {"metadata": obj["metadata"] | {"resourceVersion": str(index)}}

@@ -182,20 +182,7 @@ def load_objects(
     problems = _Problems(unknown_fields)
     context = DecodeContext(problems, namespace, generate_suffix)
     builder = ApplyRequestBuilder()
-    documents: list[Value] = []
-    for file, text in texts:
-        for name, value in (values or {}).items():
-            text = text.replace(f"<{name}>", value).replace(f"${{{name}}}", value)  # noqa: PLW2901
-        try:
-            documents += _documents(text, file, problems)
-        except InvalidManifest as error:
-            if _HELM_TEMPLATE.search(text):
-                remedy = "render it first: helm template CHART | swarmpy apply -f -"
-                raise InvalidManifest(
-                    f"{error.message}: this looks like a Helm template", remedy=remedy
-                ) from error
-            raise
-    found = list(_deduplicate(documents, context))
+    found = list(deduplicate(parse_documents(texts, values or {}, problems), context))
     for document in sorted(found, key=_decode_order):
         read_object(document, context, builder)
     bind_claims(builder)
@@ -211,6 +198,26 @@ def load_objects(
     return LoadedObjects(builder, problems.warnings)
 
 
+def parse_documents(
+    texts: Iterable[tuple[str, str]], values: Mapping[str, str], problems: Problems
+) -> list[Value]:
+    """Return the documents of all files, with `values` substituted. Raises InvalidManifest."""
+    documents: list[Value] = []
+    for file, text in texts:
+        for name, value in values.items():
+            text = text.replace(f"<{name}>", value).replace(f"${{{name}}}", value)  # noqa: PLW2901
+        try:
+            documents += _documents(text, file, problems)
+        except InvalidManifest as error:
+            if _HELM_TEMPLATE.search(text):
+                remedy = "render it first: helm template CHART | swarmpy apply -f -"
+                raise InvalidManifest(
+                    f"{error.message}: this looks like a Helm template", remedy=remedy
+                ) from error
+            raise
+    return documents
+
+
 def _documents(text: str, file: str, problems: Problems) -> list[Value]:
     """Return the documents of a file. Separators are only added to text that is invalid as is."""
     try:
@@ -221,7 +228,7 @@ def _documents(text: str, file: str, problems: Problems) -> list[Value]:
     return read_tolerantly(_JSON_BOUNDARY.sub(r"\1--- ", json_as_yaml(text)), file, problems)
 
 
-def _deduplicate(documents: Iterable[Value], context: DecodeContext) -> Iterator[Value]:
+def deduplicate(documents: Iterable[Value], context: DecodeContext) -> Iterator[Value]:
     """Yield each object once. If it is defined more than once, the last definition wins."""
     found: dict[tuple[str, ...], Value] = {}
     for document in documents:

@@ -59,7 +59,9 @@ NAME = Column("NAME", lambda obj, _: obj["metadata"]["name"])
 AGE = Column("AGE", lambda obj, now_s: format_age(obj["metadata"].get("creationTimestamp"), now_s))
 CONTAINERS = (
     Column("CONTAINERS", lambda obj, _: ",".join(c["name"] for c in _containers(obj)), wide=True),
-    Column("IMAGES", lambda obj, _: ",".join(c.get("image", "") for c in _containers(obj)), wide=True),
+    Column(
+        "IMAGES", lambda obj, _: ",".join(c.get("image", "") for c in _containers(obj)), wide=True
+    ),
 )
 SELECTOR = Column("SELECTOR", lambda obj, _: _selector(obj), wide=True)
 

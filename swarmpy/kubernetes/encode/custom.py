@@ -11,10 +11,10 @@ from swarmpy.kubernetes import jsonpath
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME
 from swarmpy.kubernetes.encode.kind import Column, CustomVersion, ResourceType, no_views
-from swarmpy.kubernetes.encode.metadata import format_age
-from swarmpy.kubernetes.machinery.schema import custom_resources, get_path
-from swarmpy.kubernetes.machinery.errors import Cause, invalid
 from swarmpy.kubernetes.encode.kinds import KINDS
+from swarmpy.kubernetes.encode.metadata import format_age
+from swarmpy.kubernetes.machinery.errors import Cause, invalid
+from swarmpy.kubernetes.machinery.schema import custom_resources, get_path
 
 DEFINITION_GROUP, DEFINITION = "apiextensions.k8s.io", "CustomResourceDefinition"
 
@@ -43,11 +43,36 @@ def definition_errors(definition: Object) -> list[Cause]:
         (not is_built_in, "spec.group", group, "must be a domain of your own with a dot in it"),
         (names.get("kind"), "spec.names.kind", "", "is required"),
         (names.get("plural"), "spec.names.plural", "", "is required"),
-        (name == f"{names.get('plural')}.{group}", "metadata.name", name, 'must be spec.names.plural+"."+spec.group'),
-        (spec.get("scope") in {"Cluster", "Namespaced"}, "spec.scope", spec.get("scope"), "must be Cluster or Namespaced"),
-        (len(storage) == 1, "spec.versions", storage, "must have exactly one version marked as storage version"),
-        (all(version.get("name") for version in versions), "spec.versions", "", "each needs a name"),
-        (strategy == "None", "spec.conversion.strategy", strategy, "conversion webhooks are not supported"),
+        (
+            name == f"{names.get('plural')}.{group}",
+            "metadata.name",
+            name,
+            'must be spec.names.plural+"."+spec.group',
+        ),
+        (
+            spec.get("scope") in {"Cluster", "Namespaced"},
+            "spec.scope",
+            spec.get("scope"),
+            "must be Cluster or Namespaced",
+        ),
+        (
+            len(storage) == 1,
+            "spec.versions",
+            storage,
+            "must have exactly one version marked as storage version",
+        ),
+        (
+            all(version.get("name") for version in versions),
+            "spec.versions",
+            "",
+            "each needs a name",
+        ),
+        (
+            strategy == "None",
+            "spec.conversion.strategy",
+            strategy,
+            "conversion webhooks are not supported",
+        ),
     )
     causes = [invalid(path, value, detail) for holds, path, value, detail in checks if not holds]
     try:

@@ -52,7 +52,11 @@ def _event(event: Event, namespace: str, involved: Object) -> Object:
         "apiVersion": "v1",
         "kind": "Event",
         "metadata": metadata(event, f"{involved['name']}.{event.id}", namespace=namespace),
-        "involvedObject": {**involved, "namespace": namespace, "uid": involved.get("uid", event.object_id)},
+        "involvedObject": {
+            **involved,
+            "namespace": namespace,
+            "uid": involved.get("uid", event.object_id),
+        },
         "type": "Warning" if event.level == EVENT_LEVEL_WARNING else "Normal",
         "reason": event.reason,
         "message": event.message,

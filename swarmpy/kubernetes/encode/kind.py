@@ -118,5 +118,10 @@ class ResourceType:
     def matches_name(self, text: str) -> bool:
         """Return whether `text` is one of this type's names, with or without its API group."""
         name, dot, group = text.lower().partition(".")
-        is_name = name in {self.plural, self.name.lower(), self.singular or self.plural, *self.short_names}
+        is_name = name in {
+            self.plural,
+            self.name.lower(),
+            self.singular or self.plural,
+            *self.short_names,
+        }
         return is_name and (not dot or group in {self.group, self.group.partition(".")[0]})

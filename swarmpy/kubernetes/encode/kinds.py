@@ -134,7 +134,9 @@ WORKLOADS = (
     "StatefulSet",
 )  # fmt: skip
 KINDS = (
-    ResourceType("Pod", "pods", "v1", pods, POD_COLUMNS, ("po",), in_all=True, related_kinds=WORKLOADS),
+    ResourceType(
+        "Pod", "pods", "v1", pods, POD_COLUMNS, ("po",), in_all=True, related_kinds=WORKLOADS
+    ),
     ResourceType(
         "ReplicationController",
         "replicationcontrollers",
@@ -326,8 +328,12 @@ KINDS = (
         EVENT_COLUMNS,
         ("ev",),
         related_kinds=(
-            *WORKLOADS, "HorizontalPodAutoscaler", "Ingress", "PersistentVolumeClaim",
-            "PodDisruptionBudget", "Service",
+            *WORKLOADS,
+            "HorizontalPodAutoscaler",
+            "Ingress",
+            "PersistentVolumeClaim",
+            "PodDisruptionBudget",
+            "Service",
         ),
         is_stored=False,
     ),

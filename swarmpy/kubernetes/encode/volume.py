@@ -77,7 +77,12 @@ def _access_mode(volume: Volume) -> str:
 
 
 def _modes(obj: Object, _now_s: float) -> str:
-    short = {"ReadWriteMany": "RWX", "ReadWriteOnce": "RWO", "ReadOnlyMany": "ROX", "ReadWriteOncePod": "RWOP"}
+    short = {
+        "ReadWriteMany": "RWX",
+        "ReadWriteOnce": "RWO",
+        "ReadOnlyMany": "ROX",
+        "ReadWriteOncePod": "RWOP",
+    }
     return ",".join(short.get(mode, mode) for mode in obj["spec"].get("accessModes", ()))
 
 

@@ -14,10 +14,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION
-from swarmpy.core.orchestrator.eviction import is_eligible_node
-from swarmpy.kubernetes.encode.stored import REVISION
 from swarmpy.core.model.service import API_VERSION, DEPLOYMENT, desired_replicas, kind_of
 from swarmpy.core.model.task import is_ready, is_up, should_run
+from swarmpy.core.orchestrator.eviction import is_eligible_node
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object, replica_set_id
 from swarmpy.kubernetes.encode.metadata import (
     int_if_whole,
@@ -27,9 +26,9 @@ from swarmpy.kubernetes.encode.metadata import (
     timestamp,
 )
 from swarmpy.kubernetes.encode.pod_spec import PodTemplate
+from swarmpy.kubernetes.encode.stored import REVISION
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Revision, Service
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST, Budget, UpdateConfig
-
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,7 +312,10 @@ def _deployment_replica_set(
     is_newest = swarm.template(service).hash == pod_template.hash
     labels = {**pod_template.labels, "pod-template-hash": pod_template.hash}
     template = revision_template(revision, pod_template)
-    template_labels = {**template["metadata"].get("labels", {}), "pod-template-hash": pod_template.hash}
+    template_labels = {
+        **template["metadata"].get("labels", {}),
+        "pod-template-hash": pod_template.hash,
+    }
     return {
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",

@@ -43,6 +43,14 @@ def strategic_merge_patch(obj: Object, patch: Any, schema: Schema | None = None)
     return copy.deepcopy(_merge_map(obj, _require_object(patch), schema_of(obj, schema)))
 
 
+PATCHES: dict[str, Callable[[Object, Any], Object]] = {
+    "strategic": strategic_merge_patch,
+    "merge": merge_patch,
+    "json": json_patch,
+}
+"""Patch type, as in `kubectl patch --type` -> the function that applies it."""
+
+
 def three_way_patch(last_applied: Object | None, modified: Object, current: Object) -> Object:
     """Return the patch that `kubectl apply` sends: strategic for built-in kinds, else JSON merge.
 

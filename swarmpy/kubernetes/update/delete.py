@@ -1,22 +1,27 @@
-"""Deletes the swarm objects behind a Kubernetes object."""
+"""Deletes a Kubernetes object: a stored one, or the native objects behind a view."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 
 from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
 from swarmpy.core.container.step import should_stop
 from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to
+from swarmpy.core.model.kubernetes_object import TABLE
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.service import is_bare
 from swarmpy.core.model.slots import occupied_slots
+from swarmpy.core.model.task import is_live
 from swarmpy.core.orchestrator.disruption import disruptions_allowed
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.errors import InUse, InvalidInput, NotFound, WrongState
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object, replica_set_id
 from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.update.prepare import WriteOptions
+from swarmpy.kubernetes.update.resource import ResourcePath, entry_of
+from swarmpy.kubernetes.update.writer import commit
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.objects_pb2 import Node, Stack, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
@@ -60,22 +65,62 @@ _SERVICE_SETTINGS = {
 """Kind -> its `ObjectName.kind`. These are settings of a service, which is not deleted."""
 
 
-async def remove(
+async def remove(  # noqa: PLR0913  the options of a request
     client: Client,
     picture: Picture,
     kind: ResourceType,
     obj: Object,
     *,
     grace_s: int | None = None,
+    orphan: bool = False,
+    if_unchanged: bool = False,
     warn: Callable[[str], object] = lambda _message: None,
 ) -> list[RowRef]:
-    """Start deleting an object. Return the stored objects that will disappear.
+    """Start deleting an object. Return the rows that will disappear.
 
     `grace_s` overrides the grace period of a Pod. As in Kubernetes, other kinds have none.
 
     Raises:
         InvalidInput: the object cannot be deleted directly.
+        ConcurrentWrite: `if_unchanged` is set and the stored object has changed since `picture`.
     """
+    entry = entry_of(picture, kind, obj)
+    if entry.row is None:
+        return await _remove_view(client, picture, kind, obj, grace_s=grace_s, warn=warn)
+    write = ResourcePath.of(kind, obj).write()
+    write.delete, write.orphan = True, orphan
+    if if_unchanged:
+        write.version = entry.row.version
+    task = picture.tasks.get(entry.native_id)
+    if task and entry.view and grace_s is not None and task.node_id and is_live(task):
+        await commit(client, [write], WriteOptions(dry_run=True))
+        await _override_grace(client, task, entry.view, max(grace_s, GRACE_MIN_S), warn)
+    await commit(client, [write], WriteOptions())
+    native_id = task.service_id if task else entry.native_id
+    tables = (
+        () if kind.name in {*_SERVICE_SETTINGS, "Service"} else ("services", "stacks", "cron_jobs")
+    )
+    return [
+        (TABLE, entry.row.id),
+        *((table, native_id) for table in tables if native_id in picture.tables[table]),
+    ]
+
+
+def are_gone(picture: Picture, rows: Iterable[RowRef]) -> bool:
+    """Return whether the rows that `remove` returned have disappeared."""
+    found = (picture.tables[table].get(row_id) for table, row_id in rows)
+    return all(row is None or getattr(row, "tombstone", False) for row in found)
+
+
+async def _remove_view(
+    client: Client,
+    picture: Picture,
+    kind: ResourceType,
+    obj: Object,
+    *,
+    grace_s: int | None,
+    warn: Callable[[str], object],
+) -> list[RowRef]:
     uid = obj["metadata"]["uid"]
     match kind.name:
         case "Pod":
@@ -108,6 +153,11 @@ async def remove(
 
 async def check_removal(client: Client, picture: Picture, kind: ResourceType, obj: Object) -> None:
     """Raise what `remove` would raise, without changing anything."""
+    if entry_of(picture, kind, obj).row is not None:
+        write = ResourcePath.of(kind, obj).write()
+        write.delete = True
+        await commit(client, [write], WriteOptions(dry_run=True))
+        return
     uid = obj["metadata"]["uid"]
     match kind.name:
         case name if name in _BY_NAME or name in _SERVICE_SETTINGS:
@@ -203,14 +253,20 @@ async def _remove_pod_with_grace(
     """Stop a task with another grace period, and warn where that cannot take effect."""
     task: Task = picture.tasks[pod["metadata"]["uid"]]
     if task.node_id:
-        await client.remove_task(task.id, stop_grace_s=grace_s)
-        with suppress(NotFound):  # it has already ended
-            if (await client.task(task.id)).spec.containers[0].stop_grace_s != grace_s:
-                reason = "it is already stopping" if should_stop(task) else "the leader is too old"
-                warn(f"pod {pod['metadata']['name']} keeps its own grace period: {reason}")
+        await _override_grace(client, task, pod, grace_s, warn)
         if not is_bare(picture.services[task.service_id]):
             return "tasks", task.id
     return await _remove_pod(client, picture, task.id)
+
+
+async def _override_grace(
+    client: Client, task: Task, pod: Object, grace_s: int, warn: Callable[[str], object]
+) -> None:
+    await client.remove_task(task.id, stop_grace_s=grace_s)
+    with suppress(NotFound):  # it has already ended
+        if (await client.task(task.id)).spec.containers[0].stop_grace_s != grace_s:
+            reason = "it is already stopping" if should_stop(task) else "the leader is too old"
+            warn(f"pod {pod['metadata']['name']} keeps its own grace period: {reason}")
 
 
 async def _remove_replica_set(client: Client, picture: Picture, uid: str) -> list[RowRef]:

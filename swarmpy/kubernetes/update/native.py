@@ -19,14 +19,14 @@ from swarmpy.core.model.kubernetes_object import LAST_APPLIED
 from swarmpy.core.model.service import can_be_scaled
 from swarmpy.errors import InvalidInput, InvalidManifest
 from swarmpy.kubernetes.decode.kinds import KINDS as MANIFEST_KINDS
+from swarmpy.kubernetes.decode.load import UNKNOWN_FIELD, LoadedObjects, UnknownFields, load_objects
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.kind import Entry, ResourceType
 from swarmpy.kubernetes.update.conversion import from_current
+from swarmpy.kubernetes.update.merge import merge_changes
 from swarmpy.kubernetes.update.node_change import change_node
 from swarmpy.kubernetes.update.prepare import WriteOptions, last_applied
 from swarmpy.kubernetes.update.resource import ResourcePath, fetch_snapshot
-from swarmpy.kubernetes.decode.load import UNKNOWN_FIELD, LoadedObjects, UnknownFields, load_objects
-from swarmpy.kubernetes.encode.cluster import ClusterView, Object
-from swarmpy.kubernetes.update.merge import merge_changes
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import APPLY_MODE_REPLACE, ApplyMode, ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import Config
@@ -60,7 +60,9 @@ def is_replaced_by_apply(picture: Picture, entry: Entry, after: Object) -> bool:
     if last_applied(after) is None:
         return False
     is_editable = any(entry.native_id in picture.tables[table] for table in STACK_FIELDS)
-    is_outside = "namespace" in after["metadata"] and ClusterView(picture).has_no_stack(entry.object)
+    is_outside = "namespace" in after["metadata"] and ClusterView(picture).has_no_stack(
+        entry.object
+    )
     if "deletionTimestamp" in entry.object["metadata"]:
         return True
     return not (is_editable or is_outside or after["kind"] in {"Node", "Pod"})

@@ -6,7 +6,7 @@ These functions are pure. The leader validates the result again, because it trus
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -23,7 +23,7 @@ from swarmpy.kubernetes.decode.load import UNKNOWN_FIELD, UnknownFields
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.custom import DEFINITION, definition_errors, definition_warnings
 from swarmpy.kubernetes.encode.kind import Entry, ResourceType
-from swarmpy.kubernetes.encode.stored import has_computed_status, job_selector, without_assigned
+from swarmpy.kubernetes.encode.stored import job_selector, without_assigned
 from swarmpy.kubernetes.machinery.defaults import apply_defaults
 from swarmpy.kubernetes.machinery.errors import InvalidObject
 from swarmpy.kubernetes.machinery.immutable import check_update
@@ -162,12 +162,16 @@ class Preparation:
         obj = to_current(obj, self._version)
         metadata = obj.setdefault("metadata", {}) | {"name": self.resource.name}
         metadata.pop("namespace", None)
-        obj["metadata"] = metadata | ({"namespace": self.resource.namespace} if kind.has_namespace else {})
+        obj["metadata"] = metadata | (
+            {"namespace": self.resource.namespace} if kind.has_namespace else {}
+        )
         if kind.custom_versions:
             return obj
         if self.entry is not None and (old := self._stored) is not None:
             return without_assigned(obj, self.entry.object, old)
-        if kind.name == "Job" and get_path(obj, "spec.selector") == job_selector(self.resource.name):
+        if kind.name == "Job" and get_path(obj, "spec.selector") == job_selector(
+            self.resource.name
+        ):
             del obj["spec"]["selector"]
         return obj
 

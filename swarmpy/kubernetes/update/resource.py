@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
+from swarmpy.core.model.kubernetes_object import TABLE
 from swarmpy.errors import Conflict
 from swarmpy.kubernetes.decode.kinds import KINDS as MANIFEST_KINDS
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
@@ -31,6 +32,8 @@ class ResourcePath:
     """For example "log" or "scale"."""
     requested_version: str = ""
     """The `apiVersion` that the client uses. Empty means the current one."""
+    uid: str = ""
+    """If set, it selects the object, whose name another one may share."""
 
     @classmethod
     def of(cls, kind: ResourceType, obj: Object) -> ResourcePath:
@@ -126,15 +129,21 @@ async def fetch_kinds(client: Client) -> list[ResourceType]:
 def find_entry(picture: Picture, resource: ResourcePath) -> Entry:
     """Return the object that a path names. Raises NotFound, Ambiguous."""
     kind = resource.kind
-    entries = {entry.object["metadata"]["uid"]: entry for entry in kind.entries(ClusterView(picture))}
+    entries = {
+        entry.object["metadata"]["uid"]: entry for entry in kind.entries(ClusterView(picture))
+    }
     objects = resource.selection().filter(kind, (entry.object for entry in entries.values()))
-    [found] = find_by_name(kind, objects, [resource.name])
+    [found] = find_by_name(kind, objects, [resource.uid or resource.name])
     return entries[found["metadata"]["uid"]]
 
 
 def entry_of(picture: Picture, kind: ResourceType, obj: Object) -> Entry:
     """Return the entry of an object that was listed from this snapshot."""
-    return find_entry(picture, ResourcePath(kind, None, obj["metadata"]["uid"]))
+    uid = obj["metadata"]["uid"]
+    if uid not in picture.tables[TABLE]:
+        return Entry(obj, None, obj)
+    entries = kind.entries(ClusterView(picture))
+    return next(entry for entry in entries if entry.row and entry.row.id == uid)
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +166,10 @@ class Preconditions:
         metadata, version = entry.object["metadata"], str(self.resource_version)
         written = entry.row.version if entry.row else int(metadata["resourceVersion"])
         is_recent = version.isdecimal() and len(version) < 20 and written <= int(version) <= index
-        expected = {"uid": self.uid, "resourceVersion": None if is_recent else self.resource_version}
+        expected = {
+            "uid": self.uid,
+            "resourceVersion": None if is_recent else self.resource_version,
+        }
         for name, value in expected.items():
             if value not in (None, metadata[name]):
                 raise Conflict(

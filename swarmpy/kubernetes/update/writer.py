@@ -26,7 +26,6 @@ from swarmpy.errors import (
     NotFound,
     WrongState,
 )
-from swarmpy.kubernetes.decode.load import UNKNOWN_FIELD, UnknownFields
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, ClusterView, Object
 from swarmpy.kubernetes.encode.config import WRITE_ONLY_REASON
 from swarmpy.kubernetes.encode.kind import Entry
@@ -208,7 +207,9 @@ class Writer:
                 raise _write_only(before, "change it with swarmpy secret")
             after = _with_all_values(before, after)
         elif kind.name != "Namespace" and not native.is_replaced_by_apply(picture, entry, after):
-            self.warnings += await native.change(self._client, self._resource, entry, after, self._options)
+            self.warnings += await native.change(
+                self._client, self._resource, entry, after, self._options
+            )
             return after if self._options.dry_run else await self._read_back(after)
         manifest = last_applied(after)
         if manifest is None:
@@ -238,10 +239,12 @@ class Writer:
             row.json = write.json
         if has_computed_status(row.kind) and result.action != "unchanged" and not options.dry_run:
             picture = await self._settled_snapshot(row)
-        if options.dry_run or row.version >= getattr(picture.tables[TABLE].get(row.id), "version", 0):
+        if options.dry_run or row.version >= getattr(
+            picture.tables[TABLE].get(row.id), "version", 0
+        ):
             picture.tables[TABLE][row.id] = row
         try:
-            found = find_entry(picture, replace(resource, name=row.id)).object
+            found = find_entry(picture, replace(resource, uid=row.id)).object
         except NotFound:  # it has been deleted since
             found = object_of(row)
         return from_current(found, resource.api_version)

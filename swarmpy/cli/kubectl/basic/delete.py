@@ -15,10 +15,9 @@ from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_ob
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import write_lines
-from swarmpy.client.picture import Picture
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.encode.selectors import Selection
-from swarmpy.kubernetes.update.delete import TABLES, RowRef, check_removal, remove
+from swarmpy.kubernetes.update.delete import TABLES, RowRef, are_gone, check_removal, remove
 
 app = verb()
 
@@ -106,8 +105,11 @@ def _remove_named(args: list[str], flags: DeleteFlags) -> None:
 
 
 def _wait(client: SyncClient, pending: list[RowRef], timeout_s: float) -> None:
-    def are_gone(now: Picture) -> bool:
-        return all(row_id not in now.tables[table] for table, row_id in pending)
-
     tables = sorted({table for table, _ in pending})
-    wait_until(client, tables, are_gone, timeout_s=timeout_s, description="deleted")
+    wait_until(
+        client,
+        tables,
+        lambda now: are_gone(now, pending),
+        timeout_s=timeout_s,
+        description="deleted",
+    )

@@ -6,18 +6,23 @@ import os
 import shlex
 import subprocess
 import tempfile
+from functools import partial
 from pathlib import Path
 
 from swarmpy import SyncClient
+from swarmpy.cli.kubectl.change import change_object
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, TargetsArgument
 from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
+from swarmpy.cli.kubectl.output import without_managed_fields
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import as_yaml
 from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import InvalidInput, SwarmPyError
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.selectors import Selection
-from swarmpy.kubernetes.update.rewrite import write_back
+from swarmpy.kubernetes.update.manifest import read_edited
 
 app = verb()
 
@@ -30,9 +35,12 @@ def edit(targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAMESPAC
     """Edit resources in your editor ($KUBE_EDITOR, $VISUAL or $EDITOR)."""
     parsed_targets, selection = parse_targets(targets), Selection(namespace)
     with SyncClient.connect() as client:
-        picture = fetch_snapshot(client, parsed_targets, selection, ["stacks"])
+        picture = fetch_snapshot(client, parsed_targets, selection)
         for kind, obj in select_objects(picture, parsed_targets, selection):
-            name, before = f"{kind.resource}/{obj['metadata']['name']}", as_yaml(obj)
+            name, before = (
+                f"{kind.resource}/{obj['metadata']['name']}",
+                as_yaml(without_managed_fields(obj)),
+            )
             path = _write_temp_file(before)
             _run_editor(path)
             after = path.read_text()
@@ -41,12 +49,18 @@ def edit(targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAMESPAC
                 write_lines(["Edit cancelled, no changes made."])
                 continue
             try:
-                client.run(write_back(client.client, picture, obj, after, "edited"))
+                change_object(client, kind, obj, partial(_replace, str(path), after), "edited")
             except SwarmPyError:
                 render.warn(f"your changes were saved to {path}")
                 raise
             path.unlink()
             write_lines([f"{name} edited"])
+
+
+def _replace(file: str, text: str, kind: ResourceType, obj: Object) -> None:
+    edited = read_edited(text, file, kind)
+    obj.clear()
+    obj.update(edited)
 
 
 def _write_temp_file(text: str) -> Path:

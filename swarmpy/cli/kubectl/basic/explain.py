@@ -11,7 +11,9 @@ from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.kinds import KINDS
 from swarmpy.kubernetes.decode.objects import known_fields
+from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.kinds import find_kind
+from swarmpy.kubernetes.update.resource import schema_for
 
 app = verb()
 
@@ -24,9 +26,11 @@ def explain(path: Annotated[str, typer.Argument(metavar="KIND[.FIELD...]")]) -> 
     """
     resource_type, *fields = path.split(".")
     kind = find_kind(resource_type)
-    if kind.name not in KINDS:
+    if kind.name not in KINDS and not kind.is_stored:
         raise InvalidInput(f"{kind.plural} are created by the swarm and have no manifest fields")
-    subfields = known_fields(kind.name, fields)
+    subfields = (
+        known_fields(kind.name, fields) if kind.name in KINDS else _schema_fields(kind, fields)
+    )
     write_lines([f"KIND:     {kind.name}", f"VERSION:  {kind.api_version}", ""])
     if fields:
         write_lines([f"FIELD:    {fields[-1]}", ""])
@@ -35,3 +39,13 @@ def explain(path: Annotated[str, typer.Argument(metavar="KIND[.FIELD...]")]) -> 
         if subfields
         else ["This field has no subfields."]
     )
+
+
+def _schema_fields(kind: ResourceType, path: list[str]) -> list[str]:
+    schema = schema_for(kind)
+    for name in path:
+        if name not in schema.properties:
+            remedy = ", ".join(sorted(schema.properties))
+            raise InvalidInput(f"{kind.name} has no field {name!r} there", remedy=remedy)
+        schema = schema.properties[name].items or schema.properties[name]
+    return sorted(schema.properties)

@@ -38,6 +38,7 @@ from swarmpy.cli.output import time
 from swarmpy.client.picture import Picture
 from swarmpy.errors import NotFound
 from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.resource import stored_filter
 
 app = verb()
 
@@ -74,9 +75,12 @@ def get(targets: TargetsArgument, flags: GetFlags) -> None:
     picture = Picture()
     with SyncClient.connect() as client:
         reads = required_permissions(parsed_targets, flags.selection)
+        stored = stored_filter(target.kind for target in parsed_targets)
         if flags.watch:
             reads += required_permissions(parsed_targets, flags.selection, "watch")
-        for changes in client.watch(required_tables(parsed_targets), reads=reads):
+        for changes in client.watch(
+            required_tables(parsed_targets), reads=reads, kubernetes=stored
+        ):
             picture.take(changes)
             with _gc_disabled():
                 printer.show(picture)

@@ -16,10 +16,12 @@ from swarmpy.cli.kubectl.debug.attach import (
     wait_for_pod_start,
 )
 from swarmpy.cli.kubectl.generators import GeneratorFlags, build_object, create_object
+from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.control_pb2 import ObjectName
+from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.delete import TABLES, remove
 
 app = verb()
 
@@ -84,5 +86,8 @@ def _wait_and_attach(
             attach_to_pod(client, pod, interactive=interactive, tty=tty)
         finally:
             if removed:
-                client.delete_objects([ObjectName(kind="service", name=f"{namespace}_{name}")])
+                targets, selection = parse_targets(["pod", name]), Selection(namespace)
+                picture = fetch_snapshot(client, targets, selection, TABLES)
+                [(kind, found)] = select_objects(picture, targets, selection)
+                client.run(remove(client.client, picture, kind, found))
                 write_lines([f'pod "{name}" deleted'])

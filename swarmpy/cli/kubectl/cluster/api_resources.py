@@ -21,5 +21,6 @@ def api_resources() -> None:
             kind.name,
         ]
         for kind in sorted(KINDS, key=lambda kind: (kind.group, kind.plural))
+        if not kind.refusal
     ]
     write_lines(align_rows([["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND"], *rows])[0])

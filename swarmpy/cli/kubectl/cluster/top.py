@@ -21,6 +21,7 @@ from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.resource import entry_of
 from swarmpy.pb.control_pb2 import TaskUse
 
 app = group_app(
@@ -55,8 +56,11 @@ def pods(
     targets = [Target(find_kind("pod"), tuple(names or ()))]
     selection = Selection(None if everywhere else namespace, selector)
     with SyncClient.connect() as client:
-        found = select_objects(fetch_snapshot(client, targets, selection), targets, selection)
-        by_id = {obj["metadata"]["uid"]: obj["metadata"] for _, obj in found}
+        picture = fetch_snapshot(client, targets, selection)
+        entries = (
+            entry_of(picture, *found) for found in select_objects(picture, targets, selection)
+        )
+        by_id = {entry.native_id: entry.object["metadata"] for entry in entries if entry.view}
         usages = client.measure_tasks(list(by_id)) if by_id else []
     name_fields = ["namespace", "name"] if everywhere else ["name"]
     usage_rows = [

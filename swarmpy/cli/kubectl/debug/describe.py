@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Iterable, Iterator
 from typing import Any
 
@@ -23,6 +24,7 @@ from swarmpy.cli.kubectl.output import INDENT, describe_fields
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import time
 from swarmpy.cli.output.table import align_rows, write_lines
+from swarmpy.core.model.kubernetes_object import LAST_APPLIED
 from swarmpy.errors import NotFound
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.columns import POD_COLUMNS, pod_status_text
@@ -67,6 +69,10 @@ def _describe_object(
     metadata = obj["metadata"]
     fields: dict[str, Any] = {key: metadata.get(key) for key in METADATA_FIELDS if key in metadata}
     fields.setdefault("labels", None)
+    annotations = {k: v for k, v in fields.get("annotations", {}).items() if k != LAST_APPLIED}
+    fields["annotations"] = annotations
+    if not annotations:
+        del fields["annotations"]
     for owner in metadata.get("ownerReferences", ()):
         fields["controlledBy"] = f"{owner['kind']}/{owner['name']}"
     if kind.name == "Pod":
@@ -74,8 +80,13 @@ def _describe_object(
     fields.update((key, obj[key]) for key in obj if key not in {"apiVersion", "kind", "metadata"})
     if kind.name == "Node":
         fields["status"] = {**obj["status"], "nodeInfo": omit_empty(**obj["status"]["nodeInfo"])}
-    if "sizes" in fields:
-        fields["data"] = {key: f"{length} bytes" for key, length in fields.pop("sizes").items()}
+    if kind.name == "Secret":
+        sizes = {
+            key: len(base64.b64decode(text or "")) for key, text in obj.get("data", {}).items()
+        }
+        fields["data"] = {
+            key: f"{length} bytes" for key, length in fields.pop("sizes", sizes).items()
+        }
     yield from describe_fields(fields)
     related_pods = _pods_of(kind, obj, pods)
     if related_pods is not None:

@@ -15,10 +15,10 @@ from swarmpy.cli.kubectl.objects import Target, fetch_snapshot, select_objects
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.update.delete import TABLES, remove
+from swarmpy.kubernetes.update.manifest import Manifests
 from swarmpy.pb.control_pb2 import APPLY_MODE_ANY
 
 PRUNABLE_KINDS = (
@@ -28,18 +28,17 @@ PRUNABLE_KINDS = (
 """Kinds that --prune deletes; other kinds are shared. Source: kubectl, pkg/util/prune."""
 
 
-def prune(
-    client: SyncClient, applied: ApplyRequestBuilder, labels: str, *, dry_run_note: str
-) -> None:
+def prune(client: SyncClient, applied: Manifests, labels: str, *, dry_run_note: str) -> None:
     """Delete objects that match `labels` but were not applied, in the applied namespaces."""
-    kept = {(obj.kind, obj.name) for obj in applied.objects}
+    resources = [document.resource for document in applied.documents]
+    kept = {(one.kind.name, one.namespace, one.name) for one in resources}
     targets = [Target(find_kind(word)) for word in PRUNABLE_KINDS]
-    for namespace in applied.stacks:
+    for namespace in sorted({one.namespace for one in resources if one.namespace}):
         selection = Selection(namespace, labels)
         picture = fetch_snapshot(client, targets, selection, TABLES)
         for kind, obj in select_objects(picture, targets, selection):
             name = obj["metadata"]["name"]
-            if (kind.resource, name) in kept or "ownerReferences" in obj["metadata"]:
+            if (kind.name, namespace, name) in kept or "ownerReferences" in obj["metadata"]:
                 continue
             if not dry_run_note:
                 client.run(remove(client.client, picture, kind, obj))

@@ -6,9 +6,10 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
-from swarmpy.cli.kubectl.manifests import ManifestFlags, load_manifests
+from swarmpy.cli.kubectl.manifests import ManifestFlags, load_manifests, submit
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.changes import show_changes
+from swarmpy.pb.control_pb2 import APPLY_MODE_ANY
 
 app = verb()
 
@@ -20,9 +21,8 @@ def diff(*, flags: ManifestFlags) -> None:
 
     Exit codes: 0 no differences, 1 differences found, 2 error.
     """
-    request = load_manifests(flags).builder.request()
-    request.dry_run = True
+    loaded = load_manifests(flags)
     with SyncClient.connect() as client:
-        changes = client.apply_objects(request).changes
+        changes = submit(client, loaded, APPLY_MODE_ANY, dry_run=True).changes
     if show_changes(changes):
         raise typer.Exit(1)

@@ -14,7 +14,7 @@ from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.selectors import Selection
-from swarmpy.kubernetes.update.patch import PATCHES
+from swarmpy.kubernetes.machinery.patch import PATCHES
 
 app = verb()
 

@@ -16,40 +16,77 @@ from swarmpy.cli.kubectl.flags import (
     SelectorOption,
     TargetsArgument,
 )
-from swarmpy.cli.kubectl.objects import fetch_snapshot, fetch_tables, parse_targets, select_objects
+from swarmpy.cli.kubectl.objects import (
+    fetch_snapshot,
+    fetch_tables,
+    parse_targets,
+    select_objects,
+    wait_until,
+)
 from swarmpy.cli.kubectl.output import describe_fields
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output.table import align_rows, write_lines
+from swarmpy.client.picture import Picture
 from swarmpy.client.progress import ServiceProgress
-from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.kubernetes.encode.cluster import ClusterView, Object
-from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.errors import InvalidInput, NotFound, WrongState
+from swarmpy.kubernetes.encode.cluster import ClusterView
+from swarmpy.kubernetes.encode.kind import Entry, ResourceType
 from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.resource import ResourcePath, entry_of, find_entry
 from swarmpy.pb.objects_pb2 import Revision
 
 app = group_app("Manage the rollouts of deployments, daemonsets and statefulsets.")
 
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 """Annotation that overrides the reason recorded with a revision."""
+Action = Callable[[SyncClient, ResourceType, Entry], object]
 ROLLOUT_KINDS = frozenset({"Deployment", "DaemonSet", "StatefulSet"})
 
 
 def _find_workloads(
     client: SyncClient, targets: Sequence[str], selection: Selection
-) -> list[tuple[ResourceType, Object]]:
+) -> list[tuple[ResourceType, Entry]]:
     """Return the selected workloads. Raises InvalidInput for a kind that has no rollouts."""
     parsed_targets = parse_targets(targets)
-    found = select_objects(
-        fetch_snapshot(client, parsed_targets, selection), parsed_targets, selection
-    )
+    picture = fetch_snapshot(client, parsed_targets, selection)
+    found = select_objects(picture, parsed_targets, selection)
     for kind, _ in found:
         if kind.name not in ROLLOUT_KINDS:
             raise InvalidInput(
                 f"{kind.plural} have no rollouts",
                 remedy="name a deployment, daemonset or statefulset",
             )
-    return found
+    return [(kind, entry_of(picture, kind, obj)) for kind, obj in found]
+
+
+def _service_id(kind: ResourceType, entry: Entry) -> str:
+    """Return the ID of a workload's service. Raises WrongState if it has none yet."""
+    if not entry.native_id:
+        reason = entry.row.waiting if entry.row else ""
+        raise WrongState(
+            f"{kind.resource}/{entry.object['metadata']['name']} has no pods yet: {reason}"
+        )
+    return entry.native_id
+
+
+def _wait_for_service(
+    client: SyncClient, kind: ResourceType, entry: Entry, timeout_s: float
+) -> str:
+    """Wait until a workload has what it refers to, and return the ID of its service."""
+    if entry.row is None or not entry.row.waiting:
+        return _service_id(kind, entry)
+    resource, found = ResourcePath.of(kind, entry.object), [entry]
+
+    def has_taken_effect(now: Picture) -> bool:
+        found[0] = current = find_entry(now, resource)
+        return not (current.row and current.row.waiting)
+
+    write_lines([f'Waiting for {kind.name.lower()} "{resource.name}": {entry.row.waiting}'])
+    wait_until(
+        client, kind.tables, has_taken_effect, timeout_s=timeout_s, description=entry.row.waiting
+    )
+    return _service_id(kind, found[0])
 
 
 @app.command("status", cls=Verb)
@@ -65,9 +102,14 @@ def status(
 ) -> None:
     """Wait until all pods are up to date and ready. Fails if the rollout fails."""
     with SyncClient.connect() as client:
-        for kind, obj in _find_workloads(client, targets, Selection(namespace)):
-            name, last_message = obj["metadata"]["name"], ""
-            for progress in client.wait(service=obj["metadata"]["uid"], timeout_s=timeout or 1e9):
+        for kind, entry in _find_workloads(client, targets, Selection(namespace)):
+            name, last_message = entry.object["metadata"]["name"], ""
+            service_id = (
+                _wait_for_service(client, kind, entry, timeout or 1e9)
+                if watch
+                else _service_id(kind, entry)
+            )
+            for progress in client.wait(service=service_id, timeout_s=timeout or 1e9):
                 [service] = progress.services
                 message = _progress_message(kind, name, service)
                 if message != last_message and not service.done:
@@ -98,8 +140,11 @@ def history(
 ) -> None:
     """List previous revisions and their change causes."""
     with SyncClient.connect() as client:
-        for kind, obj in _find_workloads(client, targets, Selection(namespace)):
-            name, uid = f"{kind.resource}/{obj['metadata']['name']}", obj["metadata"]["uid"]
+        for kind, entry in _find_workloads(client, targets, Selection(namespace)):
+            name, uid = (
+                f"{kind.resource}/{entry.object['metadata']['name']}",
+                _service_id(kind, entry),
+            )
             revisions = client.revisions(uid)
             if not revision:
                 rows = [[str(row.number), _change_cause(row)] for row in revisions]
@@ -126,15 +171,13 @@ def undo(
 ) -> None:
     """Roll back to a previous revision."""
 
-    def roll_back(client: SyncClient, uid: str) -> None:
-        client.rollback(uid, revision=to_revision)
+    def roll_back(client: SyncClient, kind: ResourceType, entry: Entry) -> None:
+        client.rollback(_service_id(kind, entry), revision=to_revision)
 
     _run_on_workloads(targets, Selection(namespace), roll_back, "rolled back")
 
 
-def _add_command(
-    name: str, help_text: str, action: Callable[[SyncClient, str], object], outcome: str
-) -> None:
+def _add_command(name: str, help_text: str, action: Action, outcome: str) -> None:
     @app.command(name, help=help_text, cls=Verb)
     def command(
         targets: TargetsArgument,
@@ -145,17 +188,21 @@ def _add_command(
 
 
 def _run_on_workloads(
-    targets: Sequence[str],
-    selection: Selection,
-    action: Callable[[SyncClient, str], object],
-    outcome: str,
+    targets: Sequence[str], selection: Selection, action: Action, outcome: str
 ) -> None:
     with SyncClient.connect() as client:
-        for kind, obj in _find_workloads(client, targets, selection):
-            action(client, obj["metadata"]["uid"])
-            write_lines([f"{kind.resource}/{obj['metadata']['name']} {outcome}"])
+        for kind, entry in _find_workloads(client, targets, selection):
+            action(client, kind, entry)
+            write_lines([f"{kind.resource}/{entry.object['metadata']['name']} {outcome}"])
 
 
-_add_command("pause", "Pause rollouts until they are resumed.", SyncClient.pause, "paused")
-_add_command("resume", "Resume paused rollouts.", SyncClient.resume, "resumed")
-_add_command("restart", "Replace all pods with a rolling update.", SyncClient.restart, "restarted")
+def _native(call: Callable[[SyncClient, str], object]) -> Action:
+    """Return an action on the workload's service. The manager updates a stored object to match."""
+    return lambda client, kind, entry: call(client, _service_id(kind, entry))
+
+
+_add_command("pause", "Pause rollouts until they are resumed.", _native(SyncClient.pause), "paused")
+_add_command("resume", "Resume paused rollouts.", _native(SyncClient.resume), "resumed")
+_add_command(
+    "restart", "Replace all pods with a rolling update.", _native(SyncClient.restart), "restarted"
+)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Annotated
 
 import typer
@@ -15,9 +16,13 @@ from swarmpy.cli.kubectl.flags import (
 )
 from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
 from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output import time
 from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import Conflict
 from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.update.prepare import WriteOptions
+from swarmpy.kubernetes.update.resource import ResourcePath
+from swarmpy.kubernetes.update.writer import Writer
 
 app = verb()
 
@@ -41,5 +46,7 @@ def scale(
             name, actual = obj["metadata"]["name"], obj["spec"].get("replicas")
             if current_replicas not in {-1, actual}:
                 raise Conflict(f"expected {current_replicas} replicas of {name}, found {actual}")
-            client.scale(obj["metadata"]["uid"], replicas)
+            resource = replace(ResourcePath.of(kind, obj), uid=obj["metadata"]["uid"])
+            writer = Writer(client.client, resource, WriteOptions(), time.now_ms() / 1000)
+            client.run(writer.scale(lambda scale: scale | {"spec": {"replicas": replicas}}))
             write_lines([f"{kind.resource}/{name} scaled"])

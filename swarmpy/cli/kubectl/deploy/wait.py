@@ -9,7 +9,6 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.parse import duration_s
-from swarmpy.kubernetes import jsonpath
 from swarmpy.cli.kubectl.flags import (
     DEFAULT_NAMESPACE,
     NamespaceOption,
@@ -27,6 +26,7 @@ from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
 from swarmpy.client.picture import Picture
 from swarmpy.errors import InvalidInput, NotFound
+from swarmpy.kubernetes import jsonpath
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.selectors import Selection

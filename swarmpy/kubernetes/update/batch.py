@@ -1,0 +1,252 @@
+"""Applies or deletes all objects of a set of manifests in one step, or none of them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from swarmpy.client.client import Client
+from swarmpy.client.picture import Picture
+from swarmpy.core.model.kubernetes_object import LAST_APPLIED, is_secret
+from swarmpy.errors import AlreadyExists, InvalidInput, NotFound, PermissionDenied, WrongState
+from swarmpy.kubernetes.decode.load import MISSING, OUTCOMES, apply_outcomes, load_objects
+from swarmpy.kubernetes.decode.request import ManifestObject
+from swarmpy.kubernetes.encode.cluster import ClusterView
+from swarmpy.kubernetes.encode.custom import DEFINITION
+from swarmpy.kubernetes.encode.kind import Entry
+from swarmpy.kubernetes.update import native
+from swarmpy.kubernetes.update.manifest import Document
+from swarmpy.kubernetes.update.prepare import Preparation, WriteOptions
+from swarmpy.kubernetes.update.resource import read_tables, stored_filter
+from swarmpy.kubernetes.update.writer import commit, implicit_namespaces, retrying
+from swarmpy.manifest.problems import Problems
+from swarmpy.pb.control_pb2 import (
+    APPLY_MODE_CREATE,
+    APPLY_MODE_REPLACE,
+    ApplyMode,
+    KubernetesWrite,
+    StackChange,
+)
+from swarmpy.pb.objects_pb2 import KubernetesObject
+from swarmpy.rpc import call_warnings
+
+_WRITTEN_FIRST = (
+    "Namespace",
+    DEFINITION,
+    "PriorityClass",
+    "StorageClass",
+    "LimitRange",
+    "ResourceQuota",
+)
+"""Kinds that decide whether and how other objects are admitted."""
+
+
+@dataclass(frozen=True, slots=True)
+class Applied:
+    outcomes: list[tuple[str, str]]
+    """For each object, a pair such as ("deployment.apps/web", "created")."""
+    changes: list[StackChange]
+    """The changed fields of each object."""
+    services: list[str]
+    """The names of the native services of the objects."""
+    waiting: list[KubernetesObject]
+    """The objects that have not taken full effect yet."""
+    warnings: list[str]
+
+
+async def apply_documents(
+    client: Client,
+    documents: Sequence[Document],
+    mode: ApplyMode.ValueType,
+    options: WriteOptions,
+    now_s: float,
+) -> Applied:
+    """Create, replace or three-way merge the objects.
+
+    Raises:
+        InvalidManifest: lists every invalid object with its position.
+        AlreadyExists, NotFound: an object contradicts `mode`.
+    """
+    ordered = sorted(documents, key=_write_order)
+
+    async def attempt() -> Applied:
+        picture = await _snapshot(client, documents, with_secrets=mode != APPLY_MODE_CREATE)
+        entries = _entries(picture, ordered)
+        problems = Problems()
+        warnings: list[str] = []
+        writes = []
+        for document, entry in zip(ordered, entries, strict=True):
+            _check_mode(document, entry, mode)
+            try:
+                prepared = Preparation(document.resource, entry, options, now_s, warnings.append)
+                writes.append(_write(prepared, document, mode))
+            except InvalidInput as error:
+                document.report(error, problems)
+        problems.raise_if_any()
+        try:
+            with call_warnings.handled_by(warnings.append):
+                results = (await commit(client, writes, options)).results
+        except WrongState:
+            if any(write.version for write in writes) or not all(
+                native.can_apply(one.kind) for one in documents
+            ):
+                raise
+            return await _apply_natively(client, documents, mode, options)
+        declared = {one.resource.name for one in documents if one.kind.name == "Namespace"}
+        warnings += implicit_namespaces(
+            picture, {one.resource.namespace for one in documents} - declared
+        )
+        changes = {
+            id(document): _change(document, entry, write, result.action)
+            for document, entry, write, result in zip(
+                ordered, entries, writes, results, strict=True
+            )
+        }
+        rows = [result.object for result in results]
+        return Applied(
+            [(one.name, OUTCOMES.get(changes[id(one)].action, "configured")) for one in documents],
+            [changes[id(one)] for one in documents],
+            [part.name for row in rows for part in row.derived if part.kind == "service"],
+            [row for row in rows if row.waiting],
+            warnings,
+        )
+
+    return await retrying(attempt)
+
+
+async def delete_documents(
+    client: Client, documents: Sequence[Document], *, dry_run: bool
+) -> list[tuple[str, str]]:
+    """Delete the objects. Return each one's name with "deleted" or `MISSING`."""
+    entries = _entries(await _snapshot(client, documents, with_secrets=False), documents)
+    is_stored = [
+        bool(entry and entry.row) or not one.parts
+        for one, entry in zip(documents, entries, strict=True)
+    ]
+    writes = [
+        one.resource.write() for one, stored in zip(documents, is_stored, strict=True) if stored
+    ]
+    views = [one for one, stored in zip(documents, is_stored, strict=True) if not stored]
+    parts = [part for one in views for part in one.parts]
+    for write in writes:
+        write.delete = True
+    if writes:
+        response = await commit(client, writes, WriteOptions(dry_run), native_deletes=parts)
+        actions, changes = [result.action for result in response.results], response.native_changes
+    else:
+        actions, changes = [], await client.delete_objects(parts, dry_run=dry_run)
+    stored_outcomes = (MISSING if action == "missing" else "deleted" for action in actions)
+    objects = [ManifestObject("", "", one.tree.place, one.parts) for one in views]
+    view_outcomes = (outcome for _, outcome in apply_outcomes(objects, changes))
+    return [
+        (one.name, next(stored_outcomes if stored else view_outcomes))
+        for one, stored in zip(documents, is_stored, strict=True)
+    ]
+
+
+def _write_order(document: Document) -> int:
+    name = document.kind.name
+    return _WRITTEN_FIRST.index(name) if name in _WRITTEN_FIRST else len(_WRITTEN_FIRST)
+
+
+async def _snapshot(
+    client: Client, documents: Sequence[Document], *, with_secrets: bool
+) -> Picture:
+    """Return what the caller may read of the objects. Without `get`, Secrets are redacted."""
+    tables = {"stacks", *(table for document in documents for table in document.kind.tables)}
+    stored = stored_filter(document.kind for document in documents)
+    secrets = [one for one in documents if with_secrets and is_secret(one.resource.write())]
+    try:
+        return await read_tables(
+            client, tables, stored, [one.resource.permission("get") for one in secrets]
+        )
+    except PermissionDenied:
+        if not secrets:
+            raise
+    return await read_tables(client, tables, stored)
+
+
+def _entries(picture: Picture, documents: Sequence[Document]) -> list[Entry | None]:
+    """Return the current state of each object. One that is outside any stack does not count."""
+    swarm = ClusterView(picture)
+    found: dict[tuple[str, str, str | None, str], Entry] = {}
+    for kind in {(one.kind.group, one.kind.name): one.kind for one in documents}.values():
+        for entry in kind.entries(swarm):
+            metadata = entry.object["metadata"]
+            is_outside = kind.has_namespace and swarm.has_no_stack(entry.object)
+            if entry.row or not (is_outside or "deletionTimestamp" in metadata):
+                found[kind.group, kind.name, metadata.get("namespace"), metadata["name"]] = entry
+    return [
+        found.get((one.kind.group, one.kind.name, one.resource.namespace, one.resource.name))
+        for one in documents
+    ]
+
+
+def _check_mode(document: Document, entry: Entry | None, mode: ApplyMode.ValueType) -> None:
+    if mode == APPLY_MODE_CREATE and entry is not None:
+        raise AlreadyExists(f"{document.name} already exists", remedy="use apply to change it")
+    if mode == APPLY_MODE_REPLACE and entry is None:
+        raise NotFound(f"{document.name} not found", remedy="use apply or create to create it")
+
+
+def _write(prepared: Preparation, document: Document, mode: ApplyMode.ValueType) -> KubernetesWrite:
+    row = prepared.entry.row if prepared.entry else None
+    if row is not None and row.redacted:  # it cannot be merged, so it is replaced
+        write = _write(replace(prepared, entry=None), document, mode)
+        write.version = row.version
+        return write
+    if mode in {APPLY_MODE_CREATE, APPLY_MODE_REPLACE}:
+        return prepared.put(document.object)
+    return prepared.client_side_apply(document.object)
+
+
+def _change(
+    document: Document, entry: Entry | None, write: KubernetesWrite, action: str
+) -> StackChange:
+    kind, _, name = document.name.partition("/")
+    change = StackChange(kind=kind, name=name, action=action)
+    if entry is not None and action == "created":
+        change.action = "updated"
+    if entry is not None and entry.row is not None and action == "updated":
+        before, after = (dict(_fields(json.loads(one), "")) for one in (entry.row.json, write.json))
+        for path in sorted(before.keys() | after.keys()):
+            old, new = before.get(path, ""), after.get(path, "")
+            if old != new and is_secret(write) and not path.startswith("metadata.labels"):
+                old, new = old and "(old value)", new and "(new value)"
+            if old != new:
+                change.fields.add(field=path, before=old, after=new)
+    return change
+
+
+def _fields(value: Any, path: str) -> Iterator[tuple[str, str]]:
+    """Yield the path and text of each value, except for the records of earlier writes."""
+    if isinstance(value, dict):
+        for name in value.keys() - {"managedFields", LAST_APPLIED}:
+            yield from _fields(value[name], f"{path}.{name}" if path else name)
+    elif isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from _fields(item, f"{path}[{index}]")
+    else:
+        yield (
+            path,
+            value
+            if value and isinstance(value, str) and value.isprintable()
+            else json.dumps(value),
+        )
+
+
+async def _apply_natively(
+    client: Client, documents: Sequence[Document], mode: ApplyMode.ValueType, options: WriteOptions
+) -> Applied:
+    """Apply with the call that older managers have. The objects are migrated after the upgrade."""
+    builder = load_objects(
+        (one.tree.place.file, json.dumps(one.object)) for one in documents
+    ).builder
+    request = builder.request()
+    request.mode, request.dry_run = mode, options.dry_run
+    response = await client.apply_objects(request)
+    outcomes = list(apply_outcomes(builder.objects, response.changes))
+    services = [service.spec.name for service in response.services]
+    return Applied(outcomes, list(response.changes), services, [], [])
