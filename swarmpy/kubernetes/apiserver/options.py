@@ -10,7 +10,7 @@ import json
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from starlette.datastructures import QueryParams
@@ -46,7 +46,7 @@ class DeleteOptions:
     orphan: bool = False
     foreground: bool = False
     grace_s: int | None = None
-    preconditions: Preconditions = Preconditions()
+    preconditions: Preconditions = field(default_factory=Preconditions)
     limit: int = 0
     """The most objects that a collection delete may remove; 0 is unlimited."""
 

@@ -23,7 +23,7 @@ from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.machinery.protobuf import decode_protobuf
 from swarmpy.kubernetes.machinery.schema import ANY
 from swarmpy.kubernetes.update.manifest import to_json
-from swarmpy.kubernetes.update.resource import ResourcePath
+from swarmpy.kubernetes.update.resource import ResourcePath, versions_of
 from swarmpy.kubernetes.update.writer import check_object
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.yaml_tree import read_yaml

@@ -86,7 +86,7 @@ def implicit_namespaces(picture: Picture, names: Iterable[str | None]) -> Iterat
     """Yield a warning for each of these namespaces that does not exist yet."""
     existing = {DEFAULT_NAMESPACE, *(stack.name for stack in picture.tables["stacks"].values())}
     for name in sorted({name for name in names if name} - existing):
-        yield f'namespace "{name}" did not exist and was created; check the name if this was not intended'
+        yield f'namespace "{name}" did not exist and was created implicitly'
 
 
 class Writer:
