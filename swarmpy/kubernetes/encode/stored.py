@@ -111,12 +111,14 @@ def _workload_status(obj: Object, row: KubernetesObject, computed: Object | None
     status["observedGeneration"] = row.generation if row.waiting else row.observed_generation
     if not row.waiting:
         return status
+    is_held_back = row.observed_generation != row.generation
     if is_daemon_set:
-        status["updatedNumberScheduled"] = 0
+        if is_held_back:
+            status["updatedNumberScheduled"] = 0
         status["desiredNumberScheduled"] = max(1, status["desiredNumberScheduled"])
-    elif row.kind in {"Deployment", "StatefulSet"}:
+    elif is_held_back and row.kind in {"Deployment", "StatefulSet"}:
         status["updatedReplicas"] = 0
-    if row.kind == "StatefulSet":
+    if is_held_back and row.kind == "StatefulSet":
         status["updateRevision"] = f"{row.name}-pending"
     conditions = [entry for entry in status.get("conditions", ()) if entry["type"] != "Progressing"]
     if row.kind == "Deployment":

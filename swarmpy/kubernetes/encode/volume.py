@@ -11,10 +11,17 @@ from swarmpy.kubernetes.encode.metadata import metadata, omit_empty, timestamp
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_NODE, VOLUME_SCOPE_SLOT
 
+BOUND_LABEL = "swarmpy.io/persistent-volume"
+
 
 def _is_template(volume: Volume) -> bool:
     """Return whether the volume is only the template for per-slot volumes."""
     return volume.spec.scope == VOLUME_SCOPE_SLOT and not volume.service_id
+
+
+def _volume_name(volume: Volume) -> str:
+    """Return the name of the PersistentVolume that a claim is bound to, or ""."""
+    return volume.spec.labels.get(BOUND_LABEL) or (volume.id if volume.node_ids else "")
 
 
 def claims(swarm: ClusterView) -> Iterator[Object]:
@@ -39,15 +46,15 @@ def _claim(swarm: ClusterView, volume: Volume) -> Object:
         "spec": {
             "accessModes": [_access_mode(volume)],
             "storageClassName": volume.spec.driver or "local",
-            **omit_empty(volumeName=volume.id if volume.node_ids else ""),
+            **omit_empty(volumeName=_volume_name(volume)),
         },
-        "status": {"phase": "Bound" if volume.node_ids else "Pending"},
+        "status": {"phase": "Bound" if _volume_name(volume) else "Pending"},
     }
 
 
 def volumes(swarm: ClusterView) -> Iterator[Object]:
     for volume in swarm.rows("volumes"):
-        if volume.node_ids and not _is_template(volume):
+        if _volume_name(volume) and not _is_template(volume):
             yield _volume(swarm, volume)
 
 
@@ -60,7 +67,7 @@ def _volume(swarm: ClusterView, volume: Volume) -> Object:
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
-        "metadata": metadata(volume, volume.id),
+        "metadata": metadata(volume, _volume_name(volume)),
         "spec": {
             "accessModes": [_access_mode(volume)],
             "persistentVolumeReclaimPolicy": "Retain" if keeps else "Delete",

@@ -14,13 +14,12 @@ from swarmpy.errors import AlreadyExists, InvalidInput, NotFound, PermissionDeni
 from swarmpy.kubernetes.decode.load import MISSING, OUTCOMES, apply_outcomes, load_objects
 from swarmpy.kubernetes.decode.request import ManifestObject
 from swarmpy.kubernetes.encode.cluster import ClusterView
-from swarmpy.kubernetes.encode.custom import DEFINITION
 from swarmpy.kubernetes.encode.kind import Entry
 from swarmpy.kubernetes.update import native
 from swarmpy.kubernetes.update.manifest import Document
 from swarmpy.kubernetes.update.prepare import Preparation, WriteOptions
 from swarmpy.kubernetes.update.resource import read_tables, stored_filter
-from swarmpy.kubernetes.update.writer import commit, implicit_namespaces, retrying
+from swarmpy.kubernetes.update.writer import commit, retrying
 from swarmpy.manifest.problems import Problems
 from swarmpy.pb.control_pb2 import (
     APPLY_MODE_CREATE,
@@ -31,16 +30,6 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import KubernetesObject
 from swarmpy.rpc import call_warnings
-
-_WRITTEN_FIRST = (
-    "Namespace",
-    DEFINITION,
-    "PriorityClass",
-    "StorageClass",
-    "LimitRange",
-    "ResourceQuota",
-)
-"""Kinds that decide whether and how other objects are admitted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,15 +58,14 @@ async def apply_documents(
         InvalidManifest: lists every invalid object with its position.
         AlreadyExists, NotFound: an object contradicts `mode`.
     """
-    ordered = sorted(documents, key=_write_order)
 
     async def attempt() -> Applied:
         picture = await _snapshot(client, documents, with_secrets=mode != APPLY_MODE_CREATE)
-        entries = _entries(picture, ordered)
+        entries = _entries(picture, documents)
         problems = Problems()
         warnings: list[str] = []
         writes = []
-        for document, entry in zip(ordered, entries, strict=True):
+        for document, entry in zip(documents, entries, strict=True):
             _check_mode(document, entry, mode)
             try:
                 prepared = Preparation(document.resource, entry, options, now_s, warnings.append)
@@ -94,20 +82,15 @@ async def apply_documents(
             ):
                 raise
             return await _apply_natively(client, documents, mode, options)
-        declared = {one.resource.name for one in documents if one.kind.name == "Namespace"}
-        warnings += implicit_namespaces(
-            picture, {one.resource.namespace for one in documents} - declared
-        )
-        changes = {
-            id(document): _change(document, entry, write, result.action)
-            for document, entry, write, result in zip(
-                ordered, entries, writes, results, strict=True
-            )
-        }
+        actions = [result.action for result in results]
+        changes = [*map(_change, documents, entries, writes, actions)]
         rows = [result.object for result in results]
         return Applied(
-            [(one.name, OUTCOMES.get(changes[id(one)].action, "configured")) for one in documents],
-            [changes[id(one)] for one in documents],
+            [
+                (one.name, OUTCOMES.get(change.action, "configured"))
+                for one, change in zip(documents, changes, strict=True)
+            ],
+            changes,
             [part.name for row in rows for part in row.derived if part.kind == "service"],
             [row for row in rows if row.waiting],
             warnings,
@@ -144,11 +127,6 @@ async def delete_documents(
         (one.name, next(stored_outcomes if stored else view_outcomes))
         for one, stored in zip(documents, is_stored, strict=True)
     ]
-
-
-def _write_order(document: Document) -> int:
-    name = document.kind.name
-    return _WRITTEN_FIRST.index(name) if name in _WRITTEN_FIRST else len(_WRITTEN_FIRST)
 
 
 async def _snapshot(

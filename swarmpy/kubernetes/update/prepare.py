@@ -230,7 +230,7 @@ def _without_server_metadata(obj: Object) -> Object:
 
 def _keep_unless_set(new: Object, old: Object) -> None:
     """Keep the immutable values that a replacement may omit."""
-    names = {"Service": ("clusterIP", "clusterIPs")}.get(old["kind"], ())
+    names: tuple[str, ...] = ("clusterIP", "clusterIPs") if old["kind"] == "Service" else ()
     if old["apiVersion"] == "apps/v1":
         names = ("selector",)
     if get_path(new, "spec.type") != "ExternalName" and new.get("spec"):

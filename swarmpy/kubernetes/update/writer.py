@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import json
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from typing import Any, TypeVar
@@ -26,7 +26,7 @@ from swarmpy.errors import (
     NotFound,
     WrongState,
 )
-from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, ClusterView, Object
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.config import WRITE_ONLY_REASON
 from swarmpy.kubernetes.encode.kind import Entry
 from swarmpy.kubernetes.encode.pod_spec import random_name_suffix
@@ -80,13 +80,6 @@ async def commit(
         if type(error) in {Clash, Conflict}:
             raise ConcurrentWrite(error.message, remedy=error.remedy) from error
         raise
-
-
-def implicit_namespaces(picture: Picture, names: Iterable[str | None]) -> Iterator[str]:
-    """Yield a warning for each of these namespaces that does not exist yet."""
-    existing = {DEFAULT_NAMESPACE, *(stack.name for stack in picture.tables["stacks"].values())}
-    for name in sorted({name for name in names if name} - existing):
-        yield f'namespace "{name}" did not exist and was created implicitly'
 
 
 class Writer:
@@ -231,7 +224,6 @@ class Writer:
             mode = APPLY_MODE_CREATE if self.created else APPLY_MODE_ANY
             self.warnings += await native.apply(self._client, obj, mode, options)
             return obj if options.dry_run else await self._read_back(obj)
-        self.warnings += implicit_namespaces(picture, [resource.namespace])
         row = result.object
         if result.action == "removed" or row.tombstone:  # its last finalizer was removed
             return from_current(json.loads(write.json), resource.api_version)
