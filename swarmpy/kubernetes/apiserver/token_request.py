@@ -10,9 +10,9 @@ from typing import Any
 from swarmpy.client.client import Client
 from swarmpy.core.auth.service_accounts import LIFETIME_MAX_S, LIFETIME_S
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.kubernetes.apiserver.request import ResourcePath
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.metadata import timestamp
+from swarmpy.kubernetes.update.resource import ResourcePath
 
 EXPIRATION_MIN_S = 600
 
