@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
@@ -21,7 +20,6 @@ from swarmpy.client.client import Client
 from swarmpy.core.auth.audit import ANONYMOUS, printable
 from swarmpy.errors import PermissionDenied
 from swarmpy.kubernetes.apiserver.caller_metadata import source_of
-from swarmpy.kubernetes.apiserver.last_applied import LastApplied
 from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.kubernetes.apiserver.status import failure
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
@@ -64,8 +62,6 @@ class AuthenticatingApp:
         self._audit = audit
         self._callers: dict[PeerCertificate, _Caller] = {}
         """The least recently used one first."""
-        self._applied: defaultdict[str, LastApplied] = defaultdict(LastApplied)
-        """By account: a new credential continues where the previous one stopped."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
@@ -102,7 +98,7 @@ class AuthenticatingApp:
 
     def _new_caller(self, credential: PeerCertificate) -> _Caller:
         client = self._client_of(credential)
-        api = ApiServer(client, self._now_s, self._applied[credential.account_id])
+        api = ApiServer(client, self._now_s)
         return _Caller(client, api.app(hosts=["*"]))
 
     async def _evict(self) -> None:
