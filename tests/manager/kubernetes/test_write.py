@@ -145,7 +145,7 @@ async def test_two_objects_cannot_own_one_native_object(swarm):
 
 async def test_native_changes_show_in_the_object_and_are_not_reverted(swarm):
     await write(swarm.admin, deployment(container={"env": [{"name": "A", "value": "1"}]}))
-    await swarm.admin.scale_service("a_app", 4)
+    await swarm.admin.scale("a_app", 4)
     assert stored(swarm, "Deployment", "app")["spec"]["replicas"] == 4
     spec = ServiceSpec()
     spec.CopyFrom(swarm.service("a_app").spec)
@@ -252,7 +252,7 @@ async def test_deleting_a_namespace_deletes_its_objects(swarm):
 
 async def test_custom_resources_need_their_definition_and_go_with_it(swarm):
     widget = new("example.com/v1", "Widget", "w", spec={"size": 1})
-    with pytest.raises(InvalidInput, match="CustomResourceDefinition"):
+    with pytest.raises(InvalidInput, match="cannot be stored"):
         await write(swarm.admin, widget)
     await write(swarm.admin, widget, WIDGETS)
     assert row(swarm, "Widget", "w").resource == "widgets"
