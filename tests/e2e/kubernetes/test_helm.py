@@ -1,0 +1,117 @@
+"""Helm 4 with default settings manages a release. The tests follow one release, in order."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.cluster import until
+from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
+from tests.e2e.local_swarm import local_swarm
+
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
+
+CHART = str(Path(__file__).parent / "charts" / "shop")
+WAIT = ("--wait", "--timeout=120s")
+
+
+@pytest.fixture(scope="module")
+def kubectl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealClient]:
+    program = tool("SWARMPY_TEST_KUBECTL")
+    with local_swarm(workers=0) as swarm:
+        kubectl = RealClient(program, write_kubeconfig(swarm, tmp_path_factory.mktemp("helm")))
+        kubectl("config", "set-context", "--current", "--namespace=store")
+        yield kubectl
+
+
+@pytest.fixture(scope="module")
+def helm(kubectl: RealClient) -> RealClient:
+    helm = RealClient(tool("SWARMPY_TEST_HELM"), kubectl.kubeconfig)
+    helm("install", "a", CHART, "--create-namespace", *WAIT)
+    return helm
+
+
+def history(helm: RealClient) -> list[str]:
+    return [revision["status"] for revision in helm.json("history", "a")]
+
+
+def pods(kubectl: RealClient, component: str) -> set[str]:
+    """Return the UIDs of a component's pods that are ready and not terminating."""
+    listed = kubectl.json("get", "pods", "-l", f"app.kubernetes.io/component={component}")
+    return {
+        pod["metadata"]["uid"]
+        for pod in listed["items"]
+        if "deletionTimestamp" not in pod["metadata"]
+        and any(status["ready"] for status in pod["status"].get("containerStatuses", ()))
+    }
+
+
+def greeting(kubectl: RealClient) -> str:
+    return kubectl("exec", "deployment/a-web", "--", "sh", "-c", "echo $GREETING").strip()
+
+
+def test_install_waits_for_the_hook_and_the_pods(helm: RealClient, kubectl: RealClient) -> None:
+    assert (len(pods(kubectl, "web")), len(pods(kubectl, "db"))) == (2, 1)
+    assert [(row["name"], row["status"]) for row in helm.json("list", "-A")] == [("a", "deployed")]
+    assert kubectl("logs", "job/a-migrate") == "migrated to revision 1\n"
+    assert kubectl.json("get", "pdb", "a-web")["status"]["disruptionsAllowed"] == 1
+    assert kubectl.json("get", "coupon", "a")["spec"] == {"text": "hello"}
+    assert kubectl.run("exec", "a-db-0", "--", "ls", "/var/run/secrets").returncode == 1
+
+
+def test_upgrade_keeps_the_generated_password_and_unchanged_pods(
+    helm: RealClient, kubectl: RealClient
+) -> None:
+    secret, web, db = (
+        kubectl.json("get", "secret", "a-db"),
+        pods(kubectl, "web"),
+        pods(kubectl, "db"),
+    )
+    helm("upgrade", "a", CHART, "--set", "greeting=hi", *WAIT)
+    assert kubectl.json("get", "secret", "a-db")["data"] == secret["data"]
+    assert pods(kubectl, "db") == db
+    assert len(pods(kubectl, "web") - web) == 2
+    assert kubectl("logs", "job/a-migrate") == "migrated to revision 2\n"
+    assert history(helm) == ["superseded", "deployed"]
+
+
+def test_the_chart_s_test_reaches_both_services(helm: RealClient) -> None:
+    output = helm("test", "a", "--logs", "--timeout=120s")
+    assert "Succeeded" in output
+    assert "hi from a-web-" in output
+
+
+def test_a_failed_hook_fails_the_upgrade(helm: RealClient, kubectl: RealClient) -> None:
+    web = pods(kubectl, "web")
+    result = helm.run("upgrade", "a", CHART, "--set", "migration=false", *WAIT)
+    assert (result.returncode, "deadline exceeded" in result.stderr) == (1, False), result.stderr
+    assert "a-migrate" in result.stderr
+    assert pods(kubectl, "web") == web
+    assert history(helm)[-1] == "failed"
+
+
+def test_rollback_restores_the_first_revision(helm: RealClient, kubectl: RealClient) -> None:
+    helm("rollback", "a", "1", *WAIT)
+    assert greeting(kubectl) == "hello"
+    assert history(helm)[-1] == "deployed"
+
+
+@pytest.mark.long
+def test_pods_that_never_get_ready_roll_an_upgrade_back(
+    helm: RealClient, kubectl: RealClient
+) -> None:
+    flags = ("--set", "ready=false,greeting=broken", "--rollback-on-failure", "--timeout=40s")
+    result = helm.run("upgrade", "a", CHART, *flags)
+    assert "rolled back" in result.stderr
+    assert greeting(kubectl) == "hello"
+
+
+def test_uninstall_keeps_only_the_claim(helm: RealClient, kubectl: RealClient) -> None:
+    helm("uninstall", "a", *WAIT)
+    assert helm.json("list", "-A") == []
+    kinds = "deploy,sts,svc,secret,cm,pdb,netpol,coupons,pvc"
+    assert kubectl("get", kinds, "-o", "name").split() == ["persistentvolumeclaim/data-a-db-0"]
+    until(lambda: not pods(kubectl, "web") | pods(kubectl, "db"), 60, "the pods have ended")
+    assert "a-cleanup" not in kubectl("get", "jobs")
