@@ -28,7 +28,9 @@ def read_secret(
 ) -> list[ObjectName]:
     """Read a Secret. `stringData` takes precedence over `data`, as in Kubernetes."""
     entries = {**_read_base64_entries(item, "data"), **_read_text_entries(item, "stringData")}
-    item.text("type")
+    if item.text("type") == "kubernetes.io/service-account-token" and "token" not in entries:
+        message = "no token is added to this Secret; use `kubectl create token NAME`"
+        item.problems.warn(item.position_of("type"), item.path_of("type"), message)
     if "sizes" in item.names() and (data := item.section("data")) is not None:
         # The API shows a Secret with `sizes` and null values. Storing that would erase them.
         for name in data.names():

@@ -130,7 +130,7 @@ def test_a_token_ends_with_its_task():
 def test_a_token_ends_with_its_account_even_if_the_name_is_used_again():
     swarm = Swarm()
     token = swarm.files()["token"]
-    swarm.view.accounts.remove("a1")
+    swarm.view.accounts.drop("a1")
     assert swarm.files() == {}
     swarm.put("accounts", account("a2", "s1", "shop_app"))
     assert swarm.authenticate(swarm.files()["token"]).account_id == "a2"
@@ -207,7 +207,7 @@ def test_the_default_account_needs_no_object_and_ends_with_its_namespace():
     swarm = Swarm("default")
     token = swarm.files()["token"]
     assert swarm.authenticate(token).task_id == "t1"
-    swarm.view.stacks.remove("s1")
+    swarm.view.stacks.drop("s1")
     with pytest.raises(PermissionDenied, match="no longer exists"):
         swarm.authenticate(token)
 
