@@ -151,7 +151,7 @@ async def test_native_changes_show_in_the_object_and_are_not_reverted(swarm):
     spec.CopyFrom(swarm.service("a_app").spec)
     spec.task.containers[0].image = "hello:2"
     await swarm.admin.update_service("a_app", spec)
-    await swarm.admin.restart_service("a_app")
+    await swarm.admin.restart("a_app")
     version, obj = swarm.service("a_app").spec_version, stored(swarm, "Deployment", "app")
     [container] = obj["spec"]["template"]["spec"]["containers"]
     assert (container["image"], container["env"]) == ("hello:2", [{"name": "A", "value": "1"}])
