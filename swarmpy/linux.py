@@ -18,6 +18,7 @@ from typing import Final
 
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _MFD_CLOEXEC: Final = 1
+_MS_BIND, _MNT_DETACH, _UMOUNT_NOFOLLOW = 4096, 2, 8
 _SYSCALL_NUMBERS: Final = {
     "add_key": (248, 217),
     "bpf": (321, 280),
@@ -122,3 +123,16 @@ def drop_privileges() -> None:
 
 def _prctl(option: int, value: int) -> None:
     libc("prctl", option, *(ctypes.c_ulong(argument) for argument in (value, 0, 0, 0)))
+
+
+def bind_mount(source: os.PathLike[str], target: os.PathLike[str]) -> None:
+    """Mount a file or directory, without the mounts below it, on another path."""
+    flags = ctypes.c_ulong(_MS_BIND)
+    if _LIBC.mount(os.fsencode(source), os.fsencode(target), None, flags, None):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def unmount(target: os.PathLike[str]) -> None:
+    """Detach the topmost mount of a path, even if it is in use."""
+    if _LIBC.umount2(os.fsencode(target), _MNT_DETACH | _UMOUNT_NOFOLLOW):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

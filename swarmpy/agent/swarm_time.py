@@ -24,3 +24,7 @@ class SwarmTime:
 
     def now_ms(self) -> int:
         return int(self._base_ms + (self._clock.monotonic() - self._base_s) * 1000)
+
+    def offset_ms(self) -> int:
+        """Return how far the local clock is ahead of the managers'."""
+        return round(self._clock.now() * 1000) - self.now_ms()

@@ -303,6 +303,8 @@ class ContainerSpec(_message.Message):
     NO_ENTRYPOINT_FIELD_NUMBER: _builtins.int
     NO_ARGS_FIELD_NUMBER: _builtins.int
     NO_STOP_GRACE_FIELD_NUMBER: _builtins.int
+    ENVIRONMENT_ORDER_FIELD_NUMBER: _builtins.int
+    SIDECAR_POSITION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique in its task"""
     image: _builtins.str
@@ -336,6 +338,10 @@ class ContainerSpec(_message.Message):
     """empty `args` clear the image's command"""
     no_stop_grace: _builtins.bool
     """a `stop_grace_s` of 0 means no grace period"""
+    sidecar_position: _builtins.int
+    """Above 0, it is a sidecar: it has this position, from 1, in the start order of init containers
+    and sidecars. It is always restarted, and is stopped after the other containers have ended.
+    """
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """replaces the image's entrypoint"""
@@ -406,6 +412,10 @@ class ContainerSpec(_message.Message):
     def host(self) -> Global___HostOptions: ...
     @_builtins.property
     def dns(self) -> Global___DnsOptions: ...
+    @_builtins.property
+    def environment_order(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The order in which `expands` evaluates variables; each can refer only to earlier ones."""
+
     def __init__(
         self,
         *,
@@ -452,10 +462,12 @@ class ContainerSpec(_message.Message):
         no_entrypoint: _builtins.bool = ...,
         no_args: _builtins.bool = ...,
         no_stop_grace: _builtins.bool = ...,
+        environment_order: _abc.Iterable[_builtins.str] | None = ...,
+        sidecar_position: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dns", b"dns", "health_check", b"health_check", "host", b"host", "limits", b"limits", "liveness_probe", b"liveness_probe", "post_start", b"post_start", "pre_stop", b"pre_stop", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "startup_probe", b"startup_probe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "environment_order", b"environment_order", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "sidecar_position", b"sidecar_position", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1009,6 +1021,7 @@ class TaskSpec(_message.Message):
     INIT_CONTAINERS_FIELD_NUMBER: _builtins.int
     CONTAINER_RESTART_FIELD_NUMBER: _builtins.int
     LABELS_FIELD_NUMBER: _builtins.int
+    POD_FIELD_NUMBER: _builtins.int
     force_update: _builtins.int
     """a counter; changing it replaces every task"""
     priority: _builtins.int
@@ -1038,6 +1051,10 @@ class TaskSpec(_message.Message):
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """matched by selectors; empty: the first container's labels"""
 
+    @_builtins.property
+    def pod(self) -> Global___PodOptions:
+        """set for every Kubernetes pod, except those stored by the first release"""
+
     def __init__(
         self,
         *,
@@ -1053,14 +1070,61 @@ class TaskSpec(_message.Message):
         init_containers: _abc.Iterable[Global___ContainerSpec] | None = ...,
         container_restart: Global___ContainerRestart.ValueType = ...,
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        pod: Global___PodOptions | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["limits", b"limits", "placement", b"placement", "reservations", b"reservations", "restart", b"restart"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["limits", b"limits", "placement", b"placement", "pod", b"pod", "reservations", b"reservations", "restart", b"restart"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_restart", b"container_restart", "containers", b"containers", "force_update", b"force_update", "init_containers", b"init_containers", "labels", b"labels", "limits", b"limits", "networks", b"networks", "never_preempts", b"never_preempts", "placement", b"placement", "priority", b"priority", "reservations", b"reservations", "restart", b"restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_restart", b"container_restart", "containers", b"containers", "force_update", b"force_update", "init_containers", b"init_containers", "labels", b"labels", "limits", b"limits", "networks", b"networks", "never_preempts", b"never_preempts", "placement", b"placement", "pod", b"pod", "priority", b"priority", "reservations", b"reservations", "restart", b"restart"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TaskSpec: _TypeAlias = TaskSpec  # noqa: Y015
+
+@_typing.final
+class PodOptions(_message.Message):
+    """Gives tasks the names, labels, variables and volume semantics of Kubernetes pods."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FS_GROUP_FIELD_NUMBER: _builtins.int
+    FS_GROUP_ON_ROOT_MISMATCH_FIELD_NUMBER: _builtins.int
+    PULL_SECRETS_FIELD_NUMBER: _builtins.int
+    SERVICE_LINKS_FIELD_NUMBER: _builtins.int
+    ACTIVE_DEADLINE_S_FIELD_NUMBER: _builtins.int
+    INDEXED_FIELD_NUMBER: _builtins.int
+    fs_group: _builtins.int
+    """the group that owns its volumes, configs and secrets"""
+    fs_group_on_root_mismatch: _builtins.bool
+    """skip a volume whose root already has the right ownership"""
+    service_links: _builtins.bool
+    """add variables for the load balancers of its stack"""
+    active_deadline_s: _builtins.float
+    """a task that is active for longer fails; 0: unlimited"""
+    indexed: _builtins.bool
+    """a job's pods have their completion index in their names and labels"""
+    @_builtins.property
+    def pull_secrets(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.FileReference]:
+        """registry credentials, in Docker's config format"""
+
+    def __init__(
+        self,
+        *,
+        fs_group: _builtins.int | None = ...,
+        fs_group_on_root_mismatch: _builtins.bool = ...,
+        pull_secrets: _abc.Iterable[_types_pb2.FileReference] | None = ...,
+        service_links: _builtins.bool = ...,
+        active_deadline_s: _builtins.float = ...,
+        indexed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_fs_group", b"_fs_group", "fs_group", b"fs_group"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fs_group", b"_fs_group", "active_deadline_s", b"active_deadline_s", "fs_group", b"fs_group", "fs_group_on_root_mismatch", b"fs_group_on_root_mismatch", "indexed", b"indexed", "pull_secrets", b"pull_secrets", "service_links", b"service_links"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__fs_group: _TypeAlias = _typing.Literal["fs_group"]  # noqa: Y015
+    _WhichOneofArgType__fs_group: _TypeAlias = _typing.Literal["_fs_group", b"_fs_group"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__fs_group) -> _WhichOneofReturnType__fs_group | None: ...
+
+Global___PodOptions: _TypeAlias = PodOptions  # noqa: Y015
 
 @_typing.final
 class ReplicatedMode(_message.Message):

@@ -597,6 +597,7 @@ class Mount(_message.Message):
     NO_COPY_FIELD_NUMBER: _builtins.int
     TMPFS_MODE_FIELD_NUMBER: _builtins.int
     CREATE_FIELD_NUMBER: _builtins.int
+    SUB_PATH_FIELD_NUMBER: _builtins.int
     type: Global___MountType.ValueType
     source: _builtins.str
     """volume name or host path; empty for tmpfs"""
@@ -614,6 +615,8 @@ class Mount(_message.Message):
     """permission bits; 0 means 01777"""
     create: _builtins.bool
     """bind only: create a missing source as an empty directory"""
+    sub_path: _builtins.str
+    """Mount only this relative path of the volume. For a bind mount, `source` already ends with it."""
     def __init__(
         self,
         *,
@@ -627,10 +630,11 @@ class Mount(_message.Message):
         no_copy: _builtins.bool = ...,
         tmpfs_mode: _builtins.int = ...,
         create: _builtins.bool = ...,
+        sub_path: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create", b"create", "in_memory", b"in_memory", "no_copy", b"no_copy", "propagation", b"propagation", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_bytes", b"tmpfs_bytes", "tmpfs_mode", b"tmpfs_mode", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create", b"create", "in_memory", b"in_memory", "no_copy", b"no_copy", "propagation", b"propagation", "read_only", b"read_only", "source", b"source", "sub_path", b"sub_path", "target", b"target", "tmpfs_bytes", b"tmpfs_bytes", "tmpfs_mode", b"tmpfs_mode", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1483,6 +1487,11 @@ class ContainerStatus(_message.Message):
     FAILURES_FIELD_NUMBER: _builtins.int
     POST_STARTED_FIELD_NUMBER: _builtins.int
     KILLED_BECAUSE_FIELD_NUMBER: _builtins.int
+    OOM_KILLED_FIELD_NUMBER: _builtins.int
+    LAST_STARTED_AT_MS_FIELD_NUMBER: _builtins.int
+    FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
+    LOG_START_MS_FIELD_NUMBER: _builtins.int
+    PREVIOUS_LOG_START_MS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     container_id: _builtins.str
     init: _builtins.bool
@@ -1509,6 +1518,13 @@ class ContainerStatus(_message.Message):
     """its post-start hook has run"""
     killed_because: _builtins.str
     """why the node killed, or is killing, this run"""
+    oom_killed: _builtins.bool
+    """from the last exit, like the next two fields"""
+    last_started_at_ms: _builtins.int
+    finished_at_ms: _builtins.int
+    log_start_ms: _builtins.int
+    """Where the latest run, and the run before it, begin in its log. On the node's own clock."""
+    previous_log_start_ms: _builtins.int
     def __init__(
         self,
         *,
@@ -1528,10 +1544,15 @@ class ContainerStatus(_message.Message):
         failures: _builtins.int = ...,
         post_started: _builtins.bool = ...,
         killed_because: _builtins.str = ...,
+        oom_killed: _builtins.bool = ...,
+        last_started_at_ms: _builtins.int = ...,
+        finished_at_ms: _builtins.int = ...,
+        log_start_ms: _builtins.int = ...,
+        previous_log_start_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["back_off_until_ms", b"back_off_until_ms", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "failures", b"failures", "init", b"init", "killed_because", b"killed_because", "message", b"message", "name", b"name", "post_started", b"post_started", "ready", b"ready", "restarts", b"restarts", "run_id", b"run_id", "started", b"started", "started_at_ms", b"started_at_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["back_off_until_ms", b"back_off_until_ms", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "init", b"init", "killed_because", b"killed_because", "last_started_at_ms", b"last_started_at_ms", "log_start_ms", b"log_start_ms", "message", b"message", "name", b"name", "oom_killed", b"oom_killed", "post_started", b"post_started", "previous_log_start_ms", b"previous_log_start_ms", "ready", b"ready", "restarts", b"restarts", "run_id", b"run_id", "started", b"started", "started_at_ms", b"started_at_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

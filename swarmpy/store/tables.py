@@ -139,7 +139,7 @@ SCHEMAS: tuple[Schema, ...] = (
             "network_id": lambda task: (
                 [one.network_id for one in task.addresses] if task.addresses else ()
             ),
-            "label": lambda task: label_strings(task.spec),
+            "label": label_strings,
         },
         frozenset({"service_id", "label"}),
     ),

@@ -94,6 +94,7 @@ class TaskObserver:
         # Clamp the deadlines, so that waits do not grow if the managers' clock was set back.
         self.update(
             has_dependencies=has_dependencies,
+            clock_offset_ms=self._time.offset_ms(),
             stop_since_ms=self._stop_since(task, now_ms),
             retry_at_ms=min(self.observed.retry_at_ms, now_ms + int(RETRY_MAX_S * 1000)),
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from swarmpy.core.container.messages import describe_exit
-from swarmpy.core.container.pod_container import current_container_status, is_done
+from swarmpy.core.container.pod_container import CRASH_LOOP_BACK_OFF, current_container_status, is_done
 from swarmpy.core.container.step import ObservedState, Report
 from swarmpy.core.model.pod import SANDBOX, all_containers
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
@@ -48,6 +48,8 @@ def report(
     """Return the report of a new state."""
     status = _status(observed, state, now_ms)
     status.error = error
+    if task.spec.pod.active_deadline_s and not status.accepted_at_ms:
+        status.accepted_at_ms = now_ms
     if observed.pod.containers:
         _set_containers(status, reported_statuses(task, observed))
     return Report(status)
@@ -87,7 +89,7 @@ def _status(observed: ObservedState, state: TaskState.ValueType, now_ms: int) ->
     return status
 
 
-def final_status(task: Task, observed: ObservedState) -> TaskStatus:
+def final_status(observed: ObservedState, now_ms: int) -> TaskStatus:
     """Return the status of a terminated task, updated with the exit of each container."""
     status = TaskStatus()
     status.CopyFrom(observed.status)
@@ -100,6 +102,9 @@ def final_status(task: Task, observed: ObservedState) -> TaskStatus:
             entry.started = entry.ready = False
             entry.exited, entry.exit_code = True, container.exit.code
             entry.message = describe_exit(container.exit)
+            entry.oom_killed = container.exit.oom_killed
+            if not entry.back_off_until_ms:
+                entry.last_started_at_ms, entry.finished_at_ms = entry.started_at_ms, now_ms
             entry.back_off_until_ms = 0
     return status
 
@@ -163,11 +168,16 @@ def _status_message(task: Task, statuses: Sequence[ContainerStatus]) -> str:
         )
         return f"init {ended}/{len(inits)}: {current.name}: {message}"
     messages = [
-        entry.message if entry.name in entry.message else f"{entry.name}: {entry.message}"
+        entry.message if _names_container(entry) else f"{entry.name}: {entry.message}"
         for entry in statuses
         if entry.message and not entry.init and (entry.exit_code or not is_done(task.spec, entry))
     ]
     return "; ".join(messages)
+
+
+def _names_container(status: ContainerStatus) -> bool:
+    """Return whether the message is that of a back-off, the only one that names its container."""
+    return status.message.startswith(f"{CRASH_LOOP_BACK_OFF}: ")
 
 
 def _set_containers(status: TaskStatus, statuses: Sequence[ContainerStatus]) -> None:

@@ -3,7 +3,10 @@
 The task states are those of task_step.py. Container states are reported separately in
 `TaskStatus.containers`, so containers can restart while the task stays RUNNING.
 
-init containers, one by one ── all containers ── started: RUNNING ── COMPLETE, FAILED
+init containers and sidecars, one by one ── main containers ── RUNNING ── COMPLETE, FAILED
+
+An init container must complete, and a sidecar must have started, before the next one starts.
+Sidecars do not count for the outcome, and are stopped last, in reverse order.
 """
 
 from __future__ import annotations
@@ -40,7 +43,7 @@ from swarmpy.core.container.step import (
     stop_grace_period_s,
     wait_for_mounts,
 )
-from swarmpy.core.model.pod import SANDBOX, all_containers
+from swarmpy.core.model.pod import DEADLINE_EXCEEDED, SANDBOX, all_containers, is_sidecar, start_order
 from swarmpy.core.model.requests import has_gpus
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_UNSPECIFIED, ContainerSpec
@@ -59,6 +62,9 @@ from swarmpy.pb.types_pb2 import (
     ContainerStatus,
 )
 
+SIDECAR_GRACE_S = 2.0
+"""The least time that a sidecar gets to exit, if the other containers used up the grace period."""
+
 
 def next_pod_step(task: Task, observed: ObservedState, now_ms: int) -> Step:
     """Return the next step for a pod. Reported task states never go backwards."""
@@ -68,13 +74,31 @@ def next_pod_step(task: Task, observed: ObservedState, now_ms: int) -> Step:
     if observed.engine_unreachable:
         return Wait(observed.retry_at_ms)
     if state > TASK_STATE_RUNNING:
-        return _clean_up(task, observed)
+        return _clean_up(task, observed, now_ms)
     if should_stop(task):
         return _shut_down(task, observed, now_ms)
-    return _toward_running(task, observed, now_ms)
+    if not task.spec.pod.active_deadline_s:
+        return _toward_running(task, observed, now_ms)
+    return _within_deadline(task, observed, now_ms)
 
 
 # --- starting and running
+
+
+def _within_deadline(task: Task, observed: ObservedState, now_ms: int) -> Step:
+    """Fail a pod whose active deadline has passed. Until then, no wait goes beyond it."""
+    if not observed.status.accepted_at_ms:
+        return pod_status.report(task, observed, observed.status.state, now_ms)
+    deadline_ms = observed.status.accepted_at_ms + round(task.spec.pod.active_deadline_s * 1000)
+    if now_ms >= deadline_ms:
+        return pod_status.report(task, observed, TASK_STATE_FAILED, now_ms, error=DEADLINE_EXCEEDED)
+    match step := _toward_running(task, observed, now_ms):
+        case Wait(until_ms):
+            return Wait(min(until_ms, deadline_ms))
+        case AwaitExit() | Idle():
+            return Wait(deadline_ms)
+        case _:
+            return step
 
 
 def _toward_running(task: Task, observed: ObservedState, now_ms: int) -> Step:
@@ -131,7 +155,10 @@ def _reconcile_containers(task: Task, observed: ObservedState, now_ms: int) -> S
     if current != observed.status:
         return Report(current)
     due: list[int] = []
-    for spec, status in zip(all_containers(task.spec), statuses, strict=True):
+    by_name = {status.name: status for status in statuses}
+    order = start_order(task.spec)
+    for index, spec in enumerate(order):
+        status = by_name[spec.name]
         if status.init and is_done(task.spec, status):
             continue
         if spec.name not in observed.pod.busy:
@@ -140,6 +167,9 @@ def _reconcile_containers(task: Task, observed: ObservedState, now_ms: int) -> S
                 return step
         if status.init:
             break  # init containers run sequentially, before all others
+        is_starting_sidecar = spec.sidecar_position and not status.started
+        if is_starting_sidecar and not any(by_name[later.name].run_id for later in order[index + 1 :]):
+            break
     return Wait(min(due)) if due else AwaitExit()
 
 
@@ -153,7 +183,8 @@ def _container_step(
     if status.state == CONTAINER_STATE_RUNNING:
         return _running_container_step(observed, spec, status, now_ms, due)
     if is_restart_due(task.spec, status, now_ms):
-        return pod_status.report_container(task, observed, count_restart(status), now_ms)
+        counted = count_restart(status, now_ms + observed.clock_offset_ms)
+        return pod_status.report_container(task, observed, counted, now_ms)
     if status.back_off_until_ms:
         due.append(back_off_deadline_ms(status, now_ms))
     return None
@@ -212,7 +243,7 @@ def _kill_grace_s(spec: ContainerSpec, observed: ObservedState, status: Containe
 def _outcome(task: Task, statuses: list[ContainerStatus]) -> ContainerStatus | None:
     """Return the container whose exit terminates the task, or None if the task continues."""
     inits = [status for status in statuses if status.init]
-    mains = [status for status in statuses if not status.init]
+    mains = [entry for entry in statuses if not (entry.init or is_sidecar(task.spec, entry.name))]
     failed_init = next((entry for entry in inits if has_failed(task.spec, entry)), None)
     if failed_init is not None:
         return failed_init
@@ -231,20 +262,20 @@ def _shut_down(task: Task, observed: ObservedState, now_ms: int) -> Step:
     drained_at_ms = drain_deadline_ms(task, observed, now_ms)
     if now_ms < drained_at_ms:
         return Wait(drained_at_ms)
-    return _stop_next(task, observed, running)
+    return _stop_next(task, observed, running, now_ms)
 
 
-def _clean_up(task: Task, observed: ObservedState) -> Step:
+def _clean_up(task: Task, observed: ObservedState, now_ms: int) -> Step:
     """Keep the containers for their logs until the task is removed, as in task_step.py."""
     running = list(_running(observed))
     if running:
-        return _stop_next(task, observed, running)
+        return _stop_next(task, observed, running, now_ms)
     sandbox = observed.pod.containers.get(SANDBOX)
     if sandbox is not None and sandbox.running:
         return AwaitExit() if SANDBOX in observed.pod.busy else Stop(0.0, container=SANDBOX)
     if not observed.pod.containers:
         return Idle()
-    final = pod_status.final_status(task, observed)
+    final = pod_status.final_status(observed, now_ms)
     if final != observed.status and final.state <= TASK_STATE_REJECTED:
         return Report(final)
     never_ran = all(entry.exit is None for entry in observed.pod.containers.values())
@@ -252,8 +283,17 @@ def _clean_up(task: Task, observed: ObservedState) -> Step:
     return Remove() if is_idle or task.desired_state == TASK_STATE_REMOVE else Idle()
 
 
-def _stop_next(task: Task, observed: ObservedState, running: list[Container]) -> Step:
+def _stop_next(task: Task, observed: ObservedState, running: list[Container], now_ms: int) -> Step:
+    """Stop the main containers together, then each sidecar in what is left of the grace period."""
     graces = {spec.name: stop_grace_period_s(spec) for spec in all_containers(task.spec)}
+    positions = {spec.name: spec.sidecar_position for spec in task.spec.containers}
+    if mains := [entry for entry in running if not positions.get(entry.name)]:
+        running = mains
+    else:
+        last = max(running, key=lambda entry: positions[entry.name])
+        elapsed_s = (now_ms - (observed.stop_since_ms or now_ms)) / 1000
+        grace_s = graces[last.name]
+        running, graces[last.name] = [last], max(grace_s - elapsed_s, min(grace_s, SIDECAR_GRACE_S))
     for container in running:
         if container.name not in observed.pod.busy:
             return Stop(graces.get(container.name, 0.0), container=container.name)

@@ -258,3 +258,8 @@ def common_digests(services: Iterable[Service]) -> dict[str, str]:
             found.setdefault(image, set()).add(digests.get(image, ""))
     single = {image: min(digests) for image, digests in found.items() if len(digests) == 1}
     return {image: digest for image, digest in single.items() if digest}
+
+
+def is_latest(image: str) -> bool:
+    """Return whether an image has the tag `latest`, explicitly or by having no tag or digest."""
+    return image in {repository_of(image), f"{repository_of(image)}:latest"}

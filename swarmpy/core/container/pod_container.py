@@ -29,6 +29,8 @@ from swarmpy.pb.types_pb2 import (
     ContainerStatus,
 )
 
+CRASH_LOOP_BACK_OFF = "CrashLoopBackOff"
+
 
 @dataclass(frozen=True, slots=True)
 class HookResult:
@@ -158,7 +160,10 @@ def _update_exited(
     ran_ms = now_ms - status.started_at_ms if status.run_id == container.run_id else 0
     if status.run_id != container.run_id:
         status.killed_because = ""
+        status.started_at_ms = now_ms
     status.killed_because = status.killed_because or ended.interrupted
+    status.last_started_at_ms, status.finished_at_ms = status.started_at_ms, now_ms
+    status.oom_killed = ended.oom_killed
     status.run_id = container.run_id
     status.state = CONTAINER_STATE_ENDED
     status.started = status.ready = False
@@ -174,7 +179,7 @@ def _update_exited(
     status.back_off_until_ms = now_ms + round(delay_s * 1000)
     if delay_s:
         status.message = (
-            f"CrashLoopBackOff: back-off {delay_s:g} s restarting {status.name}; "
+            f"{CRASH_LOOP_BACK_OFF}: back-off {delay_s:g} s restarting {status.name}; "
             f"last run: {status.message}"
         )
 
@@ -184,12 +189,16 @@ def _exit_code(ended: Exit) -> int:
     return ended.code or (1 if ended.oom_killed or ended.error else 0)
 
 
-def count_restart(status: ContainerStatus) -> ContainerStatus:
-    """Return the status to checkpoint before a container is restarted."""
+def count_restart(status: ContainerStatus, node_time_ms: int) -> ContainerStatus:
+    """Return the status to checkpoint before a container is restarted.
+
+    All runs share one log, which the node's own clock timestamps.
+    """
     counted = ContainerStatus()
     counted.CopyFrom(status)
     counted.state = CONTAINER_STATE_WAITING
     counted.restarts += 1
+    counted.previous_log_start_ms, counted.log_start_ms = status.log_start_ms, node_time_ms + 1
     counted.back_off_until_ms = 0
     return counted
 

@@ -11,18 +11,23 @@ from swarmpy.core.auth.pod_security import volume_violations
 from swarmpy.core.container.template import (
     check_template,
     expand_environment,
+    expand_references,
     expand_variables,
     is_template,
     render,
 )
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.pod import all_containers
+from swarmpy.core.dns.zone import DOMAIN
+from swarmpy.core.model.pod_identity import hostname_of
+from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.errors import InvalidInput, TaskRefused
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, EnvironmentSource, SecretSpec
 from swarmpy.pb.types_pb2 import FileReference
 
 DEFAULT_MODE = 0o444
+FS_GROUP_MODE = 0o440
 
 FindSpec: TypeAlias = Callable[[str, FileReference], ConfigSpec | SecretSpec | None]
 """Resolves a reference to its current spec. The first argument is "config" or "secret"."""
@@ -73,20 +78,46 @@ def expand_task(task: Task, find: FindSpec, values: Mapping[str, str]) -> Task:
     copy = Task()
     copy.CopyFrom(task)
     for container in all_containers(copy.spec):
-        explicit = dict(container.environment)
-        for source in container.environment_from:
-            for name, value in _variables(source, find):
-                if name not in explicit:
-                    container.environment[name] = value
-        for name, value in explicit.items():
+        for name, value in dict(container.environment).items():
             container.environment[name] = _render_field(f"environment {name}", value, values)
-        if container.expands:
-            _expand(container, task.environment)
+        if task.spec.HasField("pod"):
+            _set_pod_environment(container, task, find)
+        else:
+            _set_environment(container, task, find)
         container.hostname = _render_field("hostname", container.hostname, values)
         for mount in container.mounts:
             mount.source = _render_field("mount source", mount.source, values)
             mount.target = _render_field("mount target", mount.target, values)
+            mount.sub_path = _render_field("subPath", mount.sub_path, values)
+            if not is_sub_path(mount.sub_path):
+                raise TaskRefused(
+                    f"subPath {mount.sub_path!r} is outside its volume",
+                    remedy="use a relative path without '..'",
+                )
+    if task.spec.HasField("pod"):
+        _apply_pod_options(copy)
     return copy
+
+
+def _apply_pod_options(task: Task) -> None:
+    """Set a pod's hostname and DNS search list, and make its files readable by its fsGroup."""
+    first, options = task.spec.containers[0], task.spec.pod
+    if task.pod.name and task.addresses:
+        # The engine resolves the hostname of a container. A Service with the name of a pod must
+        # win, so short names are looked up in the namespace first.
+        first.dns.search.insert(0, f"{task.pod.namespace}.svc.{DOMAIN}")
+        if not any(option.startswith("ndots:") for option in first.dns.options):
+            first.dns.options.append("ndots:1")
+    task.hostname = hostname_of(task) or task.hostname
+    if options.HasField("fs_group"):
+        for container in all_containers(task.spec):
+            for reference in (*container.configs, *container.secrets):
+                reference.gid = options.fs_group
+                reference.mode = _mode(reference) | FS_GROUP_MODE
+
+
+def _mode(reference: FileReference) -> int:
+    return reference.mode or (0 if reference.no_permissions else DEFAULT_MODE)
 
 
 def expand_volume(volume: Volume, task: Task, values: Mapping[str, str]) -> Volume:
@@ -120,12 +151,40 @@ def _is_valid_template(text: str) -> bool:
     return is_template(text)
 
 
-def _expand(container: ContainerSpec, task_environment: Mapping[str, str]) -> None:
-    """Expand $(NAME) references, including those to task-level variables."""
-    environment = expand_environment({**task_environment, **container.environment})
+def _set_environment(container: ContainerSpec, task: Task, find: FindSpec) -> None:
+    """Add the variables from configs and secrets, and expand $(NAME) in all others."""
+    sourced = {
+        name: value
+        for source in container.environment_from
+        for name, value in _variables(source, find)
+        if name not in container.environment
+    }
+    container.environment.update(sourced)
+    if container.expands:
+        environment = expand_environment({**task.environment, **container.environment}, sourced)
+        container.environment.update(environment)
+        for argv in (container.command, container.args):
+            argv[:] = [expand_variables(argument, environment) for argument in argv]
+
+
+def _set_pod_environment(container: ContainerSpec, task: Task, find: FindSpec) -> None:
+    """Like `_set_environment`, with the kubelet's precedence: Service variables, then `envFrom`,
+    then `env`, in which a value can refer only to the variables before it.
+    """
+    environment = {**task.pod.service_variables, **task.environment}
+    by_key: dict[str, str] = {}
+    for source in container.environment_from:
+        (by_key if source.variable else environment).update(_variables(source, find))
+    for name in dict.fromkeys(
+        (*container.environment_order, *by_key, *sorted(container.environment))
+    ):
+        if name in container.environment:
+            environment[name] = expand_references(container.environment[name], environment)
+        elif name in by_key:
+            environment[name] = by_key[name]
     container.environment.update(environment)
     for argv in (container.command, container.args):
-        argv[:] = [expand_variables(argument, environment) for argument in argv]
+        argv[:] = [expand_references(argument, environment) for argument in argv]
 
 
 def uses_templates(task: Task) -> bool:
@@ -138,6 +197,7 @@ def uses_templates(task: Task) -> bool:
             container.hostname,
             *(mount.source for mount in container.mounts),
             *(mount.target for mount in container.mounts),
+            *(mount.sub_path for mount in container.mounts),
         )
     )
 
@@ -164,7 +224,7 @@ def _files(
             data,
             reference.uid,
             reference.gid,
-            reference.mode or (0 if reference.no_permissions else DEFAULT_MODE),
+            _mode(reference),
             directory,
             is_live(reference),
             kind == "secret",

@@ -61,6 +61,8 @@ class ObservedState:
     """When the task had been removed from the routes of all nodes."""
     mount_check: MountCheck | None = None
     """The latest one; None before the first."""
+    clock_offset_ms: int = 0
+    """How far the node's own clock is ahead of the managers'."""
     pod: PodObservation = field(default_factory=PodObservation)
     """The state of a pod's containers. For a pod, `container` is None."""
 

@@ -18,7 +18,7 @@ https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-e
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from swarmpy.core.container.template_evaluator import Functions, check, evaluate
 from swarmpy.core.container.template_functions import Struct, Value, to_text
@@ -28,6 +28,7 @@ from swarmpy.core.model.pod import all_containers
 from swarmpy.pb.objects_pb2 import NodeDescription, Task
 
 _REFERENCE = re.compile(r"\$(\$\(|\(([^()]+)\))")
+_REFERENCE_OR_ESCAPE = re.compile(r"\$(?:\$|\(([^)]*)\))")
 
 
 def expand_variables(text: str, environment: Mapping[str, str]) -> str:
@@ -41,9 +42,21 @@ def expand_variables(text: str, environment: Mapping[str, str]) -> str:
     return _REFERENCE.sub(value, text) if "$" in text else text
 
 
-def expand_environment(environment: Mapping[str, str]) -> dict[str, str]:
-    """Expand the references between the variables. Circular references are left unexpanded."""
-    done: dict[str, str] = {}
+def expand_references(text: str, environment: Mapping[str, str]) -> str:
+    """Like `expand_variables`, but as in Kubernetes every $$ is an escaped $."""
+    return _REFERENCE_OR_ESCAPE.sub(
+        lambda found: "$" if found[1] is None else environment.get(found[1], found[0]), text
+    )
+
+
+def expand_environment(
+    environment: Mapping[str, str], verbatim: Collection[str] = ()
+) -> dict[str, str]:
+    """Expand the references between the variables, except in the values of those in `verbatim`.
+
+    Circular references are left unexpanded.
+    """
+    done = {name: environment[name] for name in verbatim}
 
     def resolve(name: str, above: tuple[str, ...]) -> str:
         if name not in done:
@@ -126,10 +139,11 @@ def values_of(task: Task, node: NodeDescription, address: str = "") -> dict[str,
         task.id,
         f"{task.service_name}.{slot}.{task.id}",
         slot,
-        task.hostname or task_name(task),
+        task.pod.name or task.hostname or task_name(task),
         task.addresses[0].address.partition("/")[0] if task.addresses else "",
     )
-    labels = {LABEL_PREFIX + key: value for key, value in task.service_labels.items()}
+    pairs = (*task.service_labels.items(), *task.pod.labels.items())
+    labels = {LABEL_PREFIX + key: value for key, value in pairs}
     return dict(zip(FIELDS, values, strict=True)) | labels
 
 

@@ -108,6 +108,7 @@ def config_references(task: TaskSpec) -> Iterator[FileReference]:
 
 def secret_references(task: TaskSpec) -> Iterator[FileReference]:
     """Yield every reference of a task to a secret."""
+    yield from task.pod.pull_secrets
     for container in all_containers(task):
         yield from container.secrets
         yield from (

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import (
     LABEL_OPERATOR_DOES_NOT_EXIST,
     LABEL_OPERATOR_EXISTS,
@@ -36,9 +37,15 @@ def labels_of(spec: TaskSpec) -> Mapping[str, str]:
     return own if own or not containers else containers[0].labels
 
 
-def label_strings(spec: TaskSpec) -> Sequence[str]:
+def task_labels(task: Task) -> Mapping[str, str]:
+    """Return the labels of a task's spec, and those that a pod gets from its controller."""
+    labels = labels_of(task.spec)
+    return {**task.pod.labels, **labels} if task.pod.labels else labels
+
+
+def label_strings(task: Task) -> Sequence[str]:
     """Return a task's labels as "key=value" strings. Called on every task change."""
-    labels = labels_of(spec)
+    labels = task_labels(task)
     return [format_label(key, labels[key]) for key in labels] if labels else ()
 
 

@@ -28,6 +28,7 @@ PROBE_AND_HOOK_FIELDS = (
     "post_start",
     "pre_stop",
 )
+DEADLINE_EXCEEDED = "the pod was active for longer than its deadline"
 BACK_OFF_MIN_S = 10.0
 BACK_OFF_MAX_S = 300.0
 CRASH_LOOP_THRESHOLD = 3
@@ -44,6 +45,7 @@ def is_pod(spec: TaskSpec) -> bool:
         len(spec.containers) != 1
         or bool(spec.init_containers)
         or bool(spec.container_restart)
+        or spec.HasField("pod")
         or any(map(_needs_pod, spec.containers))
     )
 
@@ -57,6 +59,19 @@ def all_containers(spec: TaskSpec) -> Iterator[ContainerSpec]:
     """Yield every container of a task, init containers first."""
     yield from spec.init_containers
     yield from spec.containers
+
+
+def start_order(spec: TaskSpec) -> list[ContainerSpec]:
+    """Return the init containers and sidecars in their order, followed by the main containers."""
+    ordered = list(spec.init_containers)
+    for sidecar in sorted(spec.containers, key=lambda container: container.sidecar_position):
+        if sidecar.sidecar_position:
+            ordered.insert(sidecar.sidecar_position - 1, sidecar)
+    return ordered + [entry for entry in spec.containers if not entry.sidecar_position]
+
+
+def is_sidecar(spec: TaskSpec, name: str) -> bool:
+    return any(entry.sidecar_position and entry.name == name for entry in spec.containers)
 
 
 def container_key(spec: TaskSpec, name: str) -> str | None:
@@ -89,6 +104,8 @@ def should_restart_container(spec: TaskSpec, status: ContainerStatus) -> bool:
     failed = bool(status.exit_code or status.killed_because)
     if status.init and not failed:
         return False
+    if is_sidecar(spec, status.name):
+        return True
     match spec.container_restart:
         case policy if policy == CONTAINER_RESTART_ALWAYS:
             return True

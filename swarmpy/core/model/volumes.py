@@ -72,6 +72,11 @@ def is_bound(volume: Volume) -> bool:
     return volume.spec.scope != VOLUME_SCOPE_NODE and bool(volume.node_ids)
 
 
+def is_sub_path(path: str) -> bool:
+    """Return whether a path is relative and has no component that leaves its directory."""
+    return not path.startswith("/") and ".." not in path.split("/") and "\0" not in path
+
+
 def is_slot_volume(volume: Volume) -> bool:
     """Return whether the volume was created for a slot, as opposed to being a declaration."""
     return bool(volume.service_id)
@@ -111,6 +116,7 @@ def new_volume(use: VolumeUse, task: Task) -> Volume:
         service_id=task.service_id,
         slot=task.slot,
         made_like=use.source,
+        has_sub_paths=use.declared.has_sub_paths,
     )
     volume.spec.CopyFrom(use.declared.spec)
     volume.spec.name = use.name

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.allocator.subnets import needs_subnet
 from swarmpy.core.model.events import port_name, task_name
-from swarmpy.core.model.labels import format_label, labels_of
+from swarmpy.core.model.labels import format_label, task_labels
 from swarmpy.core.model.task import (
     is_running,
     is_serving,
@@ -33,7 +33,7 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PUBLISH_MODE_ROUTED, PortCon
 
 def has_labels(spec: LoadBalancerSpec, task: Task) -> bool:
     """Return whether the selector matches a task, in any state. An empty one matches none."""
-    labels = labels_of(task.spec)
+    labels = task_labels(task)
     return bool(spec.selector) and all(
         labels.get(key) == value for key, value in spec.selector.items()
     )
@@ -46,7 +46,7 @@ def receives_traffic(spec: LoadBalancerSpec, task: Task) -> bool:
 
 def weight_of(spec: LoadBalancerSpec, task: Task) -> int:
     """Return a selected task's relative share of connections."""
-    labels = labels_of(task.spec)
+    labels = task_labels(task)
     matching = (
         weight.weight for weight in spec.weights if labels.get(weight.label) == weight.value
     )

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from swarmpy.core.model.labels import labels_of, selects
+from swarmpy.core.model.labels import task_labels, labels_of, selects
 from swarmpy.core.model.task import is_live
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening, OpenPort
 from swarmpy.pb.objects_pb2 import NetworkPolicy, Service, Stack, Task
@@ -67,7 +67,7 @@ class PolicyIndex:
 
     def add(self, task: Task, stack: Stack | None) -> LabelGroup:
         """Add a task and return its group."""
-        stack_id, labels = "" if stack is None else stack.id, labels_of(task.spec)
+        stack_id, labels = "" if stack is None else stack.id, task_labels(task)
         key = stack_id, frozenset(labels.items())
         if key not in self._groups:
             self._groups[key] = LabelGroup(stack_id, stack_labels(stack), dict(labels))

@@ -41,7 +41,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import successor
-from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.objects_pb2 import PreviousAttempt, Service, Task
 from swarmpy.pb.types_pb2 import (
     RESTART_CONDITION_ANY,
     RESTART_CONDITION_NONE,
@@ -141,14 +141,24 @@ def _decide_restart(
         return (SetDesiredState(task.id, TASK_STATE_COMPLETE), event)
     waited = task.status.state == TASK_STATE_REJECTED
     wait_ms = 0 if waited else delay_ms(task.spec.restart, failures)
+    replacement = successor(task, start_after_ms=now_ms + wait_ms)
+    replacement.previous.CopyFrom(_as_previous_attempt(task))
     return (
         SetDesiredState(task.id, TASK_STATE_SHUTDOWN),
-        CreateTask(
-            hold_for_predecessors(
-                successor(task, start_after_ms=now_ms + wait_ms), terminated.slot_tasks
-            )
-        ),
+        CreateTask(hold_for_predecessors(replacement, terminated.slot_tasks)),
         _restart_event(task, wait_ms, failures),
+    )
+
+
+def _as_previous_attempt(task: Task) -> PreviousAttempt:
+    return PreviousAttempt(
+        task_id=task.id,
+        restarts=task.previous.restarts + (task.status.state != TASK_STATE_REJECTED),
+        state=task.status.state,
+        exit_code=task.status.exit_code,
+        error=task.status.error,
+        started_at_ms=task.status.started_at_ms,
+        ended_at_ms=since_ms(task),
     )
 
 

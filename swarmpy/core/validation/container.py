@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.container.devices import parse_device
 from swarmpy.core.container.template import check_template, is_template
+from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.files import check_environment_from, check_files
 from swarmpy.pb.specs_pb2 import BlockIo, ContainerSpec, HostOptions, Ulimit
@@ -181,6 +182,7 @@ def _check_mounts(mounts: Iterable[Mount], errors: ErrorList) -> None:
                 _check_template(f"mounts[{i}].{field}", getattr(mount, field), errors)
         at.check_target("target", mount.target)
         _check_source(mount, at)
+        _check_sub_path(mount, at)
         in_memory = mount.type == MOUNT_TYPE_TMPFS or (_is_ephemeral(mount) and mount.in_memory)
         if mount.tmpfs_bytes < 0 or (mount.tmpfs_bytes and not in_memory):
             at.add(
@@ -208,6 +210,20 @@ def _check_source(mount: Mount, at: ErrorList) -> None:
         return  # anonymous, or validated when the template is expanded
     elif mount.type == MOUNT_TYPE_VOLUME or _is_ephemeral(mount):
         at.check_name("source", mount.source)
+
+
+def _check_sub_path(mount: Mount, at: ErrorList) -> None:
+    path = mount.sub_path
+    if not path:
+        return
+    if is_template(path):
+        _check_template("sub_path", path, at)
+    if not is_sub_path(path):
+        at.add("sub_path", f"is {path!r}", "a relative path without '..'", "correct it")
+    elif mount.type == MOUNT_TYPE_TMPFS or not mount.source:
+        at.reject("sub_path", "needs a named volume or a host path", "remove it")
+    elif mount.type == MOUNT_TYPE_BIND and not mount.source.endswith(f"/{path}"):
+        at.add("source", f"is {mount.source!r}", f"a path that ends with /{path}", "correct it")
 
 
 def _is_ephemeral(mount: Mount) -> bool:

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from ipaddress import IPv4Address
 
+from swarmpy.core.model.file_versions import is_live
+from swarmpy.core.validation.files import check_reference
+from swarmpy.pb.specs_pb2 import PodOptions
 from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers, is_pod
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.validation.container import check_container
@@ -22,8 +25,9 @@ from swarmpy.pb.types_pb2 import (
 
 CONTAINERS_MAX = 32
 THRESHOLD_MAX = 1000
-FORBIDDEN_IN_INIT = frozenset({*PROBE_AND_HOOK_FIELDS, "health_check"})
+FORBIDDEN_IN_INIT = frozenset({*PROBE_AND_HOOK_FIELDS, "health_check", "sidecar_position"})
 PORT_MAX = 65535
+GROUP_ID_MAX = DEADLINE_MAX_S = (1 << 31) - 1
 PERIOD_MIN_S = 0.1
 _ACTION = "one of exec, http_get, tcp_socket or grpc"
 
@@ -32,6 +36,11 @@ def check_pod(task: TaskSpec, errors: ErrorList) -> None:
     """Validate the set of containers in a task."""
     if not task.containers:
         errors.add("containers", "is empty", "at least one container", "add one")
+    elif task.containers[0].sidecar_position:
+        errors.reject("containers[0]", "is a sidecar", "list the main container first")
+    has_sub_path = any(mount.sub_path for entry in all_containers(task) for mount in entry.mounts)
+    if has_sub_path and not task.HasField("pod"):
+        errors.reject("pod", "is required for mounts with a sub_path", "set it")
     count = len(task.containers) + len(task.init_containers)
     if count > CONTAINERS_MAX:
         errors.add("containers", f"has {count} entries", f"at most {CONTAINERS_MAX}", "remove some")
@@ -154,6 +163,7 @@ def check_task(task: TaskSpec, errors: ErrorList) -> None:
             check_container(container, at)
             _check_reservations(container.reservations, limits_of(task, container), at)
             _check_limits(container.limits, at)
+    _check_pod_options(task.pod, errors.under("pod"))
     _check_reservations(task.reservations, task.limits, errors)
     _check_limits(task.limits, errors)
     _check_restart(task.restart, errors.under("restart"))
@@ -165,6 +175,16 @@ def check_task(task: TaskSpec, errors: ErrorList) -> None:
             problem, expected = f"is {attachment.address!r}", "an IPv4 address such as 10.20.0.5"
             errors.add(f"networks[{i}].address", problem, expected, "correct it")
     errors.check_unique("networks", (attachment.network for attachment in task.networks))
+
+
+def _check_pod_options(pod: PodOptions, errors: ErrorList) -> None:
+    errors.check_number("fs_group", pod.fs_group, 0, GROUP_ID_MAX)
+    errors.check_number("active_deadline_s", pod.active_deadline_s, 0, DEADLINE_MAX_S)
+    for i, reference in enumerate(pod.pull_secrets):
+        at = errors.under(f"pull_secrets[{i}]")
+        check_reference("secrets", reference, at)
+        if reference.id or not is_live(reference) or not reference.optional:
+            at.reject("on_change", "must be live", "set it and `optional`, and remove the id")
 
 
 def _is_ipv4(text: str) -> bool:

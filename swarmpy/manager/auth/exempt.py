@@ -123,7 +123,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "name command args environment working_dir mounts health_check stop_signal "
             "stop_grace_s read_only init tty startup_probe readiness_probe liveness_probe "
             "post_start pre_stop limits reservations environment_from pull_policy device_requests "
-            "stdin_open host dns stdin_once expands no_entrypoint no_args no_stop_grace"
+            "stdin_open host dns stdin_once expands no_entrypoint no_args no_stop_grace "
+            "environment_order sidecar_position"
         ),
         "CronJobSpec": (
             "schedule time_zone concurrency_policy starting_deadline_s suspend successful_history "
@@ -160,7 +161,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "PathRewrite": "regex replacement",
         "JobLimits": "backoff_limit active_deadline_s ttl_after_finish_s",
         "LoadBalancerSpec": "ports networks mode affinity_s client_address unready weights",
-        "Mount": "target read_only tmpfs_bytes in_memory propagation no_copy tmpfs_mode create",
+        "Mount": (
+            "target read_only tmpfs_bytes in_memory propagation no_copy tmpfs_mode create sub_path"
+        ),
         "NetworkPolicySpec": "limits_ingress limits_egress ingress egress",
         "NetworkSpec": "internal attachable encrypted mtu_bytes ipv6",
         "NodePreference": "weight",
@@ -169,6 +172,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "anti_affinity topology_spread"
         ),
         "Platform": "os architecture",
+        "PodOptions": (
+            "fs_group fs_group_on_root_mismatch service_links active_deadline_s indexed"
+        ),
         "PolicyPort": "protocol port last_port",
         "PolicyRule": "peers ports",
         "PortConfig": "name target proxy_protocol snat",
@@ -202,7 +208,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "TaskAffinity": "weight",
         "TaskSpec": (
             "containers reservations limits restart placement networks force_update "
-            "never_preempts init_containers container_restart"
+            "never_preempts init_containers container_restart pod"
         ),
         "TaskWeight": "weight",
         "TcpAction": "port",

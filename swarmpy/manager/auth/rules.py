@@ -25,6 +25,7 @@ from swarmpy.manager.auth.scope import VARIABLE, Requirement, Scope
 from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.specs_pb2 import (
+    PodOptions,
     ContainerSpec,
     Dependency,
     EnvironmentSource,
@@ -129,6 +130,12 @@ def _mounted_files(scope: Scope, container: ContainerSpec) -> Requirements:
         yield from _file(scope, "secret", reference)
     for reference in container.configs:
         yield from _file(scope, "config", reference)
+
+
+@rule("PodOptions", "pull_secrets")
+def _pull_secrets(scope: Scope, pod: PodOptions) -> Requirements:
+    for reference in pod.pull_secrets:
+        yield from _file(scope, "secret", reference)
 
 
 @rule("EnvironmentSource", "secret config")

@@ -10,6 +10,8 @@ from typing import TypeVar, assert_never
 
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
+from swarmpy.core.dns.zone import NO_STACK
+from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
 from swarmpy.core.model.actions import (
     Action,
     AdoptTask,
@@ -169,7 +171,8 @@ def _create(tx: Transaction, action: CreateTask | CreateRun | RecordEvent, ids: 
         case CreateTask(task):
             task.sequence = tx.view.index
             _copy_service_labels(tx, task)
-            tx.tasks.create(_with_id(task, ids))
+            _set_pod_identity(tx, _with_id(task, ids))
+            tx.tasks.create(task)
             if task.service_id:
                 tx.services.check(task.service_id)
         case CreateRun(run):
@@ -187,6 +190,22 @@ def _copy_service_labels(tx: Transaction, task: Task) -> None:
         task.service_labels.update(service.spec.labels)
         if stack is not None:
             task.service_labels[STACK_LABEL] = stack.name
+
+
+def _set_pod_identity(tx: Transaction, task: Task) -> None:
+    service = tx.view.services.find(task.service_id) if task.spec.HasField("pod") else None
+    if service is not None:
+        stack = tx.view.stacks.find(service.stack_id)
+        namespace = NO_STACK if stack is None else stack.name
+        task.pod.CopyFrom(pod_identity(service, task, namespace, template_hash(task.spec)))
+
+
+def _set_service_variables(tx: Transaction, task: Task) -> None:
+    """Give a pod the addresses of the Services that exist when it is assigned to a node."""
+    service = tx.view.services.find(task.service_id) if task.spec.pod.service_links else None
+    if service is not None and service.stack_id:
+        balancers = tx.view.load_balancers.by("stack_id", service.stack_id)
+        task.pod.service_variables.update(service_variables(task, balancers))
 
 
 def _with_id(row: R, ids: IdSource) -> R:
@@ -335,6 +354,7 @@ def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: 
         task.pending_reason = ""
         task.nominated_node_id = ""
         _set_state(task, TASK_STATE_ASSIGNED, now_ms)
+        _set_service_variables(tx, task)
 
 
 def _set_state(task: Task, state: TaskState.ValueType, now_ms: int) -> None:

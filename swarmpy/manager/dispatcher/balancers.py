@@ -143,7 +143,7 @@ def _routing_to(view: View, rows: Iterable[Task]) -> Iterator[str]:
     for task in rows:
         if is_running(task):
             yield task.service_id
-            for label in label_strings(task.spec):
+            for label in label_strings(task):
                 yield from (row.id for row in view.load_balancers.by("selects", label))
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +35,7 @@ from swarmpy.runtime.docker.config import (
 from swarmpy.runtime.docker.gpus import GpuAllocator
 from swarmpy.runtime.docker.images import Images
 from swarmpy.runtime.docker.networks import Networks, connect, creates_with_all_networks
+from swarmpy.runtime.docker.pod_volumes import PodVolumes
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL, ORDER_LABEL, Pods, files_root
 from swarmpy.runtime.docker.state import was_started
 from swarmpy.runtime.docker.volumes import with_volumes
@@ -130,7 +132,8 @@ class Containers:
         self._images = Images(engine)
         self._gpus = GpuAllocator(engine, node_id)
         self._networks = Networks(engine, node_id, clock, dns_server)
-        self._pods = Pods(engine, node_id, address, self._files, self._networks)
+        self._pod_volumes = PodVolumes(self._files.with_name(f"{self._files.name}-subpaths"))
+        self._pods = Pods(engine, node_id, address, self._files, self._networks, self._pod_volumes)
         self._ids: dict[str, dict[str, str]] | None = None
         """Container ids by task id and name; None if they must be listed again."""
         self._listing = asyncio.Lock()
@@ -211,11 +214,24 @@ class Containers:
 
         A running container is left alone, and so is an exited one unless `again` is set.
         """
-        if name and name != SANDBOX:
-            await self._start_sandbox(task_id)
+        sandbox = await self._start_sandbox(task_id) if name and name != SANDBOX else None
         inspected = await self.inspect_existing(task_id, name)
         if inspected["State"]["Running"] or (was_started(inspected) and not again):
             return inspected
+        if sandbox is None:
+            return await self._start(inspected)
+        await self._pod_volumes.set_ownership(sandbox, partial(self._has_started, task_id))
+        async with self._pod_volumes.sub_paths_mounted(sandbox, name):
+            return await self._start(inspected)
+
+    async def _has_started(self, task_id: str) -> bool:
+        """Return whether any container of a pod has run, apart from its sandbox."""
+        for name in await self.names(task_id):
+            if name != SANDBOX and was_started(await self.inspect_existing(task_id, name)):
+                return True
+        return False
+
+    async def _start(self, inspected: Json) -> Json:
         container_id = inspected["Id"]
 
         def start(client: APIClient) -> Json:
@@ -240,12 +256,14 @@ class Containers:
             await self._remove(task_id, name)
         await self._networks.release(inspected)
         if SANDBOX in names:
+            await self._pod_volumes.remove(task_id)
             await self._pods.remove_volumes(task_id)
         remove_trees(self._files / task_id)
 
     async def remove_leftovers(self) -> None:
         """Remove files, ephemeral volumes and unused networks, after all containers are removed."""
         remove_trees(self._files)
+        await self._pod_volumes.remove_all()
         await self.remove_orphaned_volumes()
         await self._networks.remove_unused()
 
@@ -281,13 +299,14 @@ class Containers:
         await self._wait_until_removed(container_id)
         self._forget(task_id, name)
 
-    async def _start_sandbox(self, task_id: str) -> None:
+    async def _start_sandbox(self, task_id: str) -> Json:
         """Start the sandbox. An exited sandbox is not restarted, because it has lost its
         address.
         """
         sandbox = await self.start(task_id, SANDBOX)
         if not sandbox["State"]["Running"]:
             raise TaskRefused("the pod sandbox has exited")
+        return sandbox
 
     def _forget(self, task_id: str, name: str) -> None:
         if self._ids is not None and task_id in self._ids:
@@ -324,8 +343,10 @@ class Containers:
         if name in existing and await self.inspect(task.id, name) is not None:
             return
         if spec is not None:
-            image = await self._images.ensure(
-                task.id, spec, task.image_digests, dependencies.registries
+            image = await (
+                self._images.ensure_for_pod(task, spec, dependencies)
+                if task.spec.HasField("pod")
+                else self._images.ensure(task.id, spec, task.image_digests, dependencies.registries)
             )
             use_image(plan, spec, image.reference, image.digest)
             if task.pod_security == RESTRICTED and spec.run_as_non_root:

@@ -6,7 +6,8 @@ A task does not contact a registry for an image that is present, unless its pull
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any
@@ -17,10 +18,12 @@ from docker.errors import APIError, ImageNotFound
 from docker.utils import parse_repository_tag
 from requests.exceptions import Timeout
 
-from swarmpy.core.container.images import DOCKER_HUB, pinned_reference, registry_of, repository_of
+from swarmpy.core.container.images import DOCKER_HUB, is_latest, pinned_reference, registry_of, repository_of
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused
-from swarmpy.pb.objects_pb2 import RegistryCredential
+from swarmpy.core.container.pull_secrets import pull_credentials
+from swarmpy.interfaces import Dependencies
+from swarmpy.pb.objects_pb2 import RegistryCredential, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
 from swarmpy.runtime.architecture import go_architecture
@@ -95,8 +98,8 @@ class Images:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._pulls: dict[str, _Pull] = {}
-        """The pulls in progress, by image. Used only on the event loop's thread."""
+        self._pulls: dict[tuple[str, bytes], _Pull] = {}
+        """The pulls in progress, by image and credential. Used only on the event loop's thread."""
         self._waiting: dict[str, _Pull] = {}
         """The pull that each task is waiting for, by task id."""
 
@@ -106,9 +109,11 @@ class Images:
         spec: ContainerSpec,
         digests: Mapping[str, str],
         registries: Mapping[str, RegistryCredential],
+        pull_secrets: Sequence[RegistryCredential] = (),
     ) -> Image:
         """Return a container's image, pulling it if necessary. `digests` pins tags to digests.
 
+        The pod's `pull_secrets` are tried in order, before the swarm's login for the registry.
         Cancelling the caller does not cancel the pull.
 
         Raises:
@@ -127,11 +132,43 @@ class Images:
                     f"no image {reference} on this node, and its pull policy is never",
                     remedy=f"run `docker pull {reference}` on this node, or change the policy",
                 )
-        await self._wait_for_pull(task_id, reference, registries.get(registry_of(reference)))
+        login = registries.get(registry_of(reference))
+        *others, last = [*pull_secrets, *filter(None, [login])] or [None]
+        for credential in others:
+            with suppress(ImageMissing):
+                await self._wait_for_pull(task_id, reference, credential)
+                break
+        else:
+            await self._wait_for_pull(task_id, reference, last)
         found = await self._find(reference)
         if found is None:
             raise EngineUnavailable(f"image {reference} was removed right after it was pulled")
         return found
+
+    async def ensure_for_pod(
+        self, task: Task, spec: ContainerSpec, dependencies: Dependencies
+    ) -> Image:
+        """Like `ensure`, with the pod's pull secrets.
+
+        Kubernetes defaults the pull policy of `latest` to Always. Such an image is taken from the
+        node if it was built there, or if the pull fails.
+        """
+        secrets = (dependencies.find("secret", entry) for entry in task.spec.pod.pull_secrets)
+        credentials = pull_credentials(spec.image, (one for one in secrets if one is not None))
+        local = None
+        if spec.pull_policy == PULL_POLICY_ALWAYS and is_latest(spec.image):
+            local = await self._find(pinned_reference(spec.image, task.image_digests))
+        if local is not None and not local.digest:
+            return local
+        try:
+            return await self.ensure(
+                task.id, spec, task.image_digests, dependencies.registries, credentials
+            )
+        except ImageMissing as error:
+            if local is None:
+                raise
+            log.warning("image_not_refreshed", image=spec.image, error=error.message)
+            return local
 
     def progress(self, task_id: str) -> str:
         """Return the progress of the pull that a task is waiting for, or ""."""
@@ -147,7 +184,8 @@ class Images:
     async def _wait_for_pull(
         self, task_id: str, reference: str, credential: RegistryCredential | None
     ) -> None:
-        pull = self._pulls.get(reference)
+        key = (reference, b"" if credential is None else credential.SerializeToString())
+        pull = self._pulls.get(key)
         if pull is None:
             log.info("image_pull", image=reference, login=credential is not None)
             progress = PullProgress()
@@ -157,14 +195,14 @@ class Images:
                 _pull(reference, credential, progress.record),
                 ImageMissing,
             )
-            pull = self._pulls[reference] = _Pull(done, progress)
+            pull = self._pulls[key] = _Pull(done, progress)
         self._waiting[task_id] = pull
         try:
             await asyncio.shield(asyncio.wrap_future(pull.done))
         finally:
             self._waiting.pop(task_id, None)
-            if pull.done.done() and self._pulls.get(reference) is pull:
-                del self._pulls[reference]
+            if pull.done.done() and self._pulls.get(key) is pull:
+                del self._pulls[key]
 
 
 class DockerImageResolver:

@@ -32,6 +32,7 @@ from swarmpy.runtime.docker.config import (
 from swarmpy.runtime.docker.images import ensure_pause_image
 from swarmpy.runtime.docker.networks import Networks
 from swarmpy.runtime.docker.pause_image import PROGRAM, VOLUMES
+from swarmpy.runtime.docker.pod_volumes import SETUP_LABEL, PodVolumes, VolumeSetup
 from swarmpy.runtime.docker.volumes import with_volumes
 from swarmpy.runtime.task_files import HostFile, write_files
 
@@ -51,15 +52,20 @@ class VolumePlan:
 
 
 def plan_sandbox(
-    task: Task, networks: Mapping[str, Network], node_id: str, address: str
-) -> ContainerPlan:
+    task: Task, networks: Mapping[str, Network], node_id: str, address: str,
+    setup: VolumeSetup | None = None,
+) -> ContainerPlan:  # fmt: skip
     """Return the container that holds a pod's namespaces.
 
     It also keeps the ephemeral volumes mounted; otherwise a tmpfs volume would lose its content
-    between two containers that use it.
+    between two containers that use it. For the same reason it mounts the volumes of `setup`.
     """
     mounts = [mount for spec in all_containers(task.spec) for mount in spec.mounts]
-    ephemeral = {mount.source: mount for mount in mounts if mount.type == MOUNT_TYPE_EPHEMERAL}
+    if setup is not None:
+        mounts += setup.volumes
+    ephemeral = {
+        mount.source: mount for mount in mounts if mount.type == MOUNT_TYPE_EPHEMERAL
+    }
     spec = ContainerSpec(
         name=SANDBOX,
         image=PAUSE_IMAGE,
@@ -72,6 +78,9 @@ def plan_sandbox(
     )
     for number, mount in enumerate(spec.mounts):
         mount.target = f"/{VOLUMES}/{number}"
+    if setup is not None:
+        spec.mounts.extend(setup.sandbox_mounts())
+        spec.labels[SETUP_LABEL] = setup.to_label()
     _copy_shared_settings(spec, all_containers(task.spec))
     single = _single_container_task(task, spec)
     single.spec.ClearField("limits")
@@ -102,11 +111,12 @@ def plan_member(
     return changed(plan, name=f"{container_name(task)}.{spec.name}")
 
 
-def plan_volumes(task: Task, node_id: str) -> list[VolumePlan]:
+def plan_volumes(task: Task, node_id: str, setup: VolumeSetup | None = None) -> list[VolumePlan]:
     """Return a pod's ephemeral volumes. A volume is in memory if any of its mounts requests it."""
     plans: dict[str, VolumePlan] = {}
     labels = {NODE_LABEL: node_id, TASK_LABEL: task.id}
-    for mount in (mount for spec in all_containers(task.spec) for mount in spec.mounts):
+    mounts = [mount for spec in all_containers(task.spec) for mount in spec.mounts]
+    for mount in (*mounts, *(setup.volumes if setup else ())):
         if mount.type != MOUNT_TYPE_EPHEMERAL:
             continue
         options: Json = {}
@@ -159,6 +169,7 @@ def _single_container_task(task: Task, spec: ContainerSpec) -> Task:
     for mount in own.mounts:
         if mount.type == MOUNT_TYPE_EPHEMERAL:
             mount.type, mount.source = MOUNT_TYPE_VOLUME, volume_name(task, mount.source)
+            mount.no_copy = task.spec.HasField("pod") and spec.name != SANDBOX
     return single
 
 
@@ -173,8 +184,10 @@ def files_root(files: Path, task: Task, spec: ContainerSpec) -> Path:
 
 class Pods:
     def __init__(
-        self, engine: Engine, node_id: str, address: str, files: Path, networks: Networks
-    ) -> None:
+        self, engine: Engine, node_id: str, address: str, files: Path, networks: Networks,
+        volumes: PodVolumes,
+    ) -> None:  # fmt: skip
+        self._volumes = volumes
         self._engine = engine
         self._node_id = node_id
         self._address = address
@@ -186,16 +199,19 @@ class Pods:
     async def prepare(self, task: Task, dependencies: Dependencies, create: Create) -> None:
         """Create the missing parts of a pod."""
         await self._engine.change("create the pause image", ensure_pause_image)
+        task, setup = await self._volumes.prepare(task, dependencies.volumes)
         self._creating.add(task.id)
         try:
-            for volume in plan_volumes(task, self._node_id):
+            for volume in plan_volumes(task, self._node_id, setup):
                 await self._engine.change(
                     "create a volume",
                     lambda client, planned=volume: client.create_volume(  # type: ignore[misc]
                         planned.name, "local", dict(planned.options), dict(planned.labels)
                     ),
                 )
-            sandbox = plan_sandbox(task, dependencies.networks, self._node_id, self._address)
+            sandbox = plan_sandbox(task, dependencies.networks, self._node_id, self._address, setup)
+            body = with_volumes(sandbox.body, dependencies.volumes, self._node_id)
+            sandbox = replace(sandbox, body=body)
             sandbox = await self._networks.with_dns(sandbox, task, dependencies.networks)
             await create(task, SANDBOX, sandbox, None, dependencies)
         finally:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 
 from swarmpy.core.model.protocol import PROTOCOLS as PROTOCOLS_BY_NAME
-from swarmpy.kubernetes.decode.pod.downward_api import escape_template, read_field
+from swarmpy.kubernetes.decode.pod.downward_api import COMPLETION_INDEX, escape_template, read_field
 from swarmpy.kubernetes.decode.pod.probes import read_hooks, read_probes
 from swarmpy.kubernetes.decode.pod.resources import read_amount, read_resources
 from swarmpy.kubernetes.decode.pod.scope import PodScope, read_reference
@@ -32,6 +32,10 @@ def read_environment(item: Reader, container: ContainerSpec, scope: PodScope) ->
         name = variable.text("name")
         if not name or "=" in name:
             variable.error("name", f"found {name!r}", "the variable's name, without '='")
+        if name in container.environment_order:
+            container.environment_order.remove(name)
+            container.environment.pop(name, None)
+        container.environment_order.append(name)
         source = variable.section("valueFrom")
         if source is None:
             container.environment[name] = escape_template(variable.text("value"))
@@ -48,7 +52,8 @@ def read_environment(item: Reader, container: ContainerSpec, scope: PodScope) ->
 def _read_source(name: str, source: Reader, container: ContainerSpec, scope: PodScope) -> None:
     if source.has("fieldRef"):
         field = source.section("fieldRef")
-        container.environment[name] = read_field(field, scope) if field else ""
+        text = read_field(field, scope) if field else ""
+        container.environment[name] = text if text == COMPLETION_INDEX else text.replace("$", "$$")
     elif source.has("resourceFieldRef"):
         amount = source.section("resourceFieldRef")
         if amount is not None:

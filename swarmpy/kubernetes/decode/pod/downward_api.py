@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.model.pod_identity import JOB_PREFIX, POD_INDEX_LABEL, REVISION_LABEL, TEMPLATE_HASH_LABEL
 from swarmpy.kubernetes.decode.pod.scope import PodScope
 from swarmpy.manifest.reader import Reader
 
@@ -27,6 +28,13 @@ FIELDS = {
     "status.podIPs": "{{.Task.Address}}",
 }
 """Field path -> the template that the pod's node expands."""
+CONTROLLER_LABELS = (
+    POD_INDEX_LABEL,
+    REVISION_LABEL,
+    TEMPLATE_HASH_LABEL,
+    *(prefix + key for prefix in ("", JOB_PREFIX) for key in ("job-name", "controller-uid")),
+)
+"""Labels that a pod gets when it is created. Templates see them among the service's labels."""
 
 
 def escape_template(text: str) -> str:
@@ -48,9 +56,9 @@ def read_field(section: Reader, scope: PodScope) -> str:
         return scope.namespace
     if path == "spec.serviceAccountName":
         return "default"
-    if path == "metadata.labels['apps.kubernetes.io/pod-index']":
-        remedy = "use the number at the end of metadata.name"
-        section.error("fieldPath", "is not supported", remedy=remedy)
+    for label in CONTROLLER_LABELS:
+        if path == f"metadata.labels['{label}']" and label not in scope.labels:
+            return f'{{{{index .Service.Labels "{label}"}}}}'
     if path in FIELDS:
         return FIELDS[path]
     for prefix, texts in (("labels", scope.labels), ("annotations", scope.annotations)):

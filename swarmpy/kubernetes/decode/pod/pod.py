@@ -5,7 +5,9 @@ from __future__ import annotations
 from swarmpy.core.model.pod import all_containers
 from swarmpy.kubernetes.decode.pod.container import read_container
 from swarmpy.kubernetes.decode.pod.placement import read_placement, read_priority
-from swarmpy.kubernetes.decode.pod.scope import PodScope
+from swarmpy.kubernetes.decode.pod.scope import PodScope, to_stored_name
+from swarmpy.kubernetes.decode.pod.security import read_fs_group
+from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE
 from swarmpy.kubernetes.decode.pod.volumes import read_volumes
 from swarmpy.kubernetes.decode.request import HOST_NETWORK, POD_NETWORK
 from swarmpy.manifest.reader import Reader
@@ -15,6 +17,7 @@ from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ON_FAILURE,
     ContainerSpec,
     DnsOptions,
+    PodOptions,
     ServiceSpec,
     TaskSpec,
 )
@@ -28,13 +31,10 @@ DEFAULT_GRACE_S = 30
 NETWORKS_ANNOTATION = "swarmpy.io/networks"
 """A comma-separated list of additional networks for the pod."""
 IGNORED = {
-    "activeDeadlineSeconds": "set it in the Job's spec instead",
     "automountServiceAccountToken": "pods get no service account token",
     "dnsPolicy": "the pod's node resolves DNS names",
-    "enableServiceLinks": "services are discovered through DNS",
     "evictionResponders": "an evicted pod stops within its grace period",
     "hostUsers": "the container engine controls user namespaces",
-    "imagePullSecrets": "set registry credentials with `swarmpy registry login`",
     "os": "only Linux containers are supported",
     "overhead": "pod overhead is not counted",
     "readinessGates": "a pod is ready when its containers are",
@@ -69,29 +69,43 @@ def read_pod(template: Reader, spec: ServiceSpec, scope: PodScope) -> None:
         ("initContainers", task.init_containers),
         ("containers", task.containers),
     ):
-        for path, value in pod.items(key):
+        for position, (path, value) in enumerate(pod.items(key), 1):
             item = Reader(value, path, pod.problems)
             container, ports = read_container(pod, item, volumes, scope)
             container.stop_grace_s = pod.integer("terminationGracePeriodSeconds", DEFAULT_GRACE_S)
+            container.no_stop_grace = not container.stop_grace_s
             is_sidecar = key == "initContainers" and item.text("restartPolicy") == "Always"
+            container.sidecar_position = position if is_sidecar else 0
             (sidecars if is_sidecar else containers).append(container)
             spec.endpoint.ports.extend(ports)
     task.containers.extend(sidecars)
     by_name = {entry.name: entry for entry in all_containers(task)}
     for fill in scope.deferred:
         fill(by_name)
-    if not task.containers:
+    if len(task.containers) == len(sidecars):
         pod.error("containers", "is empty", "at least one container")
         return
     task.labels.update(scope.labels)
     task.containers[0].labels.update(scope.annotations)
     task.container_restart = pod.choice("restartPolicy", RESTART_POLICIES, CONTAINER_RESTART_ALWAYS)
     read_priority(pod, task, scope.context)
+    _read_options(pod, task.pod, scope)
     _read_host(pod, task)
     _read_networks(pod, task, scope)
     read_placement(pod, task.placement, scope)
     scope.context.ignore(pod, IGNORED)
     pod.done(UNSUPPORTED)
+
+
+def _read_options(pod: Reader, options: PodOptions, scope: PodScope) -> None:
+    options.SetInParent()
+    options.service_links = pod.boolean("enableServiceLinks", default=True)
+    options.active_deadline_s = pod.integer("activeDeadlineSeconds")
+    read_fs_group(pod, options)
+    for entry in pod.readers("imagePullSecrets"):
+        if name := entry.text("name"):  # charts often render an empty entry
+            stored = to_stored_name(scope.namespace, name)
+            options.pull_secrets.add(name=stored, on_change=FILE_CHANGE_LIVE, optional=True)
 
 
 def _read_host(pod: Reader, task: TaskSpec) -> None:

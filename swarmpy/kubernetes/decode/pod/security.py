@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.manifest.reader import Reader
-from swarmpy.pb.specs_pb2 import ContainerSpec, HostOptions
+from swarmpy.pb.specs_pb2 import ContainerSpec, HostOptions, PodOptions
 
 IGNORED = {
-    "fsGroupChangePolicy": "volumes keep their owner",
     "procMount": "the container engine's default applies",
     "seLinuxChangePolicy": "files keep their labels",
     "supplementalGroupsPolicy": "a container also has the groups from its image",
     "windowsOptions": "only Linux containers are supported",
 }
+ON_ROOT_MISMATCH = "OnRootMismatch"
+CHANGE_POLICIES = {name: name for name in ("Always", ON_ROOT_MISMATCH)}
 PROFILES = {name: name for name in ("RuntimeDefault", "Unconfined", "Localhost")}
 
 
@@ -55,8 +56,17 @@ def read_security(
         container.host.CopyFrom(host)
 
 
+def read_fs_group(pod: Reader, options: PodOptions) -> None:
+    """Read the group that owns the pod's volumes."""
+    section = pod.section("securityContext")
+    if section is not None and section.has("fsGroup"):
+        options.fs_group = section.integer("fsGroup")
+        options.fs_group_on_root_mismatch = section.text("fsGroupChangePolicy") == ON_ROOT_MISMATCH
+
+
 def _read_groups(section: Reader, host: HostOptions) -> None:
-    """Read the pod-level settings. fsGroup is added to the process; volumes keep their owner."""
+    """Read the pod-level settings. fsGroup is also a supplementary group of each process."""
+    section.choice("fsGroupChangePolicy", CHANGE_POLICIES, "Always")
     host.groups.extend(section.texts("supplementalGroups"))
     if section.has("fsGroup"):
         host.groups.append(section.text("fsGroup"))

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 
 from swarmpy.core.container.template import expand_variables
 from swarmpy.kubernetes.decode.context import DecodeContext
+from swarmpy.core.model.volumes import is_sub_path
+from swarmpy.kubernetes.decode.pod.downward_api import escape_template
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec
 
@@ -20,20 +22,6 @@ class VolumeMount:
     sub_path: str
     read_only: bool
     propagation: str
-    item: Reader
-
-    @property
-    def key(self) -> str:
-        """The field that sets the sub-path."""
-        return "subPathExpr" if self.item.has("subPathExpr") else "subPath"
-
-    def add_error(self, message: str, remedy: str) -> None:
-        """Record an error about the sub-path."""
-        self.item.error(self.key, message, remedy=remedy)
-
-    def warn(self, message: str) -> None:
-        reader = self.item
-        reader.problems.warn(reader.position_of(self.key), reader.path_of(self.key), message)
 
 
 def read_mounts(
@@ -49,10 +37,9 @@ def read_mounts(
         context.ignore(mount, IGNORED)
         volume_mount = VolumeMount(
             path=target.rstrip("/") or target,
-            sub_path=_sub_path(mount, container).strip("/"),
+            sub_path=_sub_path(mount, container),
             read_only=mount.boolean("readOnly"),
             propagation=mount.choice("mountPropagation", PROPAGATIONS, ""),
-            item=mount,
         )
         mount.done()
         if not target.startswith("/"):
@@ -73,4 +60,8 @@ def _sub_path(mount: Reader, container: ContainerSpec) -> str:
             f"found {expanded!r}",
             "only variables that env sets to a value or a fieldRef",
         )
-    return mount.text("subPath") or expanded
+    key = "subPath" if mount.text("subPath") else "subPathExpr"
+    path = (escape_template(mount.text("subPath")) or expanded).strip("/")
+    if not is_sub_path(path):
+        mount.error(key, f"found {path!r}", "a path inside the volume, without '..'")
+    return "/".join(part for part in path.split("/") if part not in {"", "."})

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import TypeAlias
 
-from swarmpy.core.container.template import is_template
 from swarmpy.kubernetes.decode.pod.files import downward_volume, file_volume, projected_volume
 from swarmpy.kubernetes.decode.pod.resources import QUANTITY_HINT
 from swarmpy.kubernetes.decode.pod.scope import PodScope, to_stored_name
@@ -35,7 +34,7 @@ _INVALID_NAME_CHARACTERS = re.compile(r"[^A-Za-z0-9_.-]+")
 
 def read_volumes(pod: Reader, scope: PodScope) -> Mapping[str, Mounter]:
     """Return the pod's volumes by name."""
-    mounters = {name: _volume_mounter(claim, scope) for name, claim in scope.claims.items()}
+    mounters = {name: _volume_mounter(claim) for name, claim in scope.claims.items()}
     for volume in pod.readers("volumes", UNSUPPORTED_SOURCES):
         name = volume.text("name")
         if not name:
@@ -58,30 +57,39 @@ def _read_volume(name: str, volume: Reader, scope: PodScope) -> Mounter:
             volume.problems.warn(place, path, message)
             spec = VolumeSpec(name=f"{scope.owner}-{name}", scope=VOLUME_SCOPE_PINNED)
             scope.volumes.append(spec)
-            return _volume_mounter(spec.name, scope)
-    return _empty_dir_mounter(name, in_memory=False, size_bytes=0)
+            return _volume_mounter(spec.name)
+    return _empty_dir_mounter(name, scope, in_memory=False, size_bytes=0)
 
 
-def _read_empty_dir(name: str, section: Reader, _scope: PodScope) -> Mounter:
+def _read_empty_dir(name: str, section: Reader, scope: PodScope) -> Mounter:
     in_memory = section.choice("medium", {"": False, "Memory": True}, default=False)
     size_bytes = section.scalar("sizeLimit", QUANTITY_HINT, integer_quantity, 0)
-    return _empty_dir_mounter(name, in_memory=in_memory, size_bytes=size_bytes if in_memory else 0)
+    return _empty_dir_mounter(name, scope, in_memory=in_memory, size_bytes=size_bytes if in_memory else 0)
 
 
-def _empty_dir_mounter(name: str, *, in_memory: bool, size_bytes: int) -> Mounter:
-    """Return the mounter for an emptyDir. Each subPath becomes a separate volume."""
+def _empty_dir_mounter(name: str, scope: PodScope, *, in_memory: bool, size_bytes: int) -> Mounter:
+    """Return the mounter for an emptyDir.
+
+    Sub-paths that cannot share files become separate volumes, which need no work on the node.
+    """
     sub_paths: set[str] = set()
+
+    def separate(containers: Mapping[str, ContainerSpec]) -> None:
+        if size_bytes or not _are_disjoint(sub_paths):
+            return
+        for mount in (mount for entry in containers.values() for mount in entry.mounts):
+            if mount.type == MOUNT_TYPE_EPHEMERAL and mount.source == name and mount.sub_path:
+                mount.source, mount.sub_path = empty_dir_name(name, mount.sub_path), ""
+
+    scope.deferred.append(separate)
 
     def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
         sub_paths.add(mount.sub_path)
-        if mount.sub_path and "" in sub_paths:
-            message = "this subPath does not share files with mounts of the whole volume"
-            mount.warn(f"{message}; mount the whole volume in every container")
-        source = _INVALID_NAME_CHARACTERS.sub("-", f"{name}-{mount.sub_path}").strip("-")
         container.mounts.append(
             Mount(
                 type=MOUNT_TYPE_EPHEMERAL,
-                source=source,
+                source=name,
+                sub_path=mount.sub_path,
                 target=mount.path,
                 read_only=mount.read_only,
                 in_memory=in_memory,
@@ -90,6 +98,16 @@ def _empty_dir_mounter(name: str, *, in_memory: bool, size_bytes: int) -> Mounte
         )
 
     return add_mount
+
+
+def empty_dir_name(name: str, sub_path: str) -> str:
+    """Return the name of the separate volume for a sub-path of an emptyDir."""
+    return _INVALID_NAME_CHARACTERS.sub("-", f"{name}-{sub_path}").strip("-")
+
+
+def _are_disjoint(sub_paths: Collection[str]) -> bool:
+    """Return whether the paths are different entries of the volume's root, with plain names."""
+    return all(path and not _INVALID_NAME_CHARACTERS.search(path) for path in sub_paths)
 
 
 def _read_host_path(_name: str, section: Reader, _scope: PodScope) -> Mounter:
@@ -102,6 +120,7 @@ def _read_host_path(_name: str, section: Reader, _scope: PodScope) -> Mounter:
             Mount(
                 type=MOUNT_TYPE_BIND,
                 source=source,
+                sub_path=mount.sub_path,
                 target=mount.path,
                 read_only=mount.read_only,
                 propagation=mount.propagation,
@@ -117,7 +136,7 @@ def _read_claim(_name: str, section: Reader, scope: PodScope) -> Mounter:
     if not claim:
         section.error("claimName", "is missing", "a PersistentVolumeClaim's name", "add it")
     return _volume_mounter(
-        to_stored_name(scope.namespace, claim), scope, read_only=section.boolean("readOnly")
+        to_stored_name(scope.namespace, claim), read_only=section.boolean("readOnly")
     )
 
 
@@ -126,7 +145,7 @@ def _read_nfs(name: str, section: Reader, scope: PodScope) -> Mounter:
     server, path = section.text("server"), section.text("path")
     spec = VolumeSpec(name=f"{scope.owner}-{name}", options=nfs_options(server, path))
     scope.volumes.append(spec)
-    return _volume_mounter(spec.name, scope, read_only=section.boolean("readOnly"))
+    return _volume_mounter(spec.name, read_only=section.boolean("readOnly"))
 
 
 def nfs_options(server: str, path: str) -> dict[str, str]:
@@ -134,31 +153,15 @@ def nfs_options(server: str, path: str) -> dict[str, str]:
     return {"type": "nfs", "o": f"addr={server}", "device": f":{path}"}
 
 
-def _volume_mounter(volume: str, scope: PodScope, *, read_only: bool = False) -> Mounter:
-    """Return the mounter for a persistent volume.
-
-    The whole volume is mounted even if a subPath is set. This is equivalent as long as all pods use
-    the same subPath.
-    """
-    is_per_pod = volume in scope.claims.values()
+def _volume_mounter(volume: str, *, read_only: bool = False) -> Mounter:
+    """Return the mounter for a persistent volume."""
 
     def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
-        if mount.sub_path:
-            first_sub_path = scope.context.sub_paths.setdefault(volume, mount.sub_path)
-            if first_sub_path != mount.sub_path:
-                message = (
-                    f"conflicts with subPath {first_sub_path!r}, "
-                    "because the whole volume is mounted"
-                )
-                mount.add_error(message, "use one PersistentVolumeClaim per subPath")
-            elif is_template(mount.sub_path) and not is_per_pod:
-                message = "the whole volume is mounted, so pods would overwrite each other's files"
-                mount.add_error(message, "use a StatefulSet with volumeClaimTemplates")
-            scope.context.ignore(mount.item, {mount.key: "the whole volume is mounted"})
         container.mounts.append(
             Mount(
                 type=MOUNT_TYPE_VOLUME,
                 source=volume,
+                sub_path=mount.sub_path,
                 target=mount.path,
                 read_only=read_only or mount.read_only,
             )
@@ -169,7 +172,7 @@ def _volume_mounter(volume: str, scope: PodScope, *, read_only: bool = False) ->
 
 def _read_ephemeral(name: str, section: Reader, scope: PodScope) -> Mounter:
     scope.context.ignore(section, {"volumeClaimTemplate": "the volume is local to the pod's node"})
-    return _empty_dir_mounter(name, in_memory=False, size_bytes=0)
+    return _empty_dir_mounter(name, scope, in_memory=False, size_bytes=0)
 
 
 SOURCES: Mapping[str, Callable[[str, Reader, PodScope], Mounter]] = {
