@@ -89,6 +89,11 @@ def has_failed(task: TaskSpec, status: ContainerStatus) -> bool:
     return is_done(task, status) and bool(status.exit_code or status.killed_because)
 
 
+def is_backing_off(status: ContainerStatus) -> bool:
+    """Return whether the container waits to be restarted. The first restart has no delay."""
+    return bool(status.back_off_until_ms) and status.failures > 1
+
+
 def _is_new_exit(before: ContainerStatus, container: Container) -> bool:
     """Return whether this exit has not been processed yet."""
     return before.run_id != container.run_id or before.state == CONTAINER_STATE_RUNNING

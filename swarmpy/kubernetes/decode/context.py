@@ -14,10 +14,7 @@ DEFAULT_NAMESPACE = "default"
 DEFAULTS = {
     "allocateLoadBalancerNodePorts": "true",
     "clusterIPs": "None",
-    "completionMode": "NonIndexed",
     "dnsPolicy": "ClusterFirst",
-    "enableServiceLinks": "true",
-    "fsGroupChangePolicy": "Always",
     "internalTrafficPolicy": "Cluster",
     "ipFamilies": "IPv4",
     "ipFamilyPolicy": "SingleStack",
@@ -52,8 +49,6 @@ class DecodeContext:
     """Generates the suffix for `generateName`. If None, every object needs a name."""
     _ignored: dict[tuple[str, str], dict[SourcePosition, str]] = field(default_factory=dict)
     """(key, reason) -> position -> field path."""
-    sub_paths: dict[str, str] = field(default_factory=dict)
-    """Swarm volume -> the only subPath that pods may use. The whole volume is mounted for it."""
     priorities: dict[str, PriorityClass] = field(default_factory=dict)
     """Priority classes by name. The entry "" applies to pods that name no class."""
 

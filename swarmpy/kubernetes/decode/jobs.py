@@ -31,9 +31,9 @@ CONCURRENCY_POLICIES = {
     "Forbid": CONCURRENCY_POLICY_FORBID,
     "Replace": CONCURRENCY_POLICY_REPLACE,
 }
+COMPLETION_MODES = {"NonIndexed": False, "Indexed": True}
 IGNORED = {
     "backoffLimitPerIndex": "failures of all pods are counted together",
-    "completionMode": "every pod of a job gets JOB_COMPLETION_INDEX",
     "managedBy": "the swarm manages all jobs",
     "manualSelector": "a job tracks its pods without a selector",
     "maxFailedIndexes": "failures of all pods are counted together",
@@ -120,6 +120,7 @@ def _read_job_spec(
     spec.job.active_deadline_s = section.integer("activeDeadlineSeconds")
     if section.has("ttlSecondsAfterFinished"):
         spec.job.ttl_after_finish_s = section.integer("ttlSecondsAfterFinished")
+    spec.task.pod.indexed = section.choice("completionMode", COMPLETION_MODES, default=False)
     context.ignore(section, IGNORED)
     scope = read_template(section, spec, metadata, context)
     if spec.task.container_restart == CONTAINER_RESTART_ALWAYS:

@@ -60,15 +60,30 @@ def spec_column(header: str, field: str, *, default: str = "", wide: bool = Fals
 
 
 def _pod_ready(pod: Object, _now_s: float) -> str:
-    statuses = pod["status"].get("containerStatuses", ())
-    ready = sum(1 for container in statuses if container["ready"])
-    return f"{ready}/{len(pod['spec']['containers'])}"
+    ready = sum(1 for container in _long_running(pod) if container["ready"])
+    return f"{ready}/{len(pod['spec']['containers']) + len(_sidecars(pod))}"
+
+
+def _sidecars(pod: Object) -> set[str]:
+    inits = pod["spec"].get("initContainers", ())
+    return {container["name"] for container in inits if container.get("restartPolicy") == "Always"}
+
+
+def _is_started_sidecar(pod: Object, container: Object) -> bool:
+    return container["started"] and container["name"] in _sidecars(pod)
+
+
+def _long_running(pod: Object) -> list[Object]:
+    """Return the statuses of the main containers and sidecars."""
+    inits, names = pod["status"].get("initContainerStatuses", ()), _sidecars(pod)
+    sidecars = [container for container in inits if container["name"] in names]
+    return [*pod["status"].get("containerStatuses", ()), *sidecars]
 
 
 def _restarts(pod: Object, _now_s: float) -> str:
-    return str(
-        sum(container["restartCount"] for container in pod["status"].get("containerStatuses", ()))
-    )
+    is_initializing = pod_status_text(pod).startswith("Init:")
+    statuses = pod["status"]["initContainerStatuses"] if is_initializing else _long_running(pod)
+    return str(sum(container["restartCount"] for container in statuses))
 
 
 def pod_status_text(pod: Object) -> str:
@@ -77,13 +92,20 @@ def pod_status_text(pod: Object) -> str:
         return "Terminating"
     status = pod["status"]
     inits = status.get("initContainerStatuses", ())
-    done = sum(1 for container in inits if container["ready"])
-    if done < len(inits):
+    is_initialized = any(
+        condition["type"] == "Initialized" and condition["status"] == "True"
+        for condition in status.get("conditions", ())
+    )
+    done = sum(1 for container in inits if container["ready"] or _is_started_sidecar(pod, container))
+    if status.get("reason") == "DeadlineExceeded":
+        return "DeadlineExceeded"
+    if done < len(inits) and not is_initialized:
         return _init_status(inits[done]["state"], done, len(inits))
     reasons = [
         _state_reason(container["state"]) for container in status.get("containerStatuses", ())
     ]
     problems = [reason for reason in reasons if reason not in {"", "Completed"}]
+    problems.sort(key=lambda reason: reason == "ContainerCreating")
     if problems:
         return problems[0]
     if "Completed" in reasons:

@@ -5,7 +5,6 @@ Settings that Kubernetes cannot express are omitted; `swarmpy service inspect` s
 
 from __future__ import annotations
 
-import hashlib
 import re
 import secrets
 from collections.abc import Callable, Iterable, Iterator
@@ -13,7 +12,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from swarmpy.core.container.devices import GPU
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod import all_containers, start_order
+from swarmpy.core.model.pod_identity import HASH_LETTERS, template_hash
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.scheduler.constraint import NODE_LABEL, OR
 from swarmpy.kubernetes.decode.pod.downward_api import unescape_template
@@ -86,7 +86,7 @@ def _volumes_and_mounts(
     for mount in container.mounts:
         yield (
             _volume(mount, local_name),
-            omit_empty(mountPath=mount.target, readOnly=mount.read_only),
+            omit_empty(mountPath=mount.target, readOnly=mount.read_only, subPath=unescape_template(mount.sub_path)),
         )
     for reference in container.configs:
         yield _files("configMap", "name", reference, local_name), _file_mount(reference)
@@ -100,7 +100,8 @@ def _volume(mount: Mount, local_name: NameMapper) -> dict[str, Any]:
             claim = local_name(mount.source)
             return {"name": _dns_label(claim), "persistentVolumeClaim": {"claimName": claim}}
         case kind if kind == MOUNT_TYPE_BIND:
-            return {"name": _dns_label("host" + mount.source), "hostPath": {"path": mount.source}}
+            path = mount.source.removesuffix(f"/{mount.sub_path}") or "/"
+            return {"name": _dns_label("host" + path), "hostPath": {"path": path}}
         case _:
             in_memory = mount.in_memory or mount.type == MOUNT_TYPE_TMPFS
             name = _dns_label(local_name(mount.source) or "memory" + mount.target)
@@ -233,7 +234,8 @@ def pod_spec(
 
     `runs_to_completion` is true for the pods of a job.
     """
-    containers = [_container(item, local_name) for item in spec.containers]
+    containers = [_container(item, local_name) for item in spec.containers if not item.sidecar_position]
+    inits = start_order(spec)[: -len(containers)]
     if container_ports := [_port(port) for port in ports]:
         containers[0]["ports"] = container_ports
     first = spec.containers[0]
@@ -242,16 +244,38 @@ def pod_spec(
         containers[0].update(omit_empty(resources=resources))
     restart = RESTART_IN_PLACE.get(spec.container_restart) or REPLACEMENT[spec.restart.condition]
     return omit_empty(
-        initContainers=[_container(item, local_name) for item in spec.init_containers],
+        initContainers=[_container(item, local_name) for item in inits],
         containers=containers,
         volumes=volumes(spec, local_name),
         restartPolicy="OnFailure" if runs_to_completion and restart == "Always" else restart,
         terminationGracePeriodSeconds=int_if_whole(
             max(item.stop_grace_s for item in spec.containers)
         ),
+        activeDeadlineSeconds=int_if_whole(spec.pod.active_deadline_s),
+        imagePullSecrets=[{"name": local_name(item.name)} for item in spec.pod.pull_secrets],
+        securityContext=_pod_security(spec),
         nodeSelector=_node_selector(spec.placement),
         tolerations=[_toleration(item) for item in spec.placement.tolerations],
         priority=spec.priority,
+    ) | ({"terminationGracePeriodSeconds": 0} if _has_no_grace(spec) else {})
+
+
+def _has_no_grace(spec: TaskSpec) -> bool:
+    return all(item.no_stop_grace and not item.stop_grace_s for item in spec.containers)
+
+
+def _pod_security(spec: TaskSpec) -> dict[str, Any]:
+    host = spec.containers[0].host
+    groups = [int(group) for group in host.groups if group.isdecimal()]
+    context: dict[str, Any] = {}
+    if spec.pod.HasField("fs_group"):
+        context["fsGroup"] = spec.pod.fs_group
+        if groups[-1:] == [spec.pod.fs_group]:
+            groups.pop()
+    return context | omit_empty(
+        fsGroupChangePolicy=spec.pod.fs_group_on_root_mismatch and "OnRootMismatch",
+        supplementalGroups=groups,
+        sysctls=[{"name": name, "value": host.sysctls[name]} for name in sorted(host.sysctls)],
     )
 
 
@@ -270,6 +294,7 @@ def _container(spec: ContainerSpec, local_name: NameMapper) -> dict[str, Any]:
         lifecycle=lifecycle(spec),
         securityContext=_security(spec),
         tty=spec.tty,
+        restartPolicy=spec.sidecar_position and "Always",
         **probes(spec),
     )
 
@@ -328,6 +353,7 @@ def _security(spec: ContainerSpec) -> dict[str, Any]:
         runAsNonRoot=spec.run_as_non_root,
         runAsUser=int(user) if user.isdecimal() and not spec.run_as_non_root else None,
         runAsGroup=int(group) if group.isdecimal() else None,
+        privileged=spec.host.privileged,
         readOnlyRootFilesystem=spec.read_only,
         capabilities=omit_empty(add=list(spec.cap_add), drop=list(spec.cap_drop)),
     )
@@ -355,11 +381,6 @@ def _toleration(toleration: Toleration) -> dict[str, Any]:
     )
 
 
-HASH_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
-"""No vowels or vowel-like digits, so that hashes do not spell words. Source: Kubernetes."""
-HASH_LENGTH = 10
-
-
 @dataclass(frozen=True, slots=True)
 class PodTemplate:
     hash: str
@@ -379,11 +400,6 @@ def template(
     """Return the pod template for a task spec. See `pod_spec` for the arguments."""
     pod = pod_spec(spec, ports, local_name, runs_to_completion=runs_to_completion)
     return PodTemplate(template_hash(spec), sorted_by_key(spec.labels), pod)
-
-
-def template_hash(spec: TaskSpec) -> str:
-    digest = hashlib.sha256(spec.SerializeToString(deterministic=True)).digest()
-    return "".join(HASH_LETTERS[byte % len(HASH_LETTERS)] for byte in digest[:HASH_LENGTH])
 
 
 NAME_SUFFIX_LENGTH = 5

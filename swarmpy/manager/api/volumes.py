@@ -49,7 +49,7 @@ class Volumes:
 
     async def create_volume(self, request: CreateVolumeRequest) -> Volume:
         validate_volume(request.spec)
-        volume = Volume(id=self._ctx.ids.new_id(), spec=request.spec)
+        volume = Volume(id=self._ctx.ids.new_id(), spec=request.spec, has_sub_paths=True)
 
         def decide(tx: Transaction) -> None:
             if volume_finder(tx.view)(request.spec.name) is not None:
@@ -92,7 +92,7 @@ class Volumes:
             mark_volume_removing(tx, row)
             if summary.users and not is_slot_volume(row):
                 replacement = Volume(
-                    id=self._ctx.ids.new_id(), spec=row.spec, stack_id=row.stack_id
+                    id=self._ctx.ids.new_id(), spec=row.spec, stack_id=row.stack_id, has_sub_paths=row.has_sub_paths
                 )
                 tx.volumes.create(replacement)
 

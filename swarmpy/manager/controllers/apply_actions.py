@@ -12,6 +12,8 @@ from swarmpy.core.container.images import digests_for
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
 from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
+from swarmpy.core.model.pod import all_containers
+from swarmpy.manager.version_gate import is_upgraded
 from swarmpy.core.model.actions import (
     Action,
     AdoptTask,
@@ -87,6 +89,7 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
             volume = new_volume(use, task)
             volume.id = ids.new_id()
             volume.node_ids.append(node_id)
+            volume.has_sub_paths &= not _may_ignore_sub_paths(tx, task, node_id)
             claimed[use.source] = tx.volumes.create(volume).id
             continue
         row = tx.volumes.find(use.volume.id)
@@ -107,12 +110,23 @@ def _bind_volume(tx: Transaction, row: Volume, declared_id: str, task: Task, nod
     if node_id in row.node_ids and (not is_per_slot or row.service_id == task.service_id):
         return
     with tx.volumes.edit(row.id) as volume:
+        if not volume.node_ids and _may_ignore_sub_paths(tx, task, node_id):
+            volume.has_sub_paths = False
         if node_id not in volume.node_ids:
             volume.node_ids.append(node_id)
         if node_id in volume.candidate_node_ids:
             volume.candidate_node_ids.remove(node_id)
         if is_per_slot:
             volume.service_id, volume.slot = task.service_id, task.slot
+
+
+def _may_ignore_sub_paths(tx: Transaction, task: Task, node_id: str) -> bool:
+    """Return whether the first release decoded this pod, or would run it on that node."""
+    if not task.spec.HasField("pod"):
+        return any(container.expands for container in task.spec.containers)
+    node = tx.view.nodes.find(node_id)
+    has_sub_path = any(mount.sub_path for one in all_containers(task.spec) for mount in one.mounts)
+    return has_sub_path and node is not None and not is_upgraded(node.description.protocols)
 
 
 R = TypeVar("R", Task, Service, Event)

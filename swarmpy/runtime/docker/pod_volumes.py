@@ -132,8 +132,8 @@ def _use_whole_legacy_volumes(task: Task, volumes: Mapping[str, Volume]) -> None
             continue
         if seen.setdefault(mount.source, mount.sub_path) != mount.sub_path:
             raise TaskRefused(
-                f"volume {volume.spec.name} supports only one subPath, because it was created "
-                "before all nodes were upgraded",
+                f"volume {volume.spec.name} supports only one subPath, because an earlier "
+                "release has stored the files of that subPath at its root",
                 remedy="use a new claim for the other subPaths",
             )
         log.info("sub_path_is_volume_root", volume=volume.spec.name, sub_path=mount.sub_path)

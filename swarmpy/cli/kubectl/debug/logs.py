@@ -20,6 +20,7 @@ from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.metadata import parse_timestamp
 from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.kubernetes.pod_logs import find_run, read_run
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from swarmpy.task_group import TaskGroup
 
@@ -73,8 +74,6 @@ class LogSource:
     task_id: str
     pod: str
     container: str
-    until_ms: int = 0
-    """Lines at or after this time are omitted; 0 means no limit."""
 
 
 @app.command(cls=Verb)
@@ -103,21 +102,7 @@ def _sources(pods: Sequence[Object], flags: LogsFlags) -> Iterator[LogSource]:
         elif not flags.all_containers:
             names = names[:1]
         for name in names:
-            until_ms = _restarted_ms(pod, name) if flags.previous else 0
-            yield LogSource(pod["metadata"]["uid"], pod["metadata"]["name"], name, until_ms)
-
-
-def _restarted_ms(pod: Object, container: str) -> int:
-    """Return the start time of the container's current run, or 0 if it is not running.
-
-    Raises NotFound if the container has never restarted.
-    """
-    for status in pod["status"].get("containerStatuses", ()):
-        if status["name"] == container and status["restartCount"]:
-            started_at = status["state"].get("running", {}).get("startedAt")
-            return round(parse_timestamp(started_at) * 1000) if started_at else 0
-    name = pod["metadata"]["name"]
-    raise NotFound(f'previous terminated container "{container}" in pod "{name}" not found')
+            yield LogSource(pod["metadata"]["uid"], pod["metadata"]["name"], name)
 
 
 async def _print_all(client: Client, sources: Sequence[LogSource], flags: LogsFlags) -> None:
@@ -139,20 +124,19 @@ async def _print_all(client: Client, sources: Sequence[LogSource], flags: LogsFl
 
 async def _print(client: Client, source: LogSource, flags: LogsFlags) -> None:
     tail = flags.tail if flags.tail is not None else SELECTOR_TAIL_LINES if flags.selector else -1
-    stream = client.logs(
-        source.task_id,
+    task = await client.task(source.task_id)
+    stream = read_run(
+        client,
+        find_run(task, source.pod, source.container, previous=flags.previous),
         follow=flags.follow,
         tail=tail,
         since_ms=time.now_ms() - round(duration_s(flags.since) * 1000) if flags.since else 0,
-        container=source.container,
     )
     async with aclosing(stream) as responses:
         async for response in responses:
             for warning in response.warnings:
                 render.warn(warning)
             for line in response.lines:
-                if source.until_ms and line.at_ms >= source.until_ms:
-                    return
                 render.echo_raw(_line_prefix(line, source, flags).encode() + line.data)
 
 

@@ -1,0 +1,205 @@
+"""Encodes the container statuses of a pod, with the kubelet's reasons.
+
+A task that runs as a pod reports the status of each container. A plain task is replaced when its
+container exits, so its restart count and last state come from the task that it replaces.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from swarmpy.core.container.pod_container import CRASH_LOOP_BACK_OFF, is_backing_off
+from swarmpy.core.model.events import termination_reason
+from swarmpy.core.model.pod import all_containers, is_pod, start_order
+from swarmpy.core.model.task import has_node, is_ready, is_running, is_terminated
+from swarmpy.kubernetes.encode.metadata import omit_empty, timestamp
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.pb.types_pb2 import (
+    CONTAINER_STATE_ENDED,
+    CONTAINER_STATE_RUNNING,
+    TASK_STATE_NEW,
+    TASK_STATE_REJECTED,
+    TASK_STATE_STARTING,
+    ContainerStatus,
+)
+
+CREATING = "ContainerCreating"
+PULL_FAILED = "ErrImagePull"
+PULL_BACK_OFF = "ImagePullBackOff"
+OUT_OF_MEMORY = "exceeding its memory limit"
+CONFIG_ERRORS = ("config ", "secret ", "variable ", "subPath ", "cannot mount subPath ")
+"""How the errors begin that are caused by a container's configuration."""
+
+
+def container_statuses(task: Task, *, init: bool = False) -> list[dict[str, Any]]:
+    """Return the status of each main container, or of each init container and sidecar.
+
+    An unscheduled task has none.
+    """
+    if not has_node(task):
+        return []
+    specs = [spec for spec in start_order(task.spec) if _is_init(task, spec) == init]
+    encode = _pod_container if is_pod(task.spec) else _plain_container
+    return [
+        {
+            "name": spec.name,
+            "image": spec.image,
+            "imageID": task.status.image_digests.get(spec.image, ""),
+            **encode(task, spec),
+        }
+        for spec in specs
+    ]
+
+
+def is_initialized(task: Task) -> bool:
+    """Return whether all init containers have completed and all sidecars have started."""
+    statuses = {entry.name: entry for entry in task.status.containers}
+    if any(statuses[one.name].run_id for one in _mains(task) if one.name in statuses):
+        return True
+    return all(
+        spec.name in statuses
+        and (statuses[spec.name].started if spec.sidecar_position else _has_completed(statuses[spec.name]))
+        for spec in all_containers(task.spec)
+        if _is_init(task, spec)
+    )
+
+
+def has_run_before(task: Task) -> bool:
+    """Return whether a plain task replaces one whose container ran."""
+    return not is_pod(task.spec) and task.previous.state not in {TASK_STATE_NEW, TASK_STATE_REJECTED}
+
+
+def creation_failure_reason(error: str) -> str:
+    """Return the waiting reason for a container that could not be created."""
+    if error.startswith(CONFIG_ERRORS):
+        return "CreateContainerConfigError"
+    if not error.startswith("no image"):
+        return "CreateContainerError"
+    if "pull policy is never" in error:
+        return "ErrImageNeverPull"
+    return "InvalidImageName" if "invalid reference" in error else PULL_FAILED
+
+
+def _is_init(task: Task, spec: ContainerSpec) -> bool:
+    return bool(spec.sidecar_position) or any(
+        other.name == spec.name for other in task.spec.init_containers
+    )
+
+
+def _mains(task: Task) -> list[ContainerSpec]:
+    return [spec for spec in task.spec.containers if not spec.sidecar_position]
+
+
+def _plain_container(task: Task, spec: ContainerSpec) -> dict[str, Any]:
+    status, previous = task.status, task.previous
+    has_started = TASK_STATE_REJECTED != status.state >= TASK_STATE_STARTING
+    last_state, restarts = None, previous.restarts
+    if has_run_before(task):
+        last_state = _terminated(
+            previous.exit_code, previous.error, previous.started_at_ms, previous.ended_at_ms
+        )
+        restarts -= not has_started  # this task is the restart
+    if not has_started:
+        is_delayed = task.start_after_ms > previous.ended_at_ms and not task.stop_first
+        if has_run_before(task) and is_delayed and status.state != TASK_STATE_REJECTED:
+            message = f"back-off restarting failed container {spec.name}"
+            state = _waiting(CRASH_LOOP_BACK_OFF, message)
+        else:
+            state = _not_created(task, spec, CREATING, status.message)
+    elif is_terminated(task):
+        state = _terminated(status.exit_code, status.error, status.started_at_ms, status.since_ms)
+        state["terminated"] |= omit_empty(message=termination_reason(task))
+    else:
+        state = _running(status.started_at_ms or status.since_ms)
+    return {
+        **omit_empty(containerID=status.container_id, lastState=last_state),
+        "ready": is_ready(task),
+        "started": is_running(task),
+        "restartCount": restarts,
+        "state": state,
+    }
+
+
+def _pod_container(task: Task, spec: ContainerSpec) -> dict[str, Any]:
+    found = (entry for entry in task.status.containers if entry.name == spec.name)
+    container = next(found, ContainerStatus())
+    last_state = None
+    if is_backing_off(container) and not is_terminated(task):
+        state, last_state = _waiting(CRASH_LOOP_BACK_OFF, container.message), _last_exit(container)
+    elif container.state == CONTAINER_STATE_ENDED:
+        state = _last_exit(container)
+        state["terminated"] |= omit_empty(message=container.message)
+    else:
+        last_state = _last_exit(container) if container.exited else None
+        if container.state == CONTAINER_STATE_RUNNING:
+            state = _running(container.started_at_ms)
+        elif container.exited and not is_terminated(task):
+            state = _waiting(CRASH_LOOP_BACK_OFF, container.message)
+        else:
+            reason = CREATING if is_initialized(task) else "PodInitializing"
+            state = _not_created(task, spec, reason, container.message or task.status.message)
+    return {
+        **omit_empty(containerID=container.container_id, lastState=last_state),
+        "ready": container.ready or (container.init and _has_completed(container)),
+        "started": container.started,
+        "restartCount": container.restarts,
+        "state": state,
+    }
+
+
+def _not_created(task: Task, spec: ContainerSpec, reason: str, message: str) -> dict[str, Any]:
+    """Return the state of a container that has never run. A rejected task is retried with a
+    back-off, by replacing it.
+    """
+    is_rejected = task.status.state == TASK_STATE_REJECTED
+    was_rejected = task.previous.state == TASK_STATE_REJECTED
+    if is_rejected or (is_terminated(task) and task.status.error.startswith(CONFIG_ERRORS)):
+        error = task.status.error
+    elif was_rejected and not task.status.containers:
+        error = task.previous.error
+    else:
+        return _waiting(reason, message)
+    failure = creation_failure_reason(error)
+    if error.startswith("no image") and not _is_about(error, task, spec):
+        return _waiting(reason, message)
+    return _waiting(PULL_BACK_OFF if failure == PULL_FAILED and was_rejected else failure, error)
+
+
+def _is_about(error: str, task: Task, spec: ContainerSpec) -> bool:
+    """Return whether a pull error names this container's image, or that of no container."""
+    images = {one.image for one in all_containers(task.spec) if f"no image {one.image} " in error}
+    return not images or spec.image in images
+
+
+def _has_completed(container: ContainerStatus) -> bool:
+    has_failed = container.exit_code or container.killed_because
+    return container.state == CONTAINER_STATE_ENDED and not has_failed
+
+
+def _waiting(reason: str, message: str) -> dict[str, Any]:
+    return {"waiting": omit_empty(reason=reason, message=message)}
+
+
+def _running(started_at_ms: int) -> dict[str, Any]:
+    return {"running": omit_empty(startedAt=timestamp(started_at_ms))}
+
+
+def _last_exit(container: ContainerStatus) -> dict[str, Any]:
+    return _terminated(
+        container.exit_code,
+        OUT_OF_MEMORY if container.oom_killed else container.killed_because,
+        container.last_started_at_ms or container.started_at_ms,
+        container.finished_at_ms,
+    )
+
+
+def _terminated(code: int, error: str, started_at_ms: int, finished_at_ms: int) -> dict[str, Any]:
+    reason = "Error" if code or error else "Completed"
+    return {
+        "terminated": {
+            "exitCode": code,
+            "reason": "OOMKilled" if OUT_OF_MEMORY in error else reason,
+            **omit_empty(startedAt=timestamp(started_at_ms), finishedAt=timestamp(finished_at_ms)),
+        }
+    }

@@ -1,0 +1,84 @@
+"""Reads the log of one run of a pod's container: the latest, or with `--previous` the last that
+has ended before a restart.
+
+The runs of a pod's container share one log, and its status records where they begin. Each run of a
+plain task is a task of its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from dataclasses import dataclass
+
+from swarmpy.client.client import Client
+from swarmpy.core.model.pod import is_pod
+from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes.encode.pod_containers import has_run_before
+from swarmpy.pb.control_pb2 import LogsResponse
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.types_pb2 import CONTAINER_STATE_ENDED, TASK_STATE_STARTING, ContainerStatus
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """The part of a task's log that one run of a container wrote."""
+
+    task_id: str
+    container: str
+    since_ms: int = 0
+    until_ms: int = 0
+    """Exclusive; 0 means the end of the log."""
+
+
+def find_run(task: Task, pod_name: str, container: str, *, previous: bool) -> Run:
+    """Return the run whose log kubectl shows.
+
+    Raises:
+        InvalidInput: `previous` is set, and the container has never been restarted.
+    """
+    if not is_pod(task.spec):
+        if has_run_before(task) and (previous or task.status.state < TASK_STATE_STARTING):
+            return Run(task.previous.task_id, container)
+        if not previous:
+            return Run(task.id, container)
+    found = (entry for entry in task.status.containers if entry.name == container)
+    status = next(found, ContainerStatus())
+    is_waiting = status.state == CONTAINER_STATE_ENDED and status.back_off_until_ms
+    if not previous or is_waiting:
+        return Run(task.id, container, status.log_start_ms)
+    if not status.restarts:
+        raise InvalidInput(
+            f'previous terminated container "{container}" in pod "{pod_name}" not found'
+        )
+    # Nodes of the first release do not report where a run begins.
+    until_ms = status.log_start_ms or status.started_at_ms
+    return Run(task.id, container, status.previous_log_start_ms, until_ms)
+
+
+async def read_run(
+    client: Client, run: Run, *, follow: bool, tail: int, since_ms: int
+) -> AsyncGenerator[LogsResponse, None]:
+    """Yield the lines of a run. The options are those of `Client.logs`."""
+    responses = client.logs(
+        run.task_id,
+        follow=follow and not run.until_ms,
+        tail=-1 if run.until_ms else tail,
+        since_ms=max(since_ms, run.since_ms),
+        container=run.container,
+    )
+    last = LogsResponse()
+    async with aclosing(responses):
+        async for response in responses:
+            if not run.until_ms:
+                yield response
+                continue
+            last.warnings.extend(response.warnings)
+            last.lines.extend(line for line in response.lines if line.at_ms < run.until_ms)
+            if tail < 0:
+                yield last
+                last = LogsResponse()
+            else:
+                del last.lines[: max(0, len(last.lines) - tail)]
+    if last.lines or last.warnings:
+        yield last
