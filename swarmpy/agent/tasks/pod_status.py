@@ -5,7 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from swarmpy.core.container.messages import describe_exit
-from swarmpy.core.container.pod_container import CRASH_LOOP_BACK_OFF, current_container_status, is_done
+from swarmpy.core.container.pod_container import (
+    CRASH_LOOP_BACK_OFF,
+    current_container_status,
+    is_done,
+)
 from swarmpy.core.container.step import ObservedState, Report
 from swarmpy.core.model.pod import SANDBOX, all_containers
 from swarmpy.pb.objects_pb2 import Task, TaskStatus

@@ -43,7 +43,13 @@ from swarmpy.core.container.step import (
     stop_grace_period_s,
     wait_for_mounts,
 )
-from swarmpy.core.model.pod import DEADLINE_EXCEEDED, SANDBOX, all_containers, is_sidecar, start_order
+from swarmpy.core.model.pod import (
+    DEADLINE_EXCEEDED,
+    SANDBOX,
+    all_containers,
+    is_sidecar,
+    start_order,
+)
 from swarmpy.core.model.requests import has_gpus
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_UNSPECIFIED, ContainerSpec
@@ -168,7 +174,9 @@ def _reconcile_containers(task: Task, observed: ObservedState, now_ms: int) -> S
         if status.init:
             break  # init containers run sequentially, before all others
         is_starting_sidecar = spec.sidecar_position and not status.started
-        if is_starting_sidecar and not any(by_name[later.name].run_id for later in order[index + 1 :]):
+        if is_starting_sidecar and not any(
+            by_name[later.name].run_id for later in order[index + 1 :]
+        ):
             break
     return Wait(min(due)) if due else AwaitExit()
 

@@ -16,9 +16,9 @@ from swarmpy.core.container.template import (
     is_template,
     render,
 )
+from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.pod import all_containers
-from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.model.pod_identity import hostname_of
 from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.errors import InvalidInput, TaskRefused

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from swarmpy.core.model.labels import task_labels, labels_of, selects
+from swarmpy.core.model.labels import labels_of, selects, task_labels
 from swarmpy.core.model.task import is_live
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening, OpenPort
 from swarmpy.pb.objects_pb2 import NetworkPolicy, Service, Stack, Task

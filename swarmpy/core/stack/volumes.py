@@ -45,7 +45,9 @@ def plan_volumes(
     for spec in desired:
         volume = by_name.get(spec.name)
         if volume is None:
-            by_name[spec.name] = Volume(id=new_id(), stack_id=stack_id, spec=spec, has_sub_paths=True)
+            by_name[spec.name] = Volume(
+                id=new_id(), stack_id=stack_id, spec=spec, has_sub_paths=True
+            )
             create.append(by_name[spec.name])
             actions[spec.name] = "created"
             continue

@@ -5,14 +5,19 @@ from __future__ import annotations
 from ipaddress import IPv4Address
 
 from swarmpy.core.model.file_versions import is_live
-from swarmpy.core.validation.files import check_reference
-from swarmpy.pb.specs_pb2 import PodOptions
 from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers, is_pod
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.validation.container import check_container
 from swarmpy.core.validation.errors import ErrorList
+from swarmpy.core.validation.files import check_reference
 from swarmpy.core.validation.placement import check_placement
-from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_ALWAYS, ContainerRestart, ContainerSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import (
+    CONTAINER_RESTART_ALWAYS,
+    ContainerRestart,
+    ContainerSpec,
+    PodOptions,
+    TaskSpec,
+)
 from swarmpy.pb.types_pb2 import (
     ExecAction,
     Hook,
@@ -38,9 +43,6 @@ def check_pod(task: TaskSpec, errors: ErrorList) -> None:
         errors.add("containers", "is empty", "at least one container", "add one")
     elif task.containers[0].sidecar_position:
         errors.reject("containers[0]", "is a sidecar", "list the main container first")
-    has_sub_path = any(mount.sub_path for entry in all_containers(task) for mount in entry.mounts)
-    if has_sub_path and not task.HasField("pod"):
-        errors.reject("pod", "is required for mounts with a sub_path", "set it")
     count = len(task.containers) + len(task.init_containers)
     if count > CONTAINERS_MAX:
         errors.add("containers", f"has {count} entries", f"at most {CONTAINERS_MAX}", "remove some")
@@ -163,7 +165,11 @@ def check_task(task: TaskSpec, errors: ErrorList) -> None:
             check_container(container, at)
             _check_reservations(container.reservations, limits_of(task, container), at)
             _check_limits(container.limits, at)
-    _check_pod_options(task.pod, errors.under("pod"))
+    has_sub_path = any(mount.sub_path for entry in all_containers(task) for mount in entry.mounts)
+    if task.HasField("pod"):
+        _check_pod_options(task.pod, errors.under("pod"))
+    elif has_sub_path:
+        errors.reject("pod", "is required for mounts with a sub_path", "set it")
     _check_reservations(task.reservations, task.limits, errors)
     _check_limits(task.limits, errors)
     _check_restart(task.restart, errors.under("restart"))

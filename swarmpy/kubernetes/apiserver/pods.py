@@ -7,7 +7,7 @@ Source: Kubernetes, apimachinery, util/remotecommand.
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing
 from datetime import UTC, datetime
 from functools import partial
@@ -21,6 +21,8 @@ from swarmpy.kubernetes.apiserver.request import ResourcePath, query_number
 from swarmpy.kubernetes.apiserver.reviews import require
 from swarmpy.kubernetes.apiserver.status import failure, status_of
 from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.pod_logs import find_run, read_run
+from swarmpy.pb.control_pb2 import LogsResponse
 
 PROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 STDIN, STDOUT, STDERR, STATUS, CLOSED = 0, 1, 2, 3, 255
@@ -29,16 +31,27 @@ STDIN, STDOUT, STDERR, STATUS, CLOSED = 0, 1, 2, 3, 255
 async def stream_logs(
     client: Client, pod: Object, query: Mapping[str, str], now_s: float
 ) -> AsyncIterator[bytes]:
-    """Yield a container's log lines, according to the query parameters of `kubectl logs`."""
+    """Return a container's log lines, according to the query parameters of `kubectl logs`."""
     since_s = query_number(query, "sinceSeconds", 0)
-    lines = client.logs(
-        pod["metadata"]["uid"],
+    run = find_run(
+        await client.task(pod["metadata"]["uid"]),
+        pod["metadata"]["name"],
+        query.get("container") or pod["spec"]["containers"][0]["name"],
+        previous=query.get("previous") == "true",
+    )
+    lines = read_run(
+        client,
+        run,
         follow=query.get("follow") == "true",
         tail=int(query_number(query, "tailLines", -1)),
         since_ms=round((now_s - since_s) * 1000) if since_s else 0,
-        container=query.get("container") or pod["spec"]["containers"][0]["name"],
     )
-    with_timestamps = query.get("timestamps") == "true"
+    return _format_lines(lines, with_timestamps=query.get("timestamps") == "true")
+
+
+async def _format_lines(
+    lines: AsyncGenerator[LogsResponse, None], *, with_timestamps: bool
+) -> AsyncIterator[bytes]:
     async with aclosing(lines) as responses:
         async for response in responses:
             for line in response.lines:

@@ -289,7 +289,7 @@ class ApiServer:
     async def _read_log(self, request: Request, resource: ResourcePath) -> Response:
         pod = await self._find(resource)
         await reviews.require(self._client, resource, "get")
-        lines = pods.stream_logs(self._client, pod, request.query_params, self._now_s())
+        lines = await pods.stream_logs(self._client, pod, request.query_params, self._now_s())
         return StreamingResponse(lines, media_type="text/plain")
 
     async def _handle_websocket(self, socket: WebSocket) -> None:

@@ -96,7 +96,9 @@ def pod_status_text(pod: Object) -> str:
         condition["type"] == "Initialized" and condition["status"] == "True"
         for condition in status.get("conditions", ())
     )
-    done = sum(1 for container in inits if container["ready"] or _is_started_sidecar(pod, container))
+    done = sum(
+        1 for container in inits if container["ready"] or _is_started_sidecar(pod, container)
+    )
     if status.get("reason") == "DeadlineExceeded":
         return "DeadlineExceeded"
     if done < len(inits) and not is_initialized:

@@ -9,18 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from swarmpy.core.model.events import termination_reason
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import DEADLINE_EXCEEDED
-from swarmpy.core.model.pod_identity import COMPLETION_INDEX_LABEL, JOB_PREFIX, pod_identity
-from swarmpy.kubernetes.encode.pod_containers import container_statuses, has_run_before, is_initialized
-from swarmpy.core.model.service import DEPLOYMENT, JOB, is_job, kind_of
+from swarmpy.core.model.pod_identity import COMPLETION_INDEX_LABEL, pod_identity
+from swarmpy.core.model.service import is_job
 from swarmpy.core.model.task import (
     has_node,
     is_being_stopped,
     is_live,
     is_ready,
-    is_running,
     is_terminated,
     occupies_slot,
     readiness_since_ms,
@@ -28,15 +25,17 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object, owner_of_pod
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty, timestamp
+from swarmpy.kubernetes.encode.pod_containers import (
+    container_statuses,
+    has_run_before,
+    is_initialized,
+)
 from swarmpy.pb.objects_pb2 import PodIdentity, Service, Task
 from swarmpy.pb.types_pb2 import (
-    CONTAINER_STATE_ENDED,
-    CONTAINER_STATE_RUNNING,
     TASK_STATE_COMPLETE,
     TASK_STATE_REJECTED,
     TASK_STATE_REMOVE,
     TASK_STATE_STARTING,
-    ContainerStatus,
 )
 
 

@@ -59,7 +59,11 @@ def is_initialized(task: Task) -> bool:
         return True
     return all(
         spec.name in statuses
-        and (statuses[spec.name].started if spec.sidecar_position else _has_completed(statuses[spec.name]))
+        and (
+            statuses[spec.name].started
+            if spec.sidecar_position
+            else _has_completed(statuses[spec.name])
+        )
         for spec in all_containers(task.spec)
         if _is_init(task, spec)
     )
@@ -67,7 +71,10 @@ def is_initialized(task: Task) -> bool:
 
 def has_run_before(task: Task) -> bool:
     """Return whether a plain task replaces one whose container ran."""
-    return not is_pod(task.spec) and task.previous.state not in {TASK_STATE_NEW, TASK_STATE_REJECTED}
+    return not is_pod(task.spec) and task.previous.state not in {
+        TASK_STATE_NEW,
+        TASK_STATE_REJECTED,
+    }
 
 
 def creation_failure_reason(error: str) -> str:

@@ -86,7 +86,11 @@ def _volumes_and_mounts(
     for mount in container.mounts:
         yield (
             _volume(mount, local_name),
-            omit_empty(mountPath=mount.target, readOnly=mount.read_only, subPath=unescape_template(mount.sub_path)),
+            omit_empty(
+                mountPath=mount.target,
+                readOnly=mount.read_only,
+                subPath=unescape_template(mount.sub_path),
+            ),
         )
     for reference in container.configs:
         yield _files("configMap", "name", reference, local_name), _file_mount(reference)
@@ -234,7 +238,9 @@ def pod_spec(
 
     `runs_to_completion` is true for the pods of a job.
     """
-    containers = [_container(item, local_name) for item in spec.containers if not item.sidecar_position]
+    containers = [
+        _container(item, local_name) for item in spec.containers if not item.sidecar_position
+    ]
     inits = start_order(spec)[: -len(containers)]
     if container_ports := [_port(port) for port in ports]:
         containers[0]["ports"] = container_ports

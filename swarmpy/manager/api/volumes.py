@@ -92,7 +92,10 @@ class Volumes:
             mark_volume_removing(tx, row)
             if summary.users and not is_slot_volume(row):
                 replacement = Volume(
-                    id=self._ctx.ids.new_id(), spec=row.spec, stack_id=row.stack_id, has_sub_paths=row.has_sub_paths
+                    id=self._ctx.ids.new_id(),
+                    spec=row.spec,
+                    stack_id=row.stack_id,
+                    has_sub_paths=row.has_sub_paths,
                 )
                 tx.volumes.create(replacement)
 

@@ -25,12 +25,12 @@ from swarmpy.manager.auth.scope import VARIABLE, Requirement, Scope
 from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.specs_pb2 import (
-    PodOptions,
     ContainerSpec,
     Dependency,
     EnvironmentSource,
     LoadBalancerSpec,
     NetworkAttachment,
+    PodOptions,
     ServiceSpec,
     TaskSpec,
 )

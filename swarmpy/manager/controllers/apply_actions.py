@@ -8,12 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TypeVar, assert_never
 
+from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
 from swarmpy.core.dns.zone import NO_STACK
-from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
-from swarmpy.core.model.pod import all_containers
-from swarmpy.manager.version_gate import is_upgraded
 from swarmpy.core.model.actions import (
     Action,
     AdoptTask,
@@ -45,6 +43,8 @@ from swarmpy.core.model.actions import (
     StartAt,
 )
 from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
 from swarmpy.core.model.service import resize
 from swarmpy.core.model.task import is_valid_transition
 from swarmpy.core.model.volumes import VolumeLookup, new_volume, volume_uses
@@ -126,7 +126,9 @@ def _may_ignore_sub_paths(tx: Transaction, task: Task, node_id: str) -> bool:
         return any(container.expands for container in task.spec.containers)
     node = tx.view.nodes.find(node_id)
     has_sub_path = any(mount.sub_path for one in all_containers(task.spec) for mount in one.mounts)
-    return has_sub_path and node is not None and not is_upgraded(node.description.protocols)
+    if node is None or not has_sub_path:
+        return False
+    return from_wire(node.description.protocols)[DISPATCHER].newest < 2
 
 
 R = TypeVar("R", Task, Service, Event)

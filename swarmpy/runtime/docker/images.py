@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from concurrent.futures import Future
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,10 +18,16 @@ from docker.errors import APIError, ImageNotFound
 from docker.utils import parse_repository_tag
 from requests.exceptions import Timeout
 
-from swarmpy.core.container.images import DOCKER_HUB, is_latest, pinned_reference, registry_of, repository_of
+from swarmpy.core.container.images import (
+    DOCKER_HUB,
+    is_latest,
+    pinned_reference,
+    registry_of,
+    repository_of,
+)
+from swarmpy.core.container.pull_secrets import pull_credentials
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused
-from swarmpy.core.container.pull_secrets import pull_credentials
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import RegistryCredential, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec

@@ -63,9 +63,7 @@ def plan_sandbox(
     mounts = [mount for spec in all_containers(task.spec) for mount in spec.mounts]
     if setup is not None:
         mounts += setup.volumes
-    ephemeral = {
-        mount.source: mount for mount in mounts if mount.type == MOUNT_TYPE_EPHEMERAL
-    }
+    ephemeral = {mount.source: mount for mount in mounts if mount.type == MOUNT_TYPE_EPHEMERAL}
     spec = ContainerSpec(
         name=SANDBOX,
         image=PAUSE_IMAGE,

@@ -16,9 +16,8 @@ from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, Select
 from swarmpy.cli.kubectl.objects import find_pods
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render, time
-from swarmpy.errors import InvalidInput, NotFound
+from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.metadata import parse_timestamp
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.pod_logs import find_run, read_run
 from swarmpy.pb.dispatcher_pb2 import LogLine

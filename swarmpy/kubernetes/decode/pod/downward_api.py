@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from swarmpy.core.model.pod_identity import JOB_PREFIX, POD_INDEX_LABEL, REVISION_LABEL, TEMPLATE_HASH_LABEL
+from swarmpy.core.model.pod_identity import (
+    JOB_PREFIX,
+    POD_INDEX_LABEL,
+    REVISION_LABEL,
+    TEMPLATE_HASH_LABEL,
+)
 from swarmpy.kubernetes.decode.pod.scope import PodScope
 from swarmpy.manifest.reader import Reader
 
@@ -56,11 +61,13 @@ def read_field(section: Reader, scope: PodScope) -> str:
         return scope.namespace
     if path == "spec.serviceAccountName":
         return "default"
-    for label in CONTROLLER_LABELS:
-        if path == f"metadata.labels['{label}']" and label not in scope.labels:
-            return f'{{{{index .Service.Labels "{label}"}}}}'
-    if path in FIELDS:
-        return FIELDS[path]
+    templates = FIELDS | {
+        f"metadata.labels['{label}']": f'{{{{index .Service.Labels "{label}"}}}}'
+        for label in CONTROLLER_LABELS
+        if label not in scope.labels
+    }
+    if path in templates:
+        return templates[path]
     for prefix, texts in (("labels", scope.labels), ("annotations", scope.annotations)):
         if path == f"metadata.{prefix}":
             return escape_template(

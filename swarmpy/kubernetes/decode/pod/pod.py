@@ -7,7 +7,6 @@ from swarmpy.kubernetes.decode.pod.container import read_container
 from swarmpy.kubernetes.decode.pod.placement import read_placement, read_priority
 from swarmpy.kubernetes.decode.pod.scope import PodScope, to_stored_name
 from swarmpy.kubernetes.decode.pod.security import read_fs_group
-from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE
 from swarmpy.kubernetes.decode.pod.volumes import read_volumes
 from swarmpy.kubernetes.decode.request import HOST_NETWORK, POD_NETWORK
 from swarmpy.manifest.reader import Reader
@@ -21,6 +20,7 @@ from swarmpy.pb.specs_pb2 import (
     ServiceSpec,
     TaskSpec,
 )
+from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE
 
 RESTART_POLICIES = {
     "Always": CONTAINER_RESTART_ALWAYS,

@@ -64,7 +64,9 @@ def _read_volume(name: str, volume: Reader, scope: PodScope) -> Mounter:
 def _read_empty_dir(name: str, section: Reader, scope: PodScope) -> Mounter:
     in_memory = section.choice("medium", {"": False, "Memory": True}, default=False)
     size_bytes = section.scalar("sizeLimit", QUANTITY_HINT, integer_quantity, 0)
-    return _empty_dir_mounter(name, scope, in_memory=in_memory, size_bytes=size_bytes if in_memory else 0)
+    return _empty_dir_mounter(
+        name, scope, in_memory=in_memory, size_bytes=size_bytes if in_memory else 0
+    )
 
 
 def _empty_dir_mounter(name: str, scope: PodScope, *, in_memory: bool, size_bytes: int) -> Mounter:
