@@ -60,7 +60,7 @@ def read_field(section: Reader, scope: PodScope) -> str:
     if path == "metadata.namespace":
         return scope.namespace
     if path == "spec.serviceAccountName":
-        return "default"
+        return scope.account.name
     templates = FIELDS | {
         f"metadata.labels['{label}']": f'{{{{index .Service.Labels "{label}"}}}}'
         for label in CONTROLLER_LABELS
