@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from ipaddress import IPv4Address
 
-from swarmpy.core.model.file_versions import is_live
 from swarmpy.core.auth.service_accounts import (
     AUTOMOUNTED,
     LIFETIME_MAX_S,
     LIFETIME_MIN_S,
     tokens_of,
 )
+from swarmpy.core.model.file_versions import is_live
 from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers, is_pod
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.validation.container import check_container

@@ -106,6 +106,8 @@ def _read_options(pod: Reader, options: PodOptions, scope: PodScope) -> None:
         if name := entry.text("name"):  # charts often render an empty entry
             stored = to_stored_name(scope.namespace, name)
             options.pull_secrets.add(name=stored, on_change=FILE_CHANGE_LIVE, optional=True)
+
+
 def _read_service_account(pod: Reader, scope: PodScope) -> None:
     deprecated = pod.text("serviceAccount")
     scope.account.name = pod.text("serviceAccountName") or deprecated or DEFAULT_ACCOUNT

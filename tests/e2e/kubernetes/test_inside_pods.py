@@ -1,0 +1,219 @@
+"""What a pod sees and reports, on a real engine and through the real kubectl."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.e2e.cluster import until
+from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
+from tests.e2e.local_swarm import ENGINE, LocalSwarm, local_swarm
+from tests.registry import Registry, serving
+
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
+
+WAIT_S = 120
+IMAGE = "swarmpy/hello:1"
+CRASHING_STACK = f"""
+services:
+  crash:
+    image: {IMAGE}
+    entrypoint: [sh, -c, "echo cannot reach the database; exit 3"]
+    deploy: {{restart_policy: {{delay: 4s}}}}
+"""
+
+
+@pytest.fixture(scope="module")
+def swarm() -> Iterator[LocalSwarm]:
+    with local_swarm(workers=0) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def kubectl(swarm: LocalSwarm, tmp_path_factory: pytest.TempPathFactory) -> RealClient:
+    kubeconfig = write_kubeconfig(swarm, tmp_path_factory.mktemp("kubectl"))
+    client = RealClient(tool("SWARMPY_TEST_KUBECTL"), kubeconfig)
+    result = client.run("apply", "-f", str(Path(__file__).with_name("pods.yaml")))
+    assert (result.returncode, result.stderr) == (0, "")
+    return client
+
+
+def pods(kubectl: RealClient, prefix: str, namespace: str = "default") -> list[Any]:
+    found = kubectl.json("get", "pods", "-n", namespace)["items"]
+    return [pod for pod in found if pod["metadata"]["name"].startswith(prefix)]
+
+
+def wait_for(
+    kubectl: RealClient, prefix: str, status: str, namespace: str = "default"
+) -> list[str]:
+    """Return the columns of `kubectl get pods` for the first pod that shows this status."""
+    rows: list[list[str]] = []
+
+    def is_shown() -> bool:
+        lines = kubectl("get", "pods", "-n", namespace, "--no-headers").splitlines()
+        rows[:] = (line.split() for line in lines if line.startswith(prefix))
+        return any(row[2] == status for row in rows)
+
+    try:
+        until(is_shown, WAIT_S, f"{prefix} is {status}")
+    except AssertionError as error:
+        error.add_note(json.dumps([pod["status"] for pod in pods(kubectl, prefix, namespace)]))
+        raise
+    return next(row for row in rows if row[2] == status)
+
+
+def shell(kubectl: RealClient, pod: str, script: str) -> list[str]:
+    wait_for(kubectl, pod, "Running")
+    return kubectl("exec", pod, "-c", "main", "--", "sh", "-ec", script).splitlines()
+
+
+def create_pod(kubectl: RealClient, name: str, **spec: Any) -> None:
+    spec["terminationGracePeriodSeconds"] = 0
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+    kubectl("create", "-f", "-", stdin=json.dumps(pod))
+
+
+def test_a_crash_loop_shows_its_restarts_and_each_runs_log(kubectl: RealClient) -> None:
+    def status() -> Any:
+        return pods(kubectl, "crash")[0]["status"].get("containerStatuses", [{}])[0]
+
+    until(lambda: status().get("restartCount") == 2 and status()["ready"], WAIT_S, "the third run")
+    last = status()["lastState"]["terminated"]
+    assert (last["exitCode"], last["reason"]) == (3, "Error")
+    assert kubectl("logs", "crash") == "run 3\n"
+    assert kubectl("logs", "crash", "--previous") == "run 2\n"
+    assert kubectl("logs", "crash", "--previous", "--tail=1") == "run 2\n"
+    shell(kubectl, "crash", "true")
+    assert "not found" in kubectl.run("logs", "db-0", "--previous").stderr
+
+
+def test_a_crashing_pod_and_a_crashing_compose_service_back_off(
+    kubectl: RealClient, swarm: LocalSwarm, tmp_path: Path
+) -> None:
+    command = ["sh", "-c", "echo cannot reach the database; exit 3"]
+    create_pod(kubectl, "loop", containers=[{"name": "main", "image": IMAGE, "command": command}])
+    (tmp_path / "stack.yaml").write_text(CRASHING_STACK)
+    swarm.must("stack", "deploy", "--detach", "-c", str(tmp_path / "stack.yaml"), "shop")
+    for namespace, prefix in (("default", "loop"), ("shop", "crash")):
+        until(
+            lambda: int(wait_for(kubectl, prefix, "CrashLoopBackOff", namespace)[3]) > 0,  # noqa: B023
+            WAIT_S,
+            "a restart is counted",
+        )
+        name = wait_for(kubectl, prefix, "CrashLoopBackOff", namespace)[0]
+        assert kubectl("logs", "-n", namespace, name, "-p") == "cannot reach the database\n"
+    swarm.must("stack", "rm", "shop")
+    kubectl("delete", "pod", "loop", "--wait=false")
+
+
+def test_a_pod_has_its_name_and_the_variables_of_kubernetes(kubectl: RealClient) -> None:
+    name = wait_for(kubectl, "web-", "Running")[0]
+    hostname, *lines = shell(kubectl, name, "hostname; env")
+    found = dict(line.split("=", 1) for line in lines)
+    address = kubectl.json("get", "service", "web")["spec"]["clusterIP"]
+    expected = {
+        "POD": name,
+        "ONE": "pa$$word",
+        "TWO": "x$(USERNAME)y",
+        "THREE": "{{.Node.Hostname}}",
+        "URL": "pg://u:pa$$word@db",
+        "EARLY": "$(LATER)",
+        "WEB_SERVICE_HOST": address,
+        "WEB_SERVICE_PORT_HTTP": "8080",
+        "WEB_PORT": f"tcp://{address}:8080",
+    }
+    assert hostname == name
+    assert {key: found.get(key) for key in expected} == expected
+
+
+def test_fs_group_and_sub_paths(kubectl: RealClient) -> None:
+    script = """
+        hostname; cat /app.conf /secret/ONE; echo
+        echo a > /first/a; echo b > /second/b; touch /whole/c
+        cat /whole/first/a /whole/pods/around/b
+        stat -c %g /whole/c /first/a
+    """
+    expected = ["around", "generated", "pa$$word", "a", "b", "2002", "2002"]
+    assert shell(kubectl, "around", script) == expected
+
+
+def test_links_in_a_volume_do_not_lead_out_of_it(kubectl: RealClient, tmp_path: Path) -> None:
+    outside = tmp_path / "outside"
+    outside.mkdir(mode=0o700)
+    shell(kubectl, "around", f"ln -s {outside} /whole/link")
+    mount = {"name": "data", "mountPath": "/mnt", "subPath": "link/new"}
+    create_pod(
+        kubectl,
+        "linked",
+        securityContext={"fsGroup": 3003},
+        containers=[{"name": "main", "image": IMAGE, "volumeMounts": [mount]}],
+        volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+    )
+    wait_for(kubectl, "linked", "CreateContainerConfigError")
+    assert "leads out of the volume" in pods(kubectl, "linked")[0]["status"]["message"]
+    assert shell(kubectl, "around", "stat -c %g /whole") == ["3003"]
+    assert (outside.stat().st_gid, outside.stat().st_mode & 0o7777) == (0, 0o700)
+    assert not list(outside.iterdir())
+
+
+def test_a_job_with_a_sidecar_completes(kubectl: RealClient) -> None:
+    kubectl("wait", "--for=condition=complete", "job/side", f"--timeout={WAIT_S}s")
+    [pod] = pods(kubectl, "side-0-")
+    labels = pod["metadata"]["labels"]
+    assert labels["job-name"] == labels["batch.kubernetes.io/job-name"] == "side"
+    assert labels["batch.kubernetes.io/job-completion-index"] == "0"
+    assert [one["name"] for one in pod["status"]["initContainerStatuses"]] == ["helper", "check"]
+    assert kubectl("logs", pod["metadata"]["name"], "-c", "work") == "side-0\nempty\n"
+    until(
+        lambda: (
+            "terminated" in pods(kubectl, "side-")[0]["status"]["initContainerStatuses"][0]["state"]
+        ),
+        WAIT_S,
+        "the sidecar is stopped",
+    )
+
+
+def test_stateful_pods_and_claims_have_the_standard_names(kubectl: RealClient) -> None:
+    assert shell(kubectl, "db-1", "hostname; echo $INDEX") == ["db-1", "1"]
+    selected = kubectl("get", "pods", "-l", "statefulset.kubernetes.io/pod-name=db-1", "-o", "name")
+    assert selected == "pod/db-1\n"
+    claims = kubectl("get", "pvc", "-l", "app=db", "-o", "name").split()
+    assert claims == [f"persistentvolumeclaim/state-db-{ordinal}" for ordinal in (0, 1)]
+    [volume] = pods(kubectl, "db-1")[0]["spec"]["volumes"]
+    assert volume == {"name": "state", "persistentVolumeClaim": {"claimName": "state-db-1"}}
+    # The Service selects one pod by its label, and takes precedence over the pod of its name.
+    assert "db-1" in "".join(shell(kubectl, "around", "wget -qO- -T 20 http://around:81/"))
+
+
+def test_a_pod_fails_at_its_deadline(kubectl: RealClient) -> None:
+    wait_for(kubectl, "late", "DeadlineExceeded")
+    assert pods(kubectl, "late")[0]["status"]["phase"] == "Failed"
+
+
+def test_a_private_image_needs_its_pull_secret(kubectl: RealClient) -> None:
+    registry = Registry(login="me:right")
+    saved = subprocess.run(["docker", "-H", ENGINE, "save", IMAGE], capture_output=True, check=True)
+    registry.put("private", "1", saved.stdout, layer=b"private")
+    with serving(registry) as host:
+        kubectl("create", "deployment", "denied", f"--image={host}/private:1")
+        wait_for(kubectl, "denied", "ImagePullBackOff")
+        kubectl("delete", "deployment", "denied")
+        for password in ("wrong", "right"):
+            login = (
+                f"--docker-server={host}",
+                "--docker-username=me",
+                f"--docker-password={password}",
+            )
+            kubectl("create", "secret", "docker-registry", password, *login)
+        create_pod(
+            kubectl,
+            "private",
+            imagePullSecrets=[{"name": "absent"}, {"name": "wrong"}, {"name": "right"}],
+            containers=[{"name": "main", "image": f"{host}/private:1"}],
+        )
+        assert shell(kubectl, "private", "cat /layer") == ["private"]
