@@ -21,6 +21,7 @@ DEFAULTS = {
     "nodeAffinityPolicy": "Honor",
     "nodeTaintsPolicy": "Ignore",
     "persistentVolumeReclaimPolicy": "Retain",
+    "podReplacementPolicy": "TerminatingOrFailed",
     "procMount": "Default",
     "schedulerName": "default-scheduler",
     "selectPolicy": "Max",
