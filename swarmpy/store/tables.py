@@ -13,6 +13,7 @@ from swarmpy.core.model.kubernetes_index import index_terms
 from swarmpy.core.model.kubernetes_object import key_of
 from swarmpy.core.model.labels import first_label, label_strings
 from swarmpy.core.model.references import files_of
+from swarmpy.core.model.volumes import names_of
 from swarmpy.core.routes.status import match_keys
 from swarmpy.pb.objects_pb2 import (
     Account,
@@ -164,7 +165,7 @@ SCHEMAS: tuple[Schema, ...] = (
         "volume",
         Volume,
         {
-            "name": _SPEC_NAME,
+            "name": names_of,
             "stack_id": _STACK,
             "service_id": lambda volume: (volume.service_id,),
             "node_id": lambda volume: tuple(volume.node_ids),

@@ -59,7 +59,9 @@ class VolumeUse:
     @property
     def has_name_conflict(self) -> bool:
         """Whether another template produced this name: "a-b" + "c-0" equals "a" + "b-c-0"."""
-        return self.volume is not None and self.volume.made_like not in {"", self.source}
+        if self.volume is None or self.volume is self.declared:
+            return False
+        return self.volume.made_like not in {"", self.source}
 
     @property
     def is_unbound_pinned(self) -> bool:
@@ -82,6 +84,25 @@ def is_slot_volume(volume: Volume) -> bool:
     return bool(volume.service_id)
 
 
+def claim_name(template: str, task_name: str) -> str:
+    """Return the name that Kubernetes gives a StatefulSet's slot volume, or "" for other volumes.
+
+    The template "shop_db-data" and the task "shop_db-0" give "shop_data-db-0".
+    """
+    service = task_name.rpartition("-")[0]
+    namespace, _, pod = task_name.partition("_")
+    if not pod or not template.startswith(f"{service}-"):
+        return ""
+    return f"{namespace}_{template.removeprefix(f'{service}-')}-{pod}"
+
+
+def names_of(volume: Volume) -> tuple[str, ...]:
+    """Return the name of a volume, followed by its `claim_name` if it has one."""
+    name, template = volume.spec.name, volume.made_like
+    claim = claim_name(template, name.removeprefix(f"{template}-")) if template else ""
+    return (name, claim) if claim else (name,)
+
+
 def mounted_volumes(spec: TaskSpec) -> Iterator[str]:
     """Yield the distinct names of the volumes that a task's containers mount."""
     seen: set[str] = set()
@@ -101,12 +122,24 @@ def volume_uses(task: Task, find: VolumeLookup) -> list[VolumeUse]:
         declared = find(source)
         if declared is None:
             continue
-        if declared.spec.scope != VOLUME_SCOPE_SLOT:
+        if declared.spec.scope != VOLUME_SCOPE_SLOT or _is_claim(task.spec, declared):
             found.append(VolumeUse(source, declared, source, declared))
         elif task.name:
             name = f"{source}-{task.name}"
-            found.append(VolumeUse(source, declared, name, find(name)))
+            volume = find(name)
+            is_new = volume is None and task.spec.HasField("pod")
+            # As in Kubernetes, a claim that already has the right name replaces the template.
+            claim = find(claim_name(source, task.name)) if is_new else None
+            if claim is not None and claim.spec.scope != VOLUME_SCOPE_SLOT:
+                found.append(VolumeUse(source, claim, claim.spec.name, claim))
+            else:
+                found.append(VolumeUse(source, declared, name, volume))
     return found
+
+
+def _is_claim(spec: TaskSpec, volume: Volume) -> bool:
+    """Any Kubernetes pod can mount the existing volume of one replica of a StatefulSet."""
+    return spec.HasField("pod") and is_slot_volume(volume)
 
 
 def new_volume(use: VolumeUse, task: Task) -> Volume:
@@ -188,7 +221,9 @@ def invalid_slot_mounts(spec: ServiceSpec, find: VolumeLookup) -> list[str]:
     return [
         name
         for name, volume in declared
-        if volume is not None and volume.spec.scope == VOLUME_SCOPE_SLOT
+        if volume is not None
+        and volume.spec.scope == VOLUME_SCOPE_SLOT
+        and not _is_claim(spec.task, volume)
     ]
 
 

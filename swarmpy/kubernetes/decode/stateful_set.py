@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.kubernetes.decode.context import DecodeContext
-from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata
+from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata, read_selector
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
 from swarmpy.kubernetes.decode.volume_claims import read_claim_spec
 from swarmpy.kubernetes.decode.workloads import (
@@ -55,6 +55,9 @@ def read_stateful_set(
     scope = read_template(section, spec, metadata, context, names)
     check_selector(section, scope.labels)
     section.done()
+    selected = read_selector(section, "selector").labels if section.has("selector") else {}
+    for volume in claims.values():
+        volume.labels.update(selected)
     builder.stack(metadata).volumes.extend(claims.values())
     return add_service(builder, metadata, spec, scope)
 

@@ -15,7 +15,6 @@ from swarmpy.kubernetes.decode.context import DecodeContext, PriorityClass
 from swarmpy.kubernetes.decode.load import LoadedObjects, check_stacks
 from swarmpy.kubernetes.decode.objects import read_object
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
-from swarmpy.kubernetes.machinery.defaults import default_pull_policy
 from swarmpy.kubernetes.machinery.schema import Object, Schema, schema_of
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.tree import Entry, MappingNode, Scalar, SequenceNode, SourcePosition, Value
@@ -88,8 +87,6 @@ def _without_defaults(value: Any, schema: Schema) -> Any:
 
 def _implied_values(value: Object, struct: str) -> Object:
     match struct:
-        case "Container":
-            return {"imagePullPolicy": default_pull_policy(value.get("image", ""))}
         case "PodSpec":
             return {"serviceAccount": value.get("serviceAccountName")}
         case "ServicePort":

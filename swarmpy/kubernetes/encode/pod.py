@@ -6,13 +6,14 @@ as in Kubernetes. Tasks of stateful services and standalone pods keep their name
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterator
 from typing import Any
 
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import DEADLINE_EXCEEDED
 from swarmpy.core.model.pod_identity import COMPLETION_INDEX_LABEL, pod_identity
-from swarmpy.core.model.service import is_job
+from swarmpy.core.model.service import is_job, is_stateful
 from swarmpy.core.model.task import (
     has_node,
     is_being_stopped,
@@ -31,6 +32,7 @@ from swarmpy.kubernetes.encode.pod_containers import (
     is_initialized,
 )
 from swarmpy.pb.objects_pb2 import PodIdentity, Service, Task
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_REJECTED,
@@ -152,7 +154,7 @@ def pod(swarm: ClusterView, service: Service, task: Task) -> Object:
     )
     if is_being_stopped(task):
         meta["deletionTimestamp"] = timestamp(task.updated_at_ms)
-    spec = pod_template.spec
+    spec = _with_own_claims(pod_template.spec, swarm, service, task)
     if task.node_id:
         spec = {**spec, "nodeName": swarm.node_name(task.node_id)}
     status = pod_status(task, node.status.address if node is not None else "")
@@ -165,6 +167,28 @@ def pod(swarm: ClusterView, service: Service, task: Task) -> Object:
         "spec": spec,
         "status": status,
     }
+
+
+def _with_own_claims(spec: Object, swarm: ClusterView, service: Service, task: Task) -> Object:
+    """Replace the claim templates in the spec of a StatefulSet's pod with the pod's own claims."""
+    if not is_stateful(service):
+        return spec
+    prefix = f"{swarm.name(service.spec.name, service.stack_id)}-"
+    templates = {
+        swarm.name(volume.spec.name, volume.stack_id)
+        for volume in swarm.rows("volumes")
+        if volume.spec.scope == VOLUME_SCOPE_SLOT and volume.stack_id == service.stack_id
+    }
+    result = copy.deepcopy(spec)
+    for volume in result.get("volumes", ()):
+        claim = volume.get("persistentVolumeClaim", {})
+        if (template := claim.get("claimName", "")) in templates and template.startswith(prefix):
+            name = template.removeprefix(prefix)
+            for container in (*result.get("initContainers", ()), *result["containers"]):
+                for mount in container.get("volumeMounts", ()):
+                    mount["name"] = name if mount["name"] == volume["name"] else mount["name"]
+            volume["name"], claim["claimName"] = name, f"{name}-{pod_name(swarm, service, task)}"
+    return result
 
 
 def pod_name(swarm: ClusterView, service: Service, task: Task) -> str:

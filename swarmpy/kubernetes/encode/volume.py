@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarmpy.core.model.volumes import names_of
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, field_text
 from swarmpy.kubernetes.encode.kind import Column
@@ -26,7 +27,7 @@ def claims(swarm: ClusterView) -> Iterator[Object]:
 def _claim(swarm: ClusterView, volume: Volume) -> Object:
     meta = metadata(
         volume,
-        swarm.name(volume.spec.name, volume.stack_id),
+        swarm.name(names_of(volume)[-1], volume.stack_id),
         namespace=swarm.namespace(volume.stack_id),
         labels=volume.spec.labels,
     )
@@ -54,7 +55,7 @@ def volumes(swarm: ClusterView) -> Iterator[Object]:
 def _volume(swarm: ClusterView, volume: Volume) -> Object:
     namespace, name = (
         swarm.namespace(volume.stack_id),
-        swarm.name(volume.spec.name, volume.stack_id),
+        swarm.name(names_of(volume)[-1], volume.stack_id),
     )
     keeps = volume.spec.when_deleted != VOLUME_RETENTION_DELETE
     return {

@@ -66,7 +66,7 @@ def volume_finder(view: View) -> VolumeLookup:
     """Return a function that looks up a volume by name, ignoring those being removed."""
 
     def find(name: str) -> Volume | None:
-        named = view.volumes.by("name", name)
+        named = sorted(view.volumes.by("name", name), key=lambda volume: volume.spec.name != name)
         return next((volume for volume in named if not volume.removing), None)
 
     return find

@@ -81,7 +81,7 @@ def _empty_dir_mounter(name: str, scope: PodScope, *, in_memory: bool, size_byte
             return
         for mount in (mount for entry in containers.values() for mount in entry.mounts):
             if mount.type == MOUNT_TYPE_EPHEMERAL and mount.source == name and mount.sub_path:
-                mount.source, mount.sub_path = empty_dir_name(name, mount.sub_path), ""
+                mount.source, mount.sub_path = f"{name}-{mount.sub_path}", ""
 
     scope.deferred.append(separate)
 
@@ -100,11 +100,6 @@ def _empty_dir_mounter(name: str, scope: PodScope, *, in_memory: bool, size_byte
         )
 
     return add_mount
-
-
-def empty_dir_name(name: str, sub_path: str) -> str:
-    """Return the name of the separate volume for a sub-path of an emptyDir."""
-    return _INVALID_NAME_CHARACTERS.sub("-", f"{name}-{sub_path}").strip("-")
 
 
 def _are_disjoint(sub_paths: Collection[str]) -> bool:
