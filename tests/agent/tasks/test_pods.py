@@ -5,17 +5,21 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.core.container.step import DRAIN_MAX_S
+from swarmpy.core.model.pod import DEADLINE_EXCEEDED
 from swarmpy.pb.dispatcher_pb2 import LogOptions, LogRequest, ManagerMessage
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
+    CONTAINER_RESTART_NEVER,
     CONTAINER_RESTART_UNSPECIFIED,
     ContainerRestart,
     ContainerSpec,
     TaskSpec,
 )
 from swarmpy.pb.types_pb2 import (
+    CONTAINER_STATE_ENDED,
     TASK_STATE_ASSIGNED,
+    TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
     TASK_STATE_REMOVE,
     TASK_STATE_RUNNING,
@@ -251,3 +255,52 @@ async def test_followed_logs_continue_after_a_container_restart(harness: AgentHa
     task.desired_state = TASK_STATE_SHUTDOWN
     harness.manager.assign(task)
     await harness.until(lambda: harness.manager.log_requests_ended == ["r1"])
+
+
+def sidecar(name: str, position: int, **labels: str) -> ContainerSpec:
+    spec = container(name, **labels)
+    spec.sidecar_position = position
+    return spec
+
+
+@agent_test
+async def test_sidecars_start_in_order_restart_and_end_with_the_main_container(
+    harness: AgentHarness,
+) -> None:
+    task = pod(
+        container("work", exit_after_s="30"),
+        sidecar("proxy", 1, exit_after_s="10", bad_runs="1", exit_code="1"),
+        sidecar("log", 3),
+        inits=(container("fetch", exit_after_s="3"),),
+        restart=CONTAINER_RESTART_NEVER,
+    )
+    await begin(harness, task)
+    await harness.until(lambda: "fetch: running" in message(harness))
+    assert list(harness.runtime.starts) == ["t1/proxy", "t1/fetch"]
+    await harness.until_state("t1", TASK_STATE_COMPLETE)
+    assert list(harness.runtime.starts.items()) == [
+        ("t1/proxy", 2), ("t1/fetch", 1), ("t1/log", 1), ("t1/work", 1),
+    ]  # fmt: skip
+    await harness.until(lambda: container_status(harness, "proxy").state == CONTAINER_STATE_ENDED)
+    assert container_status(harness, "log").state == CONTAINER_STATE_ENDED
+
+
+@agent_test
+async def test_a_pod_fails_at_its_active_deadline(harness: AgentHarness) -> None:
+    task = pod(container("web"), restart=CONTAINER_RESTART_ALWAYS)
+    task.spec.pod.active_deadline_s = 20
+    await begin(harness, task)
+    await harness.until_state("t1", TASK_STATE_FAILED)
+    status = harness.manager.statuses["t1"]
+    assert status.error == DEADLINE_EXCEEDED
+    assert 20_000 <= status.since_ms - status.accepted_at_ms < 21_000
+
+
+@agent_test
+async def test_a_message_names_its_container_even_if_it_contains_that_name(
+    harness: AgentHarness,
+) -> None:
+    failing = container("code", exit_after_s="1", exit_code="3")
+    await begin(harness, pod(container("web"), failing, restart=CONTAINER_RESTART_NEVER))
+    await harness.until(lambda: "exit code 3" in message(harness))
+    assert message(harness) == "code: terminated with exit code 3"
