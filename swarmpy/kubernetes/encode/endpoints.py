@@ -121,7 +121,7 @@ def _slice_endpoint(backend: _Backend) -> Object:
 def _selections(swarm: ClusterView) -> Iterator[_Selection]:
     by_label: defaultdict[str, list[Task]] = defaultdict(list)
     for task in swarm.rows("tasks"):
-        for label in label_strings(task.spec):
+        for label in label_strings(task):
             by_label[label].append(task)
     balancers = swarm.rows("load_balancers")
     for balancer in balancers:
