@@ -12,10 +12,17 @@ from swarmpy.kubernetes.encode.metadata import metadata, omit_empty, timestamp
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_NODE, VOLUME_SCOPE_SLOT
 
+BOUND_LABEL = "swarmpy.io/persistent-volume"
+
 
 def _is_template(volume: Volume) -> bool:
     """Return whether the volume is only the template for per-slot volumes."""
     return volume.spec.scope == VOLUME_SCOPE_SLOT and not volume.service_id
+
+
+def _volume_name(volume: Volume) -> str:
+    """Return the name of the PersistentVolume that a claim is bound to, or ""."""
+    return volume.spec.labels.get(BOUND_LABEL) or (volume.id if volume.node_ids else "")
 
 
 def claims(swarm: ClusterView) -> Iterator[Object]:
@@ -40,15 +47,15 @@ def _claim(swarm: ClusterView, volume: Volume) -> Object:
         "spec": {
             "accessModes": [_access_mode(volume)],
             "storageClassName": volume.spec.driver or "local",
-            **omit_empty(volumeName=volume.id if volume.node_ids else ""),
+            **omit_empty(volumeName=_volume_name(volume)),
         },
-        "status": {"phase": "Bound" if volume.node_ids else "Pending"},
+        "status": {"phase": "Bound" if _volume_name(volume) else "Pending"},
     }
 
 
 def volumes(swarm: ClusterView) -> Iterator[Object]:
     for volume in swarm.rows("volumes"):
-        if volume.node_ids and not _is_template(volume):
+        if _volume_name(volume) and not _is_template(volume):
             yield _volume(swarm, volume)
 
 
@@ -61,7 +68,7 @@ def _volume(swarm: ClusterView, volume: Volume) -> Object:
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
-        "metadata": metadata(volume, volume.id),
+        "metadata": metadata(volume, _volume_name(volume)),
         "spec": {
             "accessModes": [_access_mode(volume)],
             "persistentVolumeReclaimPolicy": "Retain" if keeps else "Delete",
@@ -78,8 +85,13 @@ def _access_mode(volume: Volume) -> str:
 
 
 def _modes(obj: Object, _now_s: float) -> str:
-    short = {"ReadWriteMany": "RWX", "ReadWriteOnce": "RWO"}
-    return ",".join(short[mode] for mode in obj["spec"]["accessModes"])
+    short = {
+        "ReadWriteMany": "RWX",
+        "ReadWriteOnce": "RWO",
+        "ReadOnlyMany": "ROX",
+        "ReadWriteOncePod": "RWOP",
+    }
+    return ",".join(short.get(mode, mode) for mode in obj["spec"].get("accessModes", ()))
 
 
 def _phase(obj: Object, _now_s: float) -> str:
@@ -87,11 +99,11 @@ def _phase(obj: Object, _now_s: float) -> str:
 
 
 def _claimed_by(obj: Object, _now_s: float) -> str:
-    claim = obj["spec"]["claimRef"]
-    return f"{claim['namespace']}/{claim['name']}"
+    claim = obj["spec"].get("claimRef")
+    return f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else ""
 
 
-_CLASS = Column("STORAGECLASS", lambda obj, _: obj["spec"]["storageClassName"])
+_CLASS = Column("STORAGECLASS", lambda obj, _: obj["spec"].get("storageClassName", ""))
 CLAIM_COLUMNS = (
     NAME,
     Column("STATUS", _phase),
@@ -108,5 +120,5 @@ VOLUME_COLUMNS = (
     Column("CLAIM", _claimed_by),
     _CLASS,
     AGE,
-    Column("NODES", lambda obj, _: ",".join(obj["spec"]["nodeNames"]), wide=True),
+    Column("NODES", lambda obj, _: ",".join(obj["spec"].get("nodeNames", ())), wide=True),
 )
