@@ -22,8 +22,8 @@ from swarmpy.kubernetes.apiserver.reviews import require
 from swarmpy.kubernetes.apiserver.status import failure, status_of
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.pod_logs import find_run, read_run
-from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.kubernetes.update.resource import ResourcePath
+from swarmpy.pb.control_pb2 import LogsResponse
 
 PROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 STDIN, STDOUT, STDERR, STATUS, CLOSED = 0, 1, 2, 3, 255
