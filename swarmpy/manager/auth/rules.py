@@ -32,6 +32,7 @@ from swarmpy.pb.specs_pb2 import (
     EnvironmentSource,
     LoadBalancerSpec,
     NetworkAttachment,
+    PodOptions,
     ServiceSpec,
     TaskSpec,
 )
@@ -130,6 +131,12 @@ def _mounted_files(scope: Scope, container: ContainerSpec) -> Requirements:
         yield from _file(scope, "secret", reference)
     for reference in container.configs:
         yield from _file(scope, "config", reference)
+
+
+@rule("PodOptions", "pull_secrets")
+def _pull_secrets(scope: Scope, pod: PodOptions) -> Requirements:
+    for reference in pod.pull_secrets:
+        yield from _file(scope, "secret", reference)
 
 
 @rule("EnvironmentSource", "secret config")
