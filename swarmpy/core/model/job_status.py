@@ -33,6 +33,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
 )
 
+DEADLINE_ERROR = "job exceeded its deadline"
 DEFAULT_BACKOFF_LIMIT = 6
 """Failed tasks allowed per run, unless the spec sets a backoff limit or `max_attempts`.
 
@@ -118,7 +119,7 @@ def _is_complete(service: Service, slots: list[Slot], previous: JobStatus) -> bo
 def _failure_reason(service: Service, slots: list[Slot], status: JobStatus, now_ms: int) -> str:
     deadline_ms = active_deadline_ms(service, status)
     if deadline_ms is not None and now_ms >= deadline_ms:
-        return f"job exceeded its deadline of {service.spec.job.active_deadline_s:g} s"
+        return f"{DEADLINE_ERROR} of {service.spec.job.active_deadline_s:g} s"
     too_many = _backoff_limit_error(service, (task for slot in slots for task in slot.tasks))
     if too_many:
         return too_many

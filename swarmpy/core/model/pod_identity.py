@@ -34,8 +34,13 @@ def template_hash(spec: TaskSpec) -> str:
     return "".join(HASH_LETTERS[byte % len(HASH_LETTERS)] for byte in digest[:HASH_LENGTH])
 
 
-def pod_identity(service: Service, task: Task, namespace: str, spec_hash: str) -> PodIdentity:
-    """Return the identity of a task that has its id. `spec_hash` is its `template_hash`."""
+def pod_identity(
+    service: Service, task: Task, namespace: str, spec_hash: str, owner_uid: str
+) -> PodIdentity:
+    """Return the identity of a task that has its id.
+
+    `spec_hash` is its `template_hash`, and `owner_uid` the uid of its workload.
+    """
     prefix = f"{namespace}_" if service.stack_id else ""
     owner, kind = service.spec.name.removeprefix(prefix), kind_of(service)
     identity = PodIdentity(name=task.name.removeprefix(prefix), namespace=namespace)
@@ -50,7 +55,7 @@ def pod_identity(service: Service, task: Task, namespace: str, spec_hash: str) -
     elif kind == "DaemonSet":
         labels[REVISION_LABEL] = spec_hash
     elif kind == JOB:
-        for key, value in (("job-name", owner), ("controller-uid", service.id)):
+        for key, value in (("job-name", owner), ("controller-uid", owner_uid)):
             labels[key] = labels[JOB_PREFIX + key] = task.spec.labels.get(key, value)
         if task.spec.pod.indexed:
             base = f"{owner}-{ordinal_of(task.slot)}"

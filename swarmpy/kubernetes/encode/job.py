@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from swarmpy.core.model.job_status import DEADLINE_ERROR
 from swarmpy.core.model.service import JOB, recorded_job_status
 from swarmpy.core.model.task import has_completed, has_failed, is_live, is_ready
 from swarmpy.core.orchestrator.cron import active_runs
@@ -68,9 +69,16 @@ def _conditions(run: JobStatus) -> list[Object]:
         {
             "type": kind,
             "status": "True",
+            "reason": _reason(run),
             **omit_empty(message=run.message, lastTransitionTime=changed),
         }
     ]
+
+
+def _reason(run: JobStatus) -> str:
+    if run.state == JOB_STATE_COMPLETE:
+        return "CompletionsReached"
+    return "DeadlineExceeded" if run.message.startswith(DEADLINE_ERROR) else "BackoffLimitExceeded"
 
 
 def _owner(swarm: ClusterView, service: Service) -> dict[str, Any] | None:

@@ -7,13 +7,15 @@ as in Kubernetes. Tasks of stateful services and standalone pods keep their name
 from __future__ import annotations
 
 import copy
+import json
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import Any
 
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import DEADLINE_EXCEEDED
 from swarmpy.core.model.pod_identity import COMPLETION_INDEX_LABEL, pod_identity
-from swarmpy.core.model.service import is_job, is_stateful
+from swarmpy.core.model.service import is_job
 from swarmpy.core.model.task import (
     has_node,
     is_being_stopped,
@@ -32,7 +34,6 @@ from swarmpy.kubernetes.encode.pod_containers import (
     is_initialized,
 )
 from swarmpy.pb.objects_pb2 import PodIdentity, Service, Task
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_REJECTED,
@@ -154,7 +155,7 @@ def pod(swarm: ClusterView, service: Service, task: Task) -> Object:
     )
     if is_being_stopped(task):
         meta["deletionTimestamp"] = timestamp(task.updated_at_ms)
-    spec = _with_own_claims(pod_template.spec, swarm, service, task)
+    spec = _pod_spec(swarm, service, task)
     if task.node_id:
         spec = {**spec, "nodeName": swarm.node_name(task.node_id)}
     status = pod_status(task, node.status.address if node is not None else "")
@@ -169,26 +170,49 @@ def pod(swarm: ClusterView, service: Service, task: Task) -> Object:
     }
 
 
-def _with_own_claims(spec: Object, swarm: ClusterView, service: Service, task: Task) -> Object:
-    """Replace the claim templates in the spec of a StatefulSet's pod with the pod's own claims."""
-    if not is_stateful(service):
-        return spec
-    prefix = f"{swarm.name(service.spec.name, service.stack_id)}-"
-    templates = {
-        swarm.name(volume.spec.name, volume.stack_id)
-        for volume in swarm.rows("volumes")
-        if volume.spec.scope == VOLUME_SCOPE_SLOT and volume.stack_id == service.stack_id
-    }
+def _pod_spec(swarm: ClusterView, service: Service, task: Task) -> Object:
+    """Return the spec from the workload's template if the pod runs that, or else the task's."""
+    encoded, row = swarm.template(task).spec, swarm.stored_workload(service)
+    if row is None or row.kind == "Pod":
+        return encoded
+    workload = _workload_spec(row.json)
+    is_applied = row.observed_generation == row.generation and not row.waiting
+    is_current = (
+        is_applied and task.spec_version == service.spec_version and not workload.get("paused")
+    )
+    spec: Object = workload["template"]["spec"] if is_current else encoded
+    claims = [claim["metadata"]["name"] for claim in workload.get("volumeClaimTemplates", ())]
+    return (
+        _with_own_claims(spec, claims, row.name, pod_name(swarm, service, task)) if claims else spec
+    )
+
+
+@lru_cache(maxsize=256)
+def _workload_spec(stored: bytes) -> Object:
+    """The result is shared by all pods of the workload. Do not modify it."""
+    spec: Object = json.loads(stored)["spec"]
+    return spec
+
+
+def _with_own_claims(spec: Object, claims: list[str], owner: str, pod_name: str) -> Object:
+    """Return the spec of a StatefulSet's pod, with its own claim for each claim template."""
     result = copy.deepcopy(spec)
+    encoded_names = {f"{owner}-{claim}": claim for claim in claims}
+    renamed: dict[str, str] = {}
+    volumes = [
+        {"name": claim, "persistentVolumeClaim": {"claimName": f"{claim}-{pod_name}"}}
+        for claim in claims
+    ]
     for volume in result.get("volumes", ()):
-        claim = volume.get("persistentVolumeClaim", {})
-        if (template := claim.get("claimName", "")) in templates and template.startswith(prefix):
-            name = template.removeprefix(prefix)
-            for container in (*result.get("initContainers", ()), *result["containers"]):
-                for mount in container.get("volumeMounts", ()):
-                    mount["name"] = name if mount["name"] == volume["name"] else mount["name"]
-            volume["name"], claim["claimName"] = name, f"{name}-{pod_name(swarm, service, task)}"
-    return result
+        source = volume.get("persistentVolumeClaim", {}).get("claimName")
+        if source in encoded_names:
+            renamed[volume["name"]] = encoded_names[source]
+        elif volume["name"] not in claims:
+            volumes.append(volume)
+    for container in (*result.get("initContainers", ()), *result["containers"]):
+        for mount in container.get("volumeMounts", ()):
+            mount["name"] = renamed.get(mount["name"], mount["name"])
+    return result | {"volumes": volumes}
 
 
 def pod_name(swarm: ClusterView, service: Service, task: Task) -> str:
@@ -199,4 +223,5 @@ def _identity(swarm: ClusterView, service: Service, task: Task) -> PodIdentity:
     """Only Kubernetes pods have a stored identity; that of other tasks is computed."""
     if task.HasField("pod"):
         return task.pod
-    return pod_identity(service, task, swarm.namespace(service.stack_id), swarm.template(task).hash)
+    namespace = swarm.namespace(service.stack_id)
+    return pod_identity(service, task, namespace, swarm.template(task).hash, swarm.uid(service))

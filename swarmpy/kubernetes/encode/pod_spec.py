@@ -12,11 +12,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from swarmpy.core.container.devices import GPU
+from swarmpy.core.container.template import is_template
 from swarmpy.core.model.pod import all_containers, start_order
 from swarmpy.core.model.pod_identity import HASH_LETTERS, template_hash
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.scheduler.constraint import NODE_LABEL, OR
-from swarmpy.kubernetes.decode.pod.downward_api import unescape_template
+from swarmpy.kubernetes.decode.pod.downward_api import FIELDS, unescape_template
+from swarmpy.kubernetes.decode.request import HOST_NETWORK
 from swarmpy.kubernetes.encode.metadata import (
     byte_quantity,
     cpu_quantity,
@@ -36,6 +38,7 @@ from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,
     MOUNT_TYPE_TMPFS,
     MOUNT_TYPE_VOLUME,
+    PUBLISH_MODE_HOST,
     PULL_POLICY_ALWAYS,
     PULL_POLICY_IF_NOT_PRESENT,
     PULL_POLICY_NEVER,
@@ -59,6 +62,8 @@ from swarmpy.pb.types_pb2 import (
 
 NameMapper = Callable[[str], str]
 """Stored name -> the name within its namespace."""
+FIELD_OF_TEMPLATE = {text: path for path, text in reversed(FIELDS.items()) if "[" not in path}
+_REFERENCE = re.compile(r"\$\(([^()]+)\)")
 
 
 def volumes(spec: TaskSpec, local_name: NameMapper) -> list[dict[str, Any]]:
@@ -119,7 +124,8 @@ def _files(
     kind: str, field: str, reference: FileReference, local_name: NameMapper
 ) -> dict[str, Any]:
     name = local_name(reference.name)
-    return {"name": _dns_label(name), kind: {field: name}}
+    options = omit_empty(defaultMode=reference.mode, optional=reference.optional)
+    return {"name": _dns_label(name), kind: {field: name, **options}}
 
 
 def _file_mount(reference: FileReference) -> dict[str, Any]:
@@ -263,7 +269,26 @@ def pod_spec(
         nodeSelector=_node_selector(spec.placement),
         tolerations=[_toleration(item) for item in spec.placement.tolerations],
         priority=spec.priority,
+        **_host_settings(spec),
     ) | ({"terminationGracePeriodSeconds": 0} if _has_no_grace(spec) else {})
+
+
+def _host_settings(spec: TaskSpec) -> dict[str, Any]:
+    first = spec.containers[0]
+    hosts = (entry.partition(":") for entry in first.extra_hosts)
+    options = (option.partition(":") for option in first.dns.options)
+    return {
+        "hostNetwork": any(entry.network == HOST_NETWORK for entry in spec.networks),
+        "hostPID": first.host.pid == "host",
+        "hostIPC": first.host.ipc == "host",
+        "hostname": "" if is_template(first.hostname) else first.hostname,
+        "hostAliases": [{"ip": address, "hostnames": [name]} for name, _, address in hosts],
+        "dnsConfig": omit_empty(
+            nameservers=list(first.dns.servers),
+            searches=list(first.dns.search),
+            options=[omit_empty(name=name, value=value) for name, _, value in options],
+        ),
+    }
 
 
 def _has_no_grace(spec: TaskSpec) -> bool:
@@ -300,14 +325,34 @@ def _container(spec: ContainerSpec, local_name: NameMapper) -> dict[str, Any]:
         lifecycle=lifecycle(spec),
         securityContext=_security(spec),
         tty=spec.tty,
+        stdin=spec.stdin_open,
+        stdinOnce=spec.stdin_once,
         restartPolicy=spec.sidecar_position and "Always",
         **probes(spec),
     )
 
 
 def _environment(spec: ContainerSpec, local_name: NameMapper) -> Iterator[dict[str, Any]]:
-    for name in sorted(spec.environment):
-        yield {"name": name, "value": unescape_template(spec.environment[name])}
+    """Yield the variables in their order. If the spec has none, each follows those that it uses."""
+    variables = {entry["name"]: entry for entry in _sourced_variables(spec, local_name)}
+    for name, value in sorted(spec.environment.items()):
+        variables[name] = {"name": name, "value": unescape_template(value)}
+        if value in FIELD_OF_TEMPLATE:
+            source = {"fieldRef": {"fieldPath": FIELD_OF_TEMPLATE[value]}}
+            variables[name] = {"name": name, "valueFrom": source}
+
+    def with_references(name: str) -> Iterator[dict[str, Any]]:
+        if (variable := variables.pop(name, None)) is not None:
+            is_unordered = spec.expands and not spec.environment_order
+            for used in _REFERENCE.findall(variable.get("value", "")) if is_unordered else ():
+                yield from with_references(used)
+            yield variable
+
+    for name in (*spec.environment_order, *sorted(spec.environment), *variables):
+        yield from with_references(name)
+
+
+def _sourced_variables(spec: ContainerSpec, local_name: NameMapper) -> Iterator[dict[str, Any]]:
     for entry in spec.environment_from:
         if entry.variable:
             kind = "configMapKeyRef" if entry.HasField("config") else "secretKeyRef"
@@ -329,7 +374,10 @@ def _environment_from(spec: ContainerSpec, local_name: NameMapper) -> Iterator[d
 
 def _port(port: PortConfig) -> dict[str, Any]:
     protocol = format_protocol(port.protocol).upper()
-    return omit_empty(name=port.name, containerPort=port.target, protocol=protocol)
+    host_port = port.published if port.mode == PUBLISH_MODE_HOST else 0
+    return omit_empty(
+        name=port.name, containerPort=port.target, hostPort=host_port, protocol=protocol
+    )
 
 
 def _resources(limits: Resources, requests: Resources, container: ContainerSpec) -> dict[str, Any]:

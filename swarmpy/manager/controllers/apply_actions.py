@@ -213,7 +213,9 @@ def _set_pod_identity(tx: Transaction, task: Task) -> None:
     if service is not None:
         stack = tx.view.stacks.find(service.stack_id)
         namespace = NO_STACK if stack is None else stack.name
-        task.pod.CopyFrom(pod_identity(service, task, namespace, template_hash(task.spec)))
+        owners = tx.view.kubernetes_objects.by("derived", f"service/{service.spec.name}")
+        uid = next((row.id for row in owners if not row.tombstone), service.id)
+        task.pod.CopyFrom(pod_identity(service, task, namespace, template_hash(task.spec), uid))
 
 
 def _set_service_variables(tx: Transaction, task: Task) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.model.first_release_pods import is_same_template
 from swarmpy.core.model.kubernetes_object import display_name, object_of
 from swarmpy.core.stack.services import FIELDS as POLICY_FIELDS
 from swarmpy.errors import AlreadyExists
@@ -200,7 +201,9 @@ def _keeping_native_state(
     part, spec = main
     for stored in native_rows(view, part):
         keep_unchanged_fields(spec, stored.spec, row.field_hashes)
-        if row.template_hash and row.template_hash == derivation.template_hash:
+        if row.template_hash:
             new, old = (one if part.kind == "service" else one.job for one in (spec, stored.spec))
-            new.task.CopyFrom(old.task)
+            is_unchanged = row.template_hash == derivation.template_hash
+            if is_unchanged or is_same_template(old.task, new.task):
+                new.task.CopyFrom(old.task)
     return request
