@@ -58,7 +58,12 @@ def test_a_pod_on_a_node_that_is_down(
 def test_the_pod_conditions_are_unknown() -> None:
     _, lost = pods(swarm())
     conditions = {obj["type"]: obj["status"] for obj in lost["status"]["conditions"]}
-    assert conditions == {"PodScheduled": "True", "ContainersReady": "Unknown", "Ready": "Unknown"}
+    assert conditions == {
+        "PodScheduled": "True",
+        "Initialized": "True",
+        "ContainersReady": "Unknown",
+        "Ready": "Unknown",
+    }
     assert lost["status"]["reason"] == "NodeLost"
 
 
