@@ -102,7 +102,8 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
             return not row.cron_job_id and _is_pod(row.spec)
         if table == "cron_jobs":
             return _is_pod(row.spec.job)
-        return not getattr(row, "made_from", "")
+        is_downward_api = table == "configs" and row.spec.template  # it belongs to a workload
+        return not (is_downward_api or getattr(row, "made_from", ""))
 
     rows = view.table(table).by("stack_id", stack_id)
     kind = KIND_OF_TABLE[table]

@@ -132,7 +132,8 @@ class NativeChanges:
             for service in view.services if names else ():
                 part, stack = Part("service", service.spec.name), view.stacks.find(service.stack_id)
                 loses = getattr(service.spec, field_name).name in names and not service.removing
-                if loses and stack and part not in {*dropped, *parts_of(self._request)}:
+                is_planned = owners_of(view, part) or part in {*dropped, *parts_of(self._request)}
+                if loses and stack and not is_planned:
                     spec = StackSpec(name=stack.name, services=[service.spec])
                     for name in POLICY_FIELDS:  # those that remain are carried over
                         spec.services[0].ClearField(name)

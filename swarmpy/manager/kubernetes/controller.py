@@ -91,7 +91,7 @@ class KubernetesController:
                 due, self._due = self._due, {}
                 for row_id in due:
                     try:
-                        await self._reconcile(row_id)
+                        await self.reconcile(row_id)
                     except TRANSIENT:
                         self._due[row_id] = None
                     await asyncio.sleep(0)
@@ -172,7 +172,7 @@ class KubernetesController:
         self._to_migrate.discard(namespace)
         await asyncio.sleep(0)
 
-    async def _reconcile(self, row_id: str) -> None:
+    async def reconcile(self, row_id: str) -> None:
         view = self._ctx.store.view
         row = view.kubernetes_objects.find(row_id)
         if row is None:
