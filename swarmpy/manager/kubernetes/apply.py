@@ -33,6 +33,7 @@ from swarmpy.manager.kubernetes.interface import Derivation
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, KubernetesObject
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -94,6 +95,7 @@ class NativeChanges:
                 self._claim(row, part)
         self._dropped.update(set(owned_parts(row)) - set(parts))
         self._merge(_keeping_native_state(self.changes.tx.view, row, derivation))
+        row.has_migrated_template &= row.template_hash == derivation.template_hash
         mark_applied(row, derivation)
 
     def delete(self, row: KubernetesObject) -> None:
@@ -202,9 +204,16 @@ def _keeping_native_state(
     part, spec = main
     for stored in native_rows(view, part):
         keep_unchanged_fields(spec, stored.spec, row.field_hashes)
-        if row.template_hash:
-            new, old = (one if part.kind == "service" else one.job for one in (spec, stored.spec))
-            is_unchanged = row.template_hash == derivation.template_hash
-            if is_unchanged or is_same_template(old.task, new.task):
-                new.task.CopyFrom(old.task)
+        if not row.template_hash:
+            continue
+        new, old = (one if part.kind == "service" else one.job for one in (spec, stored.spec))
+        if row.template_hash == derivation.template_hash:
+            new.task.CopyFrom(old.task)
+        elif row.has_migrated_template and is_same_template(old.task, new.task):
+            new.task.CopyFrom(old.task)
+            warn(
+                f"{display_name(row)} keeps its pods from before the upgrade; fields that were "
+                "ignored then, such as serviceAccountName and fsGroup, take effect with the next "
+                "change of the pod template or with kubectl rollout restart"
+            )
     return request

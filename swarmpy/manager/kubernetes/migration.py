@@ -102,5 +102,6 @@ def _adopt(backend: KubernetesBackend, row: KubernetesObject, objects: ObjectSet
             row.id = main.id  # the uid that clients have seen
         row.migrated_from_ms = main.created_at_ms or row.migrated_from_ms
     assume_applied(backend, row, derivation, objects)
+    row.has_migrated_template = bool(row.template_hash)
     row.waiting = derivation.waiting
     return True

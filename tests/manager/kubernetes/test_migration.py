@@ -157,8 +157,6 @@ async def test_a_write_only_secret_is_deleted_together_with_its_migrated_user(ct
 
 async def test_rows_of_format_1_are_read_and_restart_nothing():
     ctx, rows = await leader(), StoreSnapshot.FromString((GOLDEN / "format-1.pb").read_bytes()).rows
-    rows.ClearField("cluster")
-    rows.ClearField("node")
     tables = {BY_FIELD[field.name].name: list(table) for field, table in rows.ListFields()}
     for table in tables.values():
         for row in table:

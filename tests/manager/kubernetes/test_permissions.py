@@ -230,3 +230,12 @@ async def test_an_ingress_does_not_reveal_its_basic_auth_secret(swarm):
     await write(swarm.admin, ingress)
     assert leaks(*swarm.store.view.routes)
     assert not leaks(*await snapshot(swarm.ed, ["routes", "events", "kubernetes_objects"]))
+
+
+async def test_reading_services_does_not_reveal_pod_templates(swarm):
+    container = {"env": [{"name": "PASSWORD", "value": ENCODED}]}
+    await write(swarm.admin, deployment(container=container, namespace="b"))
+    await grant(swarm, ["list"], ["services"])
+    rows = await snapshot(swarm.ed, ["services", "revisions", "kubernetes_objects"])
+    assert swarm.service("b_app").id in {one.id for one in rows}
+    assert not leaks(*rows)
