@@ -17,9 +17,8 @@ from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet
 from swarmpy.pb.objects_pb2 import KubernetesObject
 from swarmpy.store.view import View
 
-COMPUTED_KINDS = frozenset({"Node", "Event"})
 DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
-_BUILT_IN = {(kind.group, kind.name): kind for kind in KINDS if kind.name not in COMPUTED_KINDS}
+_BUILT_IN = {(kind.group, kind.name): kind for kind in KINDS if kind.is_stored}
 _BUILT_IN_GROUPS = frozenset({"extensions", "events.k8s.io", *(kind.group for kind in KINDS)})
 
 

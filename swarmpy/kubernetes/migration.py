@@ -19,7 +19,8 @@ from swarmpy.kubernetes.decode.request import SHARED_NETWORKS
 from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty
-from swarmpy.kubernetes.encode.workload import REVISION
+from swarmpy.kubernetes.encode.stored import REVISION
+from swarmpy.kubernetes.encode.workload import written_template
 from swarmpy.kubernetes.machinery.defaults import apply_defaults
 from swarmpy.kubernetes.machinery.immutable import MIGRATED
 from swarmpy.kubernetes.machinery.managed_fields import track_update
@@ -246,12 +247,20 @@ def with_native_changes(obj: Object, before: View, after: View) -> Object | None
         new["spec"]["selector"] = old["spec"]["selector"]
     try:
         patch = _without_order(three_way_patch(old, new, old))
-        patched = apply_defaults(strategic_merge_patch(obj, patch))
+        patched = strategic_merge_patch(obj, patch)
+        if (template := _written_template(after)) not in (None, _written_template(before)):
+            patched["spec"]["template"] = template  # a rollback restores it exactly
+        patched = apply_defaults(patched)
     except InvalidInput:
         return None
     if "status" not in obj:
         patched.pop("status", None)
     return patched
+
+
+def _written_template(view: View) -> Object | None:
+    templates = (written_template(service.spec.annotations) for service in view.services)
+    return next(templates, None)
 
 
 def _current_manifest(obj: Object, view: View) -> Object | None:

@@ -7,7 +7,7 @@ import time
 from typing import Any
 
 from swarmpy.core.auth.rbac import USER_PREFIX, rule_for
-from swarmpy.errors import AlreadyExists
+from swarmpy.errors import AlreadyExists, WrongState
 from swarmpy.manager.api.objects import TABLES as KINDS
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.audit_pb2 import AuditEntries
@@ -32,6 +32,10 @@ class FakeObjects(FakeSwarm):
                 if is_new:
                     response.services.append(self.store_service(service, stack.id))
         return response
+
+    async def WriteKubernetesObjects(self, request: Any, context: Any) -> Any:
+        """Refuse as during a rolling upgrade, so that clients fall back to ApplyObjects."""
+        raise WrongState("a manager cannot store Kubernetes objects yet")
 
     async def CertifyAccount(self, request: Any, context: Any) -> api.CertifyAccountResponse:
         self.called("CertifyAccount")

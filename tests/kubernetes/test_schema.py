@@ -10,8 +10,6 @@ from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.kinds import KINDS
 from tests.cli.kubectl.sample import sample_picture
 
-REDACTED = "Secret"
-"""Its values are null, so that a client cannot write them back as empty strings."""
 MODELS = {"Event": "CoreV1Event", "HorizontalPodAutoscaler": "V2HorizontalPodAutoscaler"}
 
 
@@ -19,6 +17,4 @@ MODELS = {"Event": "CoreV1Event", "HorizontalPodAutoscaler": "V2HorizontalPodAut
 def test_every_object_has_its_required_fields(kind: ResourceType) -> None:
     model = getattr(models, MODELS.get(kind.name, f"V1{kind.name}"))
     for obj in kind.objects(ClusterView(sample_picture())):
-        if kind.name == REDACTED:
-            obj["data"] = {}
         model.from_dict(obj)

@@ -16,6 +16,8 @@ FORMAT: Final = 1
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 TEMPLATE_ANNOTATION: Final = "swarmpy.io/pod-template"
 """The annotation of a derived service that holds its pod template as JSON, for its revisions."""
+POD_UID_ANNOTATION: Final = "swarmpy.io/pod-uid"
+"""The annotation of a bare Pod's service that keeps the Pod's uid while it terminates."""
 SERVER_SET_METADATA: Final = frozenset({
     "uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp",
     "deletionGracePeriodSeconds", "selfLink",

@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes_index import section_at
-from swarmpy.core.model.kubernetes_object import Object
+from swarmpy.core.model.kubernetes_object import POD_UID_ANNOTATION, TEMPLATE_ANNOTATION, Object
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import JOB_MODES
 from swarmpy.core.model.volumes import mounted_volumes
@@ -66,6 +66,7 @@ def derive_workload(row: KubernetesObject, objects: ObjectSet) -> Derivation:
             return Derivation(None, "; ".join(missing), FAILED_CREATE)
     spec = _service_spec(request)
     del request.unsized[:]
+    _record_source(row, spec, applied if template_hash != hash_template(obj) else None)
     if row.kind != "CronJob":
         add_policies(row, spec, objects)
         _add_target_ports(row, spec, objects, None if is_new_template else applied)
@@ -87,6 +88,18 @@ def hash_template(obj: Object) -> str:
 def _service_spec(request: ApplyObjectsRequest) -> ServiceSpec:
     stack = request.stacks[0]
     return stack.cron_jobs[0].job if stack.cron_jobs else stack.services[0]
+
+
+def _record_source(row: KubernetesObject, spec: ServiceSpec, kept: ServiceSpec | None) -> None:
+    """Annotate a spec with its pod template as written, or with that of the `kept` spec."""
+    if row.kind == "Pod":
+        spec.annotations[POD_UID_ANNOTATION] = row.id
+    elif kept is None:
+        spec.annotations[TEMPLATE_ANNOTATION] = json.dumps(
+            pod_template(content(row)), sort_keys=True
+        )
+    elif TEMPLATE_ANNOTATION in kept.annotations:
+        spec.annotations[TEMPLATE_ANNOTATION] = kept.annotations[TEMPLATE_ANNOTATION]
 
 
 def _keep_resolved(spec: ServiceSpec, applied: ServiceSpec, *, whole: bool) -> None:

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 from swarmpy.client.picture import Picture
 from swarmpy.core.model.events import node_name
-from swarmpy.core.model.kubernetes_object import TABLE, TEMPLATE_ANNOTATION
+from swarmpy.core.model.kubernetes_object import POD_UID_ANNOTATION, TABLE, TEMPLATE_ANNOTATION
 from swarmpy.core.model.service import API_VERSION, DEPLOYMENT, is_job, kind_of
 from swarmpy.kubernetes.encode.metadata import owner_reference
 from swarmpy.kubernetes.encode.pod_spec import PodTemplate, template
@@ -64,6 +64,16 @@ class ClusterView:
         service = self.service(native_id)
         return bool(
             service and service.removing and TEMPLATE_ANNOTATION in service.spec.annotations
+        )
+
+    def deleted_pod_uid(self, task_id: str) -> str:
+        """Return the uid of the deleted Pod that a stopping task belongs to, or ""."""
+        task = self._picture.tasks.get(task_id)
+        service = self.service(task.service_id) if task else None
+        return (
+            service.spec.annotations.get(POD_UID_ANNOTATION, "")
+            if service and service.removing
+            else ""
         )
 
     def latest_version(self, native_id: str) -> int:

@@ -69,6 +69,10 @@ class ResourceType:
     """Whether clients can store objects of this kind. If not, there are only views."""
     related_kinds: tuple[str, ...] = ()
     """Other stored kinds that its views need."""
+    related_tables: tuple[str, ...] = ()
+    """Tables that `status` needs. They have only what the caller may read for other reasons."""
+    status: Callable[[ClusterView, Object], Object] | None = None
+    """Computes the status of a stored object that has no view."""
     refusal: str = ""
     """Why no object of this kind can be created. It is served only to report this."""
     custom_versions: Mapping[str, CustomVersion] = field(default_factory=dict, compare=False)
@@ -88,22 +92,31 @@ class ResourceType:
         for view in self.views(swarm):
             metadata = view["metadata"]
             key = metadata.get("namespace", ""), metadata["name"]
-            if key in rows and not (key[0] == DEFAULT_NAMESPACE and swarm.has_no_stack(view)):
-                if key not in views or "deletionTimestamp" not in metadata:
-                    views[key] = view
-            elif not swarm.is_leftover(metadata["uid"]):
+            row, pod_uid = rows.get(key), swarm.deleted_pod_uid(metadata["uid"])
+            if swarm.is_leftover(metadata["uid"]):
+                continue
+            if pod_uid:
+                if row is None or row.tombstone:
+                    yield Entry(view | {"metadata": metadata | {"uid": pod_uid}}, None, view)
+            elif row is None or (key[0] == DEFAULT_NAMESPACE and swarm.has_no_stack(view)):
                 yield Entry(view, None, view)
+            elif key not in views or "deletionTimestamp" not in metadata:
+                views[key] = view
         for key, row in rows.items():
             if not row.tombstone:
-                obj = object_of(row) if self.custom_versions else serve(swarm, row, views.get(key))
-                obj["apiVersion"] = self.api_version if self.custom_versions else obj["apiVersion"]
-                yield Entry(obj, row, views.get(key))
+                yield Entry(self._serve(swarm, row, views.get(key)), row, views.get(key))
+
+    def _serve(self, swarm: ClusterView, row: KubernetesObject, view: Object | None) -> Object:
+        if self.custom_versions:
+            return object_of(row) | {"apiVersion": self.api_version}
+        obj = serve(swarm, row, view)
+        return obj | {"status": self.status(swarm, obj)} if self.status else obj
 
     @property
     def tables(self) -> tuple[str, ...]:
         """Return the store tables that its objects are built from."""
         resource = None if self.custom_versions else RESOURCES.get(self.plural)
-        return (*(resource.tables if resource else ("stacks",)), TABLE)
+        return (*(resource.tables if resource else ("stacks",)), *self.related_tables, TABLE)
 
     @property
     def group(self) -> str:

@@ -9,9 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from swarmpy.core.model.kubernetes_object import TABLE, object_of
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, NO_VALUE, field_text
 from swarmpy.kubernetes.encode.kind import Column, ResourceType, no_views
+from swarmpy.kubernetes.encode.pod import pods
+from swarmpy.kubernetes.machinery.admission import quota_usage
+from swarmpy.kubernetes.machinery.schema import get_path
 
 
 def stored_kind(
@@ -38,6 +42,21 @@ def _quota_usage(quota: Object, _now_s: float) -> str:
     return ", ".join(f"{name}: {used.get(name, 0)}/{hard[name]}" for name in sorted(hard))
 
 
+def _quota_status(swarm: ClusterView, quota: Object) -> Object:
+    hard, namespace = get_path(quota, "spec.hard") or {}, quota["metadata"]["namespace"]
+    rows = (row for row in swarm.rows(TABLE) if row.kind in _COUNTED_KINDS and not row.tombstone)
+    objects = (*map(object_of, rows), *pods(swarm))
+    counted = [obj for obj in objects if obj["metadata"].get("namespace") == namespace]
+    return {"hard": hard, "used": quota_usage(quota, counted)} if hard else {}
+
+
+_COUNTED_KINDS = (
+    "ConfigMap", "CronJob", "DaemonSet", "Deployment", "Ingress", "Job", "PersistentVolumeClaim",
+    "ReplicaSet", "ReplicationController", "ResourceQuota", "Secret", "Service", "ServiceAccount",
+    "StatefulSet",
+)  # fmt: skip
+
+
 def _refused_kind(path: str, refusal: str) -> ResourceType:
     return replace(stored_kind(path, has_namespace=False), is_stored=False, refusal=refusal)
 
@@ -45,8 +64,13 @@ def _refused_kind(path: str, refusal: str) -> ResourceType:
 _NO_WEBHOOKS = "admission webhooks are not supported, so this one would never be called"
 STORED_KINDS = (
     stored_kind("v1 LimitRange limitranges", short_names=("limits",)),
-    stored_kind(
-        "v1 ResourceQuota resourcequotas", Column("USAGE", _quota_usage), short_names=("quota",)
+    replace(
+        stored_kind(
+            "v1 ResourceQuota resourcequotas", Column("USAGE", _quota_usage), short_names=("quota",)
+        ),
+        related_kinds=_COUNTED_KINDS,
+        related_tables=("services", "tasks"),
+        status=_quota_status,
     ),
     stored_kind(
         "coordination.k8s.io/v1 Lease leases", field_column("HOLDER", "spec.holderIdentity", "")

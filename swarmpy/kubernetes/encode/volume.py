@@ -12,6 +12,7 @@ from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_NODE, VOLUME_SCOPE_SLOT
 
 BOUND_LABEL = "swarmpy.io/persistent-volume"
+"""On a native volume: the name of the PersistentVolume that its claim is bound to."""
 
 
 def _is_template(volume: Volume) -> bool:

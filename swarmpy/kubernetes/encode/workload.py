@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -256,12 +256,20 @@ def controller_revisions(swarm: ClusterView) -> Iterator[Object]:
 
 def revision_template(revision: Revision, encoded: PodTemplate) -> Object:
     """Return a revision's pod template as it was written, or else as it is encoded."""
+    return written_template(revision.spec.annotations) or encoded.to_object()
+
+
+def written_template(annotations: Mapping[str, str]) -> Object | None:
+    """Return the pod template that a service's annotations record."""
     try:
-        written = json.loads(revision.spec.annotations.get(TEMPLATE_ANNOTATION, ""))
+        written = json.loads(annotations.get(TEMPLATE_ANNOTATION, ""))
     except ValueError:
-        written = None
-    is_valid = isinstance(written, dict) and isinstance(written.get("metadata"), dict)
-    return written if is_valid and "spec" in written else encoded.to_object()
+        return None
+    if not isinstance(written, dict) or "spec" not in written:
+        return None
+    metadata = written.setdefault("metadata", {})
+    is_valid = isinstance(metadata, dict) and isinstance(metadata.get("labels", {}), dict)
+    return written if is_valid else None
 
 
 def _template_revisions(

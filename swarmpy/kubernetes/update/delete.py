@@ -86,7 +86,9 @@ async def remove(  # noqa: PLR0913  the options of a request
     """
     entry = entry_of(picture, kind, obj)
     if entry.row is None:
-        return await _remove_view(client, picture, kind, obj, grace_s=grace_s, warn=warn)
+        return await _remove_view(
+            client, picture, kind, entry.view or obj, grace_s=grace_s, warn=warn
+        )
     write = ResourcePath.of(kind, obj).write()
     write.delete, write.orphan = True, orphan
     if if_unchanged:

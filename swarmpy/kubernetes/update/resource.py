@@ -140,10 +140,10 @@ def find_entry(picture: Picture, resource: ResourcePath) -> Entry:
 def entry_of(picture: Picture, kind: ResourceType, obj: Object) -> Entry:
     """Return the entry of an object that was listed from this snapshot."""
     uid = obj["metadata"]["uid"]
-    if uid not in picture.tables[TABLE]:
+    if uid not in picture.tables[TABLE] and (kind.name != "Pod" or uid in picture.tasks):
         return Entry(obj, None, obj)
     entries = kind.entries(ClusterView(picture))
-    return next(entry for entry in entries if entry.row and entry.row.id == uid)
+    return next(entry for entry in entries if entry.object["metadata"]["uid"] == uid)
 
 
 @dataclass(frozen=True, slots=True)

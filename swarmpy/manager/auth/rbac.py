@@ -25,7 +25,7 @@ from swarmpy.core.auth.rbac import (
 from swarmpy.core.auth.resources import RESOURCES, object_permission, resource_of
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.model.file_versions import family_of
-from swarmpy.core.model.kubernetes_object import is_secret
+from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION, is_secret
 from swarmpy.core.model.labels import labels_of
 from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.manager.api.file_versions import resolve_versions
@@ -466,6 +466,8 @@ def _hide_containers(table: str, row: Any) -> None:
     labels = dict(labels_of(row.spec)) if table == "tasks" else {}
     for path in CONTAINER_FIELDS[table]:
         _clear(row, path)
+    if table == "services":
+        row.spec.annotations.pop(TEMPLATE_ANNOTATION, None)
     if labels:
         row.spec.labels.update(labels)
 

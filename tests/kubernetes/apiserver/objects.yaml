@@ -130,3 +130,35 @@ kind: ClusterRoleBinding
 metadata: {name: NAME}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: old}
 subjects: [{kind: ServiceAccount, name: old, namespace: shop}]
+---
+{apiVersion: v1, kind: LimitRange, metadata: {name: NAME}, spec: {limits: []}}
+---
+{apiVersion: v1, kind: ResourceQuota, metadata: {name: NAME}, spec: {hard: {secrets: "50"}}}
+---
+{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: NAME}, spec: {holderIdentity: a}}
+---
+{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: NAME}, provisioner: local}
+---
+{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: NAME}, spec: {controller: a.io/b}}
+---
+{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: NAME}, value: 5}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: widgets.NAME.example}
+spec:
+  group: NAME.example
+  scope: Namespaced
+  names: {kind: Widget, plural: widgets, shortNames: [wd]}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      subresources: {status: {}}
+      additionalPrinterColumns: [{name: Size, type: integer, jsonPath: .spec.size}]
+      schema:
+        openAPIV3Schema:
+          type: object
+          properties:
+            spec: {type: object, properties: {size: {type: integer, minimum: 1, default: 3}}}
+            status: {type: object, x-kubernetes-preserve-unknown-fields: true}

@@ -14,7 +14,12 @@ from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.kubernetes.decode.load import load_objects
+from swarmpy.kubernetes.update.batch import apply_documents
+from swarmpy.kubernetes.update.manifest import read_manifests
+from swarmpy.kubernetes.update.prepare import WriteOptions
+from swarmpy.kubernetes.update.resource import fetch_kinds
 from swarmpy.manager.forwarding import FOR_ACCOUNT
+from swarmpy.pb.control_pb2 import APPLY_MODE_ANY
 from swarmpy.testing.memory_transport import MemoryTransport
 from swarmpy.testing.simulation import API_PORT, PEOPLE, Swarm
 from swarmpy.testing.virtual_loop import run
@@ -30,6 +35,16 @@ OBJECTS = Path(__file__).with_name("objects.yaml").read_text()
 def manifests(name):
     """Return kind -> manifest, with names that start with `name`."""
     return {item["kind"]: item for item in yaml.safe_load_all(OBJECTS.replace("NAME", name))}
+
+
+def field(number, data):
+    """Encode a length-delimited protobuf field."""
+    assert len(data) < 128
+    return bytes([number << 3 | 2, len(data)]) + data
+
+
+def protobuf(kind, raw):
+    return b"k8s\0" + field(1, field(1, b"v1") + field(2, kind.encode())) + field(2, raw)
 
 
 @dataclass(frozen=True)
@@ -63,12 +78,19 @@ class SimulatedApi:
             service.task.containers[0].labels.update(dict(container_labels))
         await self.client.apply_objects(request)
 
+    async def apply_text(self, text, mode=APPLY_MODE_ANY):
+        """Do what `swarmpy apply -n shop` does."""
+        custom = await fetch_kinds(self.client)
+        loaded = read_manifests([("app.yaml", text)], namespace="shop", stored_kinds=lambda: custom)
+        now_s = self.swarm.hosts["m1"].clock.now()
+        return await apply_documents(self.client, loaded.documents, mode, WriteOptions(), now_s)
+
     async def populate(self):
         """Create the objects called `old` in namespace `shop`, and wait for the store to settle."""
         old = manifests("old")
-        del old["PersistentVolume"]  # The claim `mounted` gets one when its pod starts.
         mounted = manifests("mounted")["PersistentVolumeClaim"]
-        await self.apply(*old.values(), mounted, manifests("new")["Deployment"] | _named("target"))
+        target = manifests("new")["Deployment"] | _named("target")
+        await self.apply_text(yaml.safe_dump_all([*old.values(), mounted, target]))
         await self.swarm.run_for(15)
 
     async def __call__(self, method, url, body=None, content_type=JSON):
@@ -100,13 +122,14 @@ def _named(name):
     return {"metadata": {"name": name}}
 
 
-def with_api(scenario):
-    """Run `scenario(api)` against a populated swarm of one manager and two workers."""
+def with_api(scenario, *, populated=True):
+    """Run `scenario(api)` against a swarm of one manager and two workers."""
 
     async def main(_rng):
         async with Swarm(1, managers=1, workers=2) as swarm:
             api = SimulatedApi(swarm)
-            await api.populate()
+            if populated:
+                await api.populate()
             try:
                 await scenario(api)
             finally:

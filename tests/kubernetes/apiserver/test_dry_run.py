@@ -6,14 +6,21 @@ import pytest
 from google.protobuf.message_factory import GetMessageClass
 
 from swarmpy.kubernetes.apiserver import discovery
-from swarmpy.kubernetes.apiserver.request import MAGIC
 from swarmpy.kubernetes.apiserver.reviews import REVIEWS
 from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.pb import control_pb2, dispatcher_pb2, join_pb2, local_pb2
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_PAUSE
 from swarmpy.testing import builders
-from tests.kubernetes.apiserver.simulated import JSON, MERGE_PATCH, PROTOBUF, manifests, with_api
+from tests.kubernetes.apiserver.simulated import (
+    JSON,
+    MERGE_PATCH,
+    PROTOBUF,
+    field,
+    manifests,
+    protobuf,
+    with_api,
+)
 
 METHODS = {
     "create": "POST",
@@ -26,16 +33,13 @@ STREAMING = {"pods/attach", "pods/exec", "pods/portforward"}
 """WebSocket routes. They reject dry runs, which test_options.py checks."""
 LABELS = {"metadata": {"labels": {"changed": "yes"}}}
 REFUSED = {
-    ("replicationcontrollers", "update"), ("replicationcontrollers", "patch"),
-    ("secrets", "patch"), ("persistentvolumes", "patch"),
     ("namespaces", "deletecollection"), ("clusterroles", "deletecollection"),
-    ("persistentvolumes", "delete"), ("persistentvolumes", "deletecollection"),
+    ("persistentvolumes", "deletecollection"),
     ("nodes", "create"), ("nodes", "delete"), ("nodes", "deletecollection"),
-    ("persistentvolumeclaims", "deletecollection"),
 }  # fmt: skip
 """Routes that fail for these objects with or without a dry run."""
-NOT_STORED = {("persistentvolumes", "create"), ("persistentvolumes", "update")}
-"""A PersistentVolume only takes effect together with a claim."""
+WEBHOOKS_AND_AGGREGATION = {kind.plural for kind in KINDS if kind.refusal}
+"""Nothing of these kinds can be written, which test_stored_objects.py checks."""
 
 
 def mutating_routes():
@@ -48,23 +52,13 @@ def mutating_routes():
                 kind.plural == name.partition("/")[0] and kind.api_version == version
                 for kind in KINDS
             )
-            if is_current and name not in STREAMING:
+            if is_current and name not in {*STREAMING, *WEBHOOKS_AND_AGGREGATION}:
                 for verb in resource["verbs"]:
                     if verb not in {"get", "list", "watch"}:
                         yield root, name, verb
 
 
 ROUTES = list(mutating_routes())
-
-
-def field(number, data):
-    """Encode a length-delimited protobuf field, independently of kubernetes.proto."""
-    assert len(data) < 128
-    return bytes([number << 3 | 2, len(data)]) + data
-
-
-def protobuf(kind, raw):
-    return MAGIC + field(1, field(1, b"v1") + field(2, kind.encode())) + field(2, raw)
 
 
 def dry_runs(subresource, verb, body, content_type):
@@ -86,7 +80,7 @@ async def requests_for(api, root, resource, verb):  # noqa: C901  one case for e
     kind = next(item for item in KINDS if item.plural == plural)
     collection = f"{root}{'/namespaces/shop' if kind.has_namespace else ''}/{plural}"
     manifest = manifests("old").get(kind.name)
-    if manifest is None or kind.name == "PersistentVolume":
+    if manifest is None:
         name = (await api("GET", collection)).body["items"][0]["metadata"]["name"]
     else:
         name = manifest["metadata"]["name"]
@@ -94,6 +88,8 @@ async def requests_for(api, root, resource, verb):  # noqa: C901  one case for e
     if manifest is None:
         manifest = (await api("GET", url)).body
     change = {"spec": {"replicas": 2}} if subresource == "scale" else LABELS
+    if subresource == "status":
+        change = {"status": {"loadBalancer": {"ingress": [{"ip": "10.1.1.1"}]}}}
     if kind.name in {"HorizontalPodAutoscaler", "PodDisruptionBudget"}:
         key = "maxReplicas" if "maxReplicas" in manifest["spec"] else "maxUnavailable"
         change = {"spec": {**manifest["spec"], key: 5}}
@@ -107,9 +103,9 @@ async def requests_for(api, root, resource, verb):  # noqa: C901  one case for e
             return [(collection, new, JSON)]
         case "eviction", "create":
             return [(url, {"kind": "Eviction", "metadata": {"name": name}}, JSON)]
-        case "" | "scale", "update":
+        case "" | "scale" | "status", "update":
             return [(url, changed, JSON)]
-        case "" | "scale", "patch":
+        case "" | "scale" | "status", "patch":
             [(key, value)] = change.items()
             operation = {"op": "add", "path": f"/{key}", "value": changed[key] | value}
             return [
@@ -145,7 +141,7 @@ def test_a_rest_dry_run_changes_nothing(root, resource, verb):
         assert {item.code for item in same_request} == {real.code}, (real, same_request)
         is_refused = (resource, verb) in REFUSED
         assert (real.code >= 400) == is_refused, real
-        assert (api.state() == before) == (is_refused or (resource, verb) in NOT_STORED)
+        assert (api.state() == before) == is_refused
 
     with_api(scenario)
 
