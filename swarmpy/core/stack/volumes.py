@@ -12,6 +12,8 @@ from swarmpy.pb.specs_pb2 import ServiceSpec, VolumeSpec
 
 IMMUTABLE_FIELDS = ("driver", "options", "scope")
 """Fields that determine where the data is stored, and cannot change while the volume exists."""
+BOUND_LABEL = "swarmpy.io/persistent-volume"
+"""On the volume of a Kubernetes claim: the name of the PersistentVolume that it is bound to."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +57,8 @@ def plan_volumes(
                 f"volume {spec.name!r} already exists outside this stack",
                 remedy="rename it in the stack, or declare it external",
             )
-        _reject_immutable_change(volume.spec, spec)
+        if not _is_first_binding(volume, spec):
+            _reject_immutable_change(volume.spec, spec)
         if volume.spec == spec and not is_orphaned:
             actions[spec.name] = "unchanged"
         else:
@@ -78,6 +81,12 @@ def reject_invalid_slot_mounts(
                 f"which needs a stateful service, but {owner!r} is not stateful",
                 remedy="make the service stateful, or give the volume scope node or pinned",
             )
+
+
+def _is_first_binding(volume: Volume, new: VolumeSpec) -> bool:
+    """Return whether a claim's volume, which no node has created yet, gets a PersistentVolume."""
+    is_unused = not (volume.node_ids or volume.candidate_node_ids or volume.spec.options)
+    return is_unused and BOUND_LABEL in new.labels and BOUND_LABEL not in volume.spec.labels
 
 
 def _reject_immutable_change(old: VolumeSpec, new: VolumeSpec) -> None:

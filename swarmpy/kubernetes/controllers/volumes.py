@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from swarmpy.core.model.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes_object import Object, key_of
 from swarmpy.core.model.labels import selects
+from swarmpy.core.stack.volumes import BOUND_LABEL
 from swarmpy.kubernetes.controllers.stored import content, decoded, default_class, native_name
 from swarmpy.kubernetes.decode.classes import NO_PROVISIONER
 from swarmpy.kubernetes.machinery.quantity import parse_quantity
@@ -22,8 +23,6 @@ from swarmpy.pb.specs_pb2 import VolumeSpec
 GROUP = "storage.k8s.io"
 DEFAULT_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
-BOUND_LABEL = "swarmpy.io/persistent-volume"
-"""On a native volume: the name of the PersistentVolume that its claim is bound to."""
 RECLAIM_LABEL = "swarmpy.io/reclaim-policy"
 """On a native volume: "Retain" if the volume outlives its claim."""
 STATIC_CLASSES = frozenset({"", "manual", "local-storage"})

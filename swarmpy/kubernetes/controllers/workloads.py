@@ -53,9 +53,12 @@ def derive_workload(row: KubernetesObject, objects: ObjectSet) -> Derivation:
     is_new_template = applied is None or template_hash != row.template_hash
     if applied is None and row.kind == "Job" and obj["spec"].get("suspend"):
         return Derivation(None, "the job is suspended", "Suspended")
+    warnings: tuple[str, ...] = ()
     if applied is not None and (not is_new_template or obj["spec"].get("paused")):
         request = decoded(row).builder.unresolved_request()
         _keep_resolved(_service_spec(request), applied, whole=is_new_template)
+        if row.kind == "Pod" and obj["metadata"].get("labels", {}) != dict(applied.task.labels):
+            warnings = ("metadata.labels: selectors keep matching the labels that it started with",)
         template_hash, is_new_template = row.template_hash, False
     else:
         try:
@@ -70,7 +73,7 @@ def derive_workload(row: KubernetesObject, objects: ObjectSet) -> Derivation:
         add_policies(row, spec, objects)
         _add_target_ports(row, spec, objects, None if is_new_template else applied)
     can_apply, shortage = limit_to_quota(row, spec, objects, is_new_template=is_new_template)
-    result = Derivation(request, shortage, FAILED_CREATE, template_hash=template_hash)
+    result = Derivation(request, shortage, FAILED_CREATE, warnings, template_hash=template_hash)
     return result if can_apply else replace(result, request=None)
 
 
@@ -95,6 +98,8 @@ def _keep_resolved(spec: ServiceSpec, applied: ServiceSpec, *, whole: bool) -> N
         spec.task.CopyFrom(applied.task)
         spec.endpoint.CopyFrom(applied.endpoint)
         return
+    spec.task.labels.clear()
+    spec.task.labels.update(applied.task.labels)
     spec.task.priority = applied.task.priority
     spec.task.never_preempts = applied.task.never_preempts
     before = {container.name: container for container in all_containers(applied.task)}
