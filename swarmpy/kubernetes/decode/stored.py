@@ -54,7 +54,7 @@ def decode_object(
     obj = _without_defaults(obj, schema_of(obj))
     obj.pop("status", None)
     for key in _MANAGED_METADATA:
-        obj["metadata"].pop(key, None)
+        obj.get("metadata", {}).pop(key, None)
     tree = _TreeBuilder()
     problems, builder = Problems(), ApplyRequestBuilder()
     context = DecodeContext(problems, priorities=dict(priorities or {}))

@@ -13,7 +13,7 @@ from swarmpy.core.stack.services import FIELDS as POLICY_FIELDS
 from swarmpy.manager.kubernetes.interface import Derivation, KubernetesBackend, ObjectSet
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import DerivedObject, KubernetesObject, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, ServiceSpec
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, ServiceSpec
 from swarmpy.store.view import View
 
 KIND_OF_TABLE: Final[Mapping[str, str]] = {
@@ -58,13 +58,14 @@ def specs_in(request: ApplyObjectsRequest) -> Iterator[tuple[str, Any]]:
 def parts_of(request: ApplyObjectsRequest) -> list[Part]:
     """Return the objects that a request defines, the main one first.
 
-    A StatefulSet's volume templates are omitted, because its volumes outlive it.
+    A workload's volume templates and pinned volumes are omitted, because their data outlives it.
     """
+    is_workload = any(stack.services or stack.cron_jobs for stack in request.stacks)
     parts = [Part("stack", name) for name in request.declared]
     parts += (
         Part(KIND_OF_TABLE[table], spec.name)
         for table, spec in specs_in(request)
-        if table != "volumes" or spec.scope != VOLUME_SCOPE_SLOT
+        if table != "volumes" or not is_workload or spec.scope == VOLUME_SCOPE_NODE
     )
     holders = [*request.care, *(spec for stack in request.stacks for spec in stack.services)]
     for field, kind in POLICY_FIELDS.items():
