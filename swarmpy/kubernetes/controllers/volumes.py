@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from swarmpy.core.model.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes_object import Object, key_of
 from swarmpy.core.model.labels import selects
+from swarmpy.core.stack.volumes import BOUND_LABEL
 from swarmpy.kubernetes.controllers.stored import content, decoded, default_class, native_name
 from swarmpy.kubernetes.decode.classes import NO_PROVISIONER
 from swarmpy.kubernetes.encode.volume import BOUND_LABEL
