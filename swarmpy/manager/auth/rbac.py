@@ -466,8 +466,8 @@ def _hide_containers(table: str, row: Any) -> None:
     labels = dict(labels_of(row.spec)) if table == "tasks" else {}
     for path in CONTAINER_FIELDS[table]:
         _clear(row, path)
-    if table == "services" and TEMPLATE_ANNOTATION in row.spec.annotations:
-        row.spec.annotations[TEMPLATE_ANNOTATION] = ""
+    if table == "services":
+        row.spec.annotations.pop(TEMPLATE_ANNOTATION, None)
     if labels:
         row.spec.labels.update(labels)
 
