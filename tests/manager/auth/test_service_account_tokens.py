@@ -313,7 +313,8 @@ async def test_a_watch_ends_with_the_pod_of_its_token(managers, at):
     async with managers.channel(at) as channel:
         batches = control(channel).Watch(api.WatchRequest(tables=["stacks"]), metadata=metadata)
         assert [change.stack.name for change in (await batches.read()).changes] == ["shop"]
-        await store.update(lambda tx: tx.tasks.delete("t1"))
+        async with store.update() as tx:
+            tx.tasks.delete("t1")
         with pytest.raises(PermissionDenied, match="has ended"), convert_grpc_errors():
             await batches.read()
 
