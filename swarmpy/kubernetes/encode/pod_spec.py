@@ -5,7 +5,6 @@ Settings that Kubernetes cannot express are omitted; `swarmpy service inspect` s
 
 from __future__ import annotations
 
-import hashlib
 import re
 import secrets
 from collections.abc import Callable, Iterable, Iterator
@@ -13,10 +12,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from swarmpy.core.container.devices import GPU
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.container.template import is_template
+from swarmpy.core.model.pod import all_containers, start_order
+from swarmpy.core.model.pod_identity import HASH_LETTERS, template_hash
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.scheduler.constraint import NODE_LABEL, OR
-from swarmpy.kubernetes.decode.pod.downward_api import unescape_template
+from swarmpy.kubernetes.decode.pod.downward_api import FIELDS, unescape_template
+from swarmpy.kubernetes.decode.request import HOST_NETWORK
 from swarmpy.kubernetes.encode.metadata import (
     byte_quantity,
     cpu_quantity,
@@ -36,6 +38,7 @@ from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,
     MOUNT_TYPE_TMPFS,
     MOUNT_TYPE_VOLUME,
+    PUBLISH_MODE_HOST,
     PULL_POLICY_ALWAYS,
     PULL_POLICY_IF_NOT_PRESENT,
     PULL_POLICY_NEVER,
@@ -59,6 +62,8 @@ from swarmpy.pb.types_pb2 import (
 
 NameMapper = Callable[[str], str]
 """Stored name -> the name within its namespace."""
+FIELD_OF_TEMPLATE = {text: path for path, text in reversed(FIELDS.items()) if "[" not in path}
+_REFERENCE = re.compile(r"\$\(([^()]+)\)")
 
 
 def volumes(spec: TaskSpec, local_name: NameMapper) -> list[dict[str, Any]]:
@@ -86,7 +91,11 @@ def _volumes_and_mounts(
     for mount in container.mounts:
         yield (
             _volume(mount, local_name),
-            omit_empty(mountPath=mount.target, readOnly=mount.read_only),
+            omit_empty(
+                mountPath=mount.target,
+                readOnly=mount.read_only,
+                subPath=unescape_template(mount.sub_path),
+            ),
         )
     for reference in container.configs:
         yield _files("configMap", "name", reference, local_name), _file_mount(reference)
@@ -100,7 +109,8 @@ def _volume(mount: Mount, local_name: NameMapper) -> dict[str, Any]:
             claim = local_name(mount.source)
             return {"name": _dns_label(claim), "persistentVolumeClaim": {"claimName": claim}}
         case kind if kind == MOUNT_TYPE_BIND:
-            return {"name": _dns_label("host" + mount.source), "hostPath": {"path": mount.source}}
+            path = mount.source.removesuffix(f"/{mount.sub_path}") or "/"
+            return {"name": _dns_label("host" + path), "hostPath": {"path": path}}
         case _:
             in_memory = mount.in_memory or mount.type == MOUNT_TYPE_TMPFS
             name = _dns_label(local_name(mount.source) or "memory" + mount.target)
@@ -114,7 +124,8 @@ def _files(
     kind: str, field: str, reference: FileReference, local_name: NameMapper
 ) -> dict[str, Any]:
     name = local_name(reference.name)
-    return {"name": _dns_label(name), kind: {field: name}}
+    options = omit_empty(defaultMode=reference.mode, optional=reference.optional)
+    return {"name": _dns_label(name), kind: {field: name, **options}}
 
 
 def _file_mount(reference: FileReference) -> dict[str, Any]:
@@ -233,7 +244,10 @@ def pod_spec(
 
     `runs_to_completion` is true for the pods of a job.
     """
-    containers = [_container(item, local_name) for item in spec.containers]
+    containers = [
+        _container(item, local_name) for item in spec.containers if not item.sidecar_position
+    ]
+    inits = start_order(spec)[: -len(containers)]
     if container_ports := [_port(port) for port in ports]:
         containers[0]["ports"] = container_ports
     first = spec.containers[0]
@@ -242,16 +256,57 @@ def pod_spec(
         containers[0].update(omit_empty(resources=resources))
     restart = RESTART_IN_PLACE.get(spec.container_restart) or REPLACEMENT[spec.restart.condition]
     return omit_empty(
-        initContainers=[_container(item, local_name) for item in spec.init_containers],
+        initContainers=[_container(item, local_name) for item in inits],
         containers=containers,
         volumes=volumes(spec, local_name),
         restartPolicy="OnFailure" if runs_to_completion and restart == "Always" else restart,
         terminationGracePeriodSeconds=int_if_whole(
             max(item.stop_grace_s for item in spec.containers)
         ),
+        activeDeadlineSeconds=int_if_whole(spec.pod.active_deadline_s),
+        imagePullSecrets=[{"name": local_name(item.name)} for item in spec.pod.pull_secrets],
+        securityContext=_pod_security(spec),
         nodeSelector=_node_selector(spec.placement),
         tolerations=[_toleration(item) for item in spec.placement.tolerations],
         priority=spec.priority,
+        **_host_settings(spec),
+    ) | ({"terminationGracePeriodSeconds": 0} if _has_no_grace(spec) else {})
+
+
+def _host_settings(spec: TaskSpec) -> dict[str, Any]:
+    first = spec.containers[0]
+    hosts = (entry.partition(":") for entry in first.extra_hosts)
+    options = (option.partition(":") for option in first.dns.options)
+    return {
+        "hostNetwork": any(entry.network == HOST_NETWORK for entry in spec.networks),
+        "hostPID": first.host.pid == "host",
+        "hostIPC": first.host.ipc == "host",
+        "hostname": "" if is_template(first.hostname) else first.hostname,
+        "hostAliases": [{"ip": address, "hostnames": [name]} for name, _, address in hosts],
+        "dnsConfig": omit_empty(
+            nameservers=list(first.dns.servers),
+            searches=list(first.dns.search),
+            options=[omit_empty(name=name, value=value) for name, _, value in options],
+        ),
+    }
+
+
+def _has_no_grace(spec: TaskSpec) -> bool:
+    return all(item.no_stop_grace and not item.stop_grace_s for item in spec.containers)
+
+
+def _pod_security(spec: TaskSpec) -> dict[str, Any]:
+    host = spec.containers[0].host
+    groups = [int(group) for group in host.groups if group.isdecimal()]
+    context: dict[str, Any] = {}
+    if spec.pod.HasField("fs_group"):
+        context["fsGroup"] = spec.pod.fs_group
+        if groups[-1:] == [spec.pod.fs_group]:
+            groups.pop()
+    return context | omit_empty(
+        fsGroupChangePolicy=spec.pod.fs_group_on_root_mismatch and "OnRootMismatch",
+        supplementalGroups=groups,
+        sysctls=[{"name": name, "value": host.sysctls[name]} for name in sorted(host.sysctls)],
     )
 
 
@@ -270,13 +325,34 @@ def _container(spec: ContainerSpec, local_name: NameMapper) -> dict[str, Any]:
         lifecycle=lifecycle(spec),
         securityContext=_security(spec),
         tty=spec.tty,
+        stdin=spec.stdin_open,
+        stdinOnce=spec.stdin_once,
+        restartPolicy=spec.sidecar_position and "Always",
         **probes(spec),
     )
 
 
 def _environment(spec: ContainerSpec, local_name: NameMapper) -> Iterator[dict[str, Any]]:
-    for name in sorted(spec.environment):
-        yield {"name": name, "value": unescape_template(spec.environment[name])}
+    """Yield the variables in their order. If the spec has none, each follows those that it uses."""
+    variables = {entry["name"]: entry for entry in _sourced_variables(spec, local_name)}
+    for name, value in sorted(spec.environment.items()):
+        variables[name] = {"name": name, "value": unescape_template(value)}
+        if value in FIELD_OF_TEMPLATE:
+            source = {"fieldRef": {"fieldPath": FIELD_OF_TEMPLATE[value]}}
+            variables[name] = {"name": name, "valueFrom": source}
+
+    def with_references(name: str) -> Iterator[dict[str, Any]]:
+        if (variable := variables.pop(name, None)) is not None:
+            is_unordered = spec.expands and not spec.environment_order
+            for used in _REFERENCE.findall(variable.get("value", "")) if is_unordered else ():
+                yield from with_references(used)
+            yield variable
+
+    for name in (*spec.environment_order, *sorted(spec.environment), *variables):
+        yield from with_references(name)
+
+
+def _sourced_variables(spec: ContainerSpec, local_name: NameMapper) -> Iterator[dict[str, Any]]:
     for entry in spec.environment_from:
         if entry.variable:
             kind = "configMapKeyRef" if entry.HasField("config") else "secretKeyRef"
@@ -298,7 +374,10 @@ def _environment_from(spec: ContainerSpec, local_name: NameMapper) -> Iterator[d
 
 def _port(port: PortConfig) -> dict[str, Any]:
     protocol = format_protocol(port.protocol).upper()
-    return omit_empty(name=port.name, containerPort=port.target, protocol=protocol)
+    host_port = port.published if port.mode == PUBLISH_MODE_HOST else 0
+    return omit_empty(
+        name=port.name, containerPort=port.target, hostPort=host_port, protocol=protocol
+    )
 
 
 def _resources(limits: Resources, requests: Resources, container: ContainerSpec) -> dict[str, Any]:
@@ -328,6 +407,7 @@ def _security(spec: ContainerSpec) -> dict[str, Any]:
         runAsNonRoot=spec.run_as_non_root,
         runAsUser=int(user) if user.isdecimal() and not spec.run_as_non_root else None,
         runAsGroup=int(group) if group.isdecimal() else None,
+        privileged=spec.host.privileged,
         readOnlyRootFilesystem=spec.read_only,
         capabilities=omit_empty(add=list(spec.cap_add), drop=list(spec.cap_drop)),
     )
@@ -355,11 +435,6 @@ def _toleration(toleration: Toleration) -> dict[str, Any]:
     )
 
 
-HASH_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
-"""No vowels or vowel-like digits, so that hashes do not spell words. Source: Kubernetes."""
-HASH_LENGTH = 10
-
-
 @dataclass(frozen=True, slots=True)
 class PodTemplate:
     hash: str
@@ -383,11 +458,6 @@ def template(
     if account.HasField("automount"):
         pod["automountServiceAccountToken"] = account.automount
     return PodTemplate(template_hash(spec), sorted_by_key(spec.labels), pod)
-
-
-def template_hash(spec: TaskSpec) -> str:
-    digest = hashlib.sha256(spec.SerializeToString(deterministic=True)).digest()
-    return "".join(HASH_LETTERS[byte % len(HASH_LETTERS)] for byte in digest[:HASH_LENGTH])
 
 
 NAME_SUFFIX_LENGTH = 5

@@ -8,8 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TypeVar, assert_never
 
+from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
+from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.actions import (
     Action,
     AdoptTask,
@@ -41,6 +43,8 @@ from swarmpy.core.model.actions import (
     StartAt,
 )
 from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
 from swarmpy.core.model.service import resize
 from swarmpy.core.model.task import is_valid_transition
 from swarmpy.core.model.volumes import VolumeLookup, new_volume, volume_uses
@@ -62,7 +66,7 @@ def volume_finder(view: View) -> VolumeLookup:
     """Return a function that looks up a volume by name, ignoring those being removed."""
 
     def find(name: str) -> Volume | None:
-        named = view.volumes.by("name", name)
+        named = sorted(view.volumes.by("name", name), key=lambda volume: volume.spec.name != name)
         return next((volume for volume in named if not volume.removing), None)
 
     return find
@@ -85,6 +89,7 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
             volume = new_volume(use, task)
             volume.id = ids.new_id()
             volume.node_ids.append(node_id)
+            volume.has_sub_paths &= not _may_ignore_sub_paths(tx, task, node_id)
             claimed[use.source] = tx.volumes.create(volume).id
             continue
         row = tx.volumes.find(use.volume.id)
@@ -105,12 +110,25 @@ def _bind_volume(tx: Transaction, row: Volume, declared_id: str, task: Task, nod
     if node_id in row.node_ids and (not is_per_slot or row.service_id == task.service_id):
         return
     with tx.volumes.edit(row.id) as volume:
+        if not volume.node_ids and _may_ignore_sub_paths(tx, task, node_id):
+            volume.has_sub_paths = False
         if node_id not in volume.node_ids:
             volume.node_ids.append(node_id)
         if node_id in volume.candidate_node_ids:
             volume.candidate_node_ids.remove(node_id)
         if is_per_slot:
             volume.service_id, volume.slot = task.service_id, task.slot
+
+
+def _may_ignore_sub_paths(tx: Transaction, task: Task, node_id: str) -> bool:
+    """Return whether the first release decoded this pod, or would run it on that node."""
+    if not task.spec.HasField("pod"):
+        return any(container.expands for container in task.spec.containers)
+    node = tx.view.nodes.find(node_id)
+    has_sub_path = any(mount.sub_path for one in all_containers(task.spec) for mount in one.mounts)
+    if node is None or not has_sub_path:
+        return False
+    return from_wire(node.description.protocols)[DISPATCHER].newest < 2
 
 
 R = TypeVar("R", Task, Service, Event)
@@ -169,7 +187,8 @@ def _create(tx: Transaction, action: CreateTask | CreateRun | RecordEvent, ids: 
         case CreateTask(task):
             task.sequence = tx.view.index
             _copy_service_labels(tx, task)
-            tx.tasks.create(_with_id(task, ids))
+            _set_pod_identity(tx, _with_id(task, ids))
+            tx.tasks.create(task)
             if task.service_id:
                 tx.services.check(task.service_id)
         case CreateRun(run):
@@ -187,6 +206,24 @@ def _copy_service_labels(tx: Transaction, task: Task) -> None:
         task.service_labels.update(service.spec.labels)
         if stack is not None:
             task.service_labels[STACK_LABEL] = stack.name
+
+
+def _set_pod_identity(tx: Transaction, task: Task) -> None:
+    service = tx.view.services.find(task.service_id) if task.spec.HasField("pod") else None
+    if service is not None:
+        stack = tx.view.stacks.find(service.stack_id)
+        namespace = NO_STACK if stack is None else stack.name
+        owners = tx.view.kubernetes_objects.by("derived", f"service/{service.spec.name}")
+        uid = next((row.id for row in owners if not row.tombstone), service.id)
+        task.pod.CopyFrom(pod_identity(service, task, namespace, template_hash(task.spec), uid))
+
+
+def _set_service_variables(tx: Transaction, task: Task) -> None:
+    """Give a pod the addresses of the Services that exist when it is assigned to a node."""
+    service = tx.view.services.find(task.service_id) if task.spec.pod.service_links else None
+    if service is not None and service.stack_id:
+        balancers = tx.view.load_balancers.by("stack_id", service.stack_id)
+        task.pod.service_variables.update(service_variables(task, balancers))
 
 
 def _with_id(row: R, ids: IdSource) -> R:
@@ -335,6 +372,7 @@ def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: 
         task.pending_reason = ""
         task.nominated_node_id = ""
         _set_state(task, TASK_STATE_ASSIGNED, now_ms)
+        _set_service_variables(tx, task)
 
 
 def _set_state(task: Task, state: TaskState.ValueType, now_ms: int) -> None:
