@@ -120,7 +120,7 @@ class TaskTokens:
                 now_s=now_s,
                 rng=self._rng,
             )
-            claims = replace(claims, task_id=task.id, task_name=task_name(task))
+            claims = replace(claims, task_id=task.id, task_name=task.pod.name or task_name(task))
             token = sign_token(claims, cluster.ca_certificate_pem, cluster.ca_key_pem)
             secret.spec.entries[key] = token.encode()
             renew_at_s = min(renew_at_s, now_s + RENEW_AFTER * lifetime_s)

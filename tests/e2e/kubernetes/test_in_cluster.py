@@ -32,7 +32,9 @@ def build_image(name: str, program: str | None, directory: Path) -> None:
     """Import an image that has one program of this machine, its libraries, and a shell."""
     if program is None:
         pytest.skip(f"{name} is not installed: run scripts/test as root")
-    linked = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
+    # A Go program may need the dynamic loader although ldd lists nothing for it.
+    argv = ["ldd", program, "/bin/true"]
+    linked = subprocess.run(argv, capture_output=True, text=True, check=False).stdout
     archive = directory / f"{name}.tar"
     with tarfile.open(archive, "w", dereference=True) as tar:
         tar.add(program, f"bin/{name}")
