@@ -9,7 +9,7 @@ import pytest
 
 from tests.e2e.cluster import until
 from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
-from tests.e2e.local_swarm import local_swarm
+from tests.e2e.local_swarm import LocalSwarm, local_swarm
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
 
@@ -18,12 +18,17 @@ WAIT = ("--wait", "--timeout=120s")
 
 
 @pytest.fixture(scope="module")
-def kubectl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealClient]:
-    program = tool("SWARMPY_TEST_KUBECTL")
+def swarm() -> Iterator[LocalSwarm]:
     with local_swarm(workers=0) as swarm:
-        kubectl = RealClient(program, write_kubeconfig(swarm, tmp_path_factory.mktemp("helm")))
-        kubectl("config", "set-context", "--current", "--namespace=store")
-        yield kubectl
+        yield swarm
+
+
+@pytest.fixture(scope="module")
+def kubectl(swarm: LocalSwarm, tmp_path_factory: pytest.TempPathFactory) -> RealClient:
+    path = write_kubeconfig(swarm, tmp_path_factory.mktemp("helm"))
+    kubectl = RealClient(tool("SWARMPY_TEST_KUBECTL"), path)
+    kubectl("config", "set-context", "--current", "--namespace=store")
+    return kubectl
 
 
 @pytest.fixture(scope="module")
@@ -115,3 +120,17 @@ def test_uninstall_keeps_only_the_claim(helm: RealClient, kubectl: RealClient) -
     assert kubectl("get", kinds, "-o", "name").split() == ["persistentvolumeclaim/data-a-db-0"]
     until(lambda: not pods(kubectl, "web") | pods(kubectl, "db"), 60, "the pods have ended")
     assert "a-cleanup" not in kubectl("get", "jobs")
+
+
+def test_an_editor_installs_helm_s_starter_chart(
+    swarm: LocalSwarm, kubectl: RealClient, helm: RealClient, tmp_path: Path
+) -> None:
+    kubectl("create", "serviceaccount", "ci")
+    kubectl("create", "rolebinding", "ci", "--clusterrole=edit", "--serviceaccount=store:ci")
+    editor = RealClient(helm.program, write_kubeconfig(swarm, tmp_path, "--account=store:ci"))
+    chart = str(tmp_path / "starter")
+    editor("create", chart)
+    editor("install", "b", chart, "--set", "image.repository=swarmpy/hello,image.tag=1", *WAIT)
+    assert [row["name"] for row in editor.json("list")] == ["b"]
+    assert "may not list secrets" in editor.run("list", "-A").stderr
+    editor("uninstall", "b", *WAIT)

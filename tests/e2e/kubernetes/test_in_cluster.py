@@ -159,7 +159,8 @@ def test_kubectl_creates_a_token_that_ends_with_its_account(kubectl: RealClient)
     token = kubectl("create", "token", "ci", "-n", "shop", "--duration=20m").strip()
     assert claims_of(token)["exp"] - claims_of(token)["iat"] == 1200
     assert "system:serviceaccount:shop:ci" in with_token(kubectl, token, "auth", "whoami").stdout
-    assert "Forbidden" in with_token(kubectl, token, "create", "token", "ci", "-n", "shop").stderr
+    refused = with_token(kubectl, token, "create", "token", "ci", "-n", "shop")
+    assert "may not create serviceaccounts/token" in refused.stderr
     foreign = kubectl("create", "token", "ci", "-n", "shop", "--audience=vault").strip()
     assert "another audience" in with_token(kubectl, foreign, "get", "--raw", "/api").stderr
     kubectl("delete", "serviceaccount", "ci", "-n", "shop")
