@@ -16,6 +16,7 @@ from swarmpy.kubernetes.decode.context import DecodeContext, PriorityClass
 from swarmpy.kubernetes.decode.load import LoadedObjects, check_stacks
 from swarmpy.kubernetes.decode.objects import read_object
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
+from swarmpy.kubernetes.machinery.defaults import default_pull_policy
 from swarmpy.kubernetes.machinery.schema import Object, Schema, schema_of
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.tree import Entry, MappingNode, Scalar, SequenceNode, SourcePosition, Value
