@@ -290,7 +290,6 @@ class ContainerSpec(_message.Message):
     RESERVATIONS_FIELD_NUMBER: _builtins.int
     ENVIRONMENT_FROM_FIELD_NUMBER: _builtins.int
     PULL_POLICY_FIELD_NUMBER: _builtins.int
-    REFRESH_IMAGE_FIELD_NUMBER: _builtins.int
     LOG_DRIVER_FIELD_NUMBER: _builtins.int
     LOG_OPTIONS_FIELD_NUMBER: _builtins.int
     DEVICES_FIELD_NUMBER: _builtins.int
@@ -321,10 +320,6 @@ class ContainerSpec(_message.Message):
     init: _builtins.bool
     tty: _builtins.bool
     pull_policy: _types_pb2.PullPolicy.ValueType
-    refresh_image: _builtins.bool
-    """With PULL_POLICY_IF_NOT_PRESENT: pull a present image again unless it is pinned or was built on
-    the node, and use the present one if that fails.
-    """
     log_driver: _builtins.str
     """empty: the engine's default"""
     stdin_open: _builtins.bool
@@ -461,7 +456,6 @@ class ContainerSpec(_message.Message):
         reservations: _types_pb2.Resources | None = ...,
         environment_from: _abc.Iterable[Global___EnvironmentSource] | None = ...,
         pull_policy: _types_pb2.PullPolicy.ValueType = ...,
-        refresh_image: _builtins.bool = ...,
         log_driver: _builtins.str = ...,
         log_options: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         devices: _abc.Iterable[_builtins.str] | None = ...,
@@ -481,7 +475,7 @@ class ContainerSpec(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dns", b"dns", "health_check", b"health_check", "host", b"host", "limits", b"limits", "liveness_probe", b"liveness_probe", "post_start", b"post_start", "pre_stop", b"pre_stop", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "startup_probe", b"startup_probe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "environment_order", b"environment_order", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "refresh_image", b"refresh_image", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "service_account_files", b"service_account_files", "sidecar_position", b"sidecar_position", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "environment_order", b"environment_order", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "service_account_files", b"service_account_files", "sidecar_position", b"sidecar_position", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -177,8 +177,7 @@ def next_pins(service: Service, spec: ServiceSpec, resolved: Mapping[str, str]) 
     was_resolved = set(service.image_pins.resolved) & current.keys()
     is_forced = spec.task.force_update > service.spec.task.force_update
     for container in all_containers(spec.task):
-        image = container.image
-        policy = PULL_POLICY_ALWAYS if container.refresh_image else container.pull_policy
+        image, policy = container.image, container.pull_policy
         if image in was_resolved and policy != PULL_POLICY_NEVER:
             is_dropped = is_forced and policy == PULL_POLICY_ALWAYS
         else:

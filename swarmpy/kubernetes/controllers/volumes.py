@@ -14,7 +14,6 @@ from swarmpy.core.model.labels import selects
 from swarmpy.core.stack.volumes import BOUND_LABEL
 from swarmpy.kubernetes.controllers.stored import content, decoded, default_class, native_name
 from swarmpy.kubernetes.decode.classes import NO_PROVISIONER
-from swarmpy.kubernetes.encode.volume import BOUND_LABEL
 from swarmpy.kubernetes.machinery.quantity import parse_quantity
 from swarmpy.kubernetes.machinery.schema import get_path
 from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet

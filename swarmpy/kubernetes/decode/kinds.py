@@ -94,6 +94,11 @@ KINDS: Mapping[str, KindDecoder] = {
     "ClusterRoleBinding": KindDecoder(read_cluster_role_binding, RBAC_VERSIONS, allows_colons=True),
     "Namespace": KindDecoder(read_namespace, ("v1",)),
 }
+UNPREFIXED_KINDS = frozenset({
+    "IngressClass", "LimitRange", "Namespace", "PersistentVolume", "PriorityClass", "ResourceQuota",
+    "StorageClass",
+})  # fmt: skip
+"""Kinds that do not become a native object called NAMESPACE_NAME, whose length is limited."""
 SKIPPED_KINDS: Mapping[str, str] = {
     "RuntimeClass": "all pods use the container engine's default runtime",
     "PodSecurityPolicy": "its restrictions are not enforced",

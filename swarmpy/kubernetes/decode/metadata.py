@@ -103,9 +103,17 @@ class Metadata:
 
 
 def read_metadata(
-    item: Reader, context: DecodeContext, *, require_name: bool = True, allows_colons: bool = False
+    item: Reader,
+    context: DecodeContext,
+    *,
+    require_name: bool = True,
+    allows_colons: bool = False,
+    is_prefixed: bool = True,
 ) -> Metadata:
-    """Read `metadata`. For a template, pass `require_name=False`."""
+    """Read `metadata`. For a template, pass `require_name=False`.
+
+    `is_prefixed` is whether the object's native name includes a namespace.
+    """
     section = item.section("metadata")
     if section is None:
         if require_name:
@@ -123,7 +131,7 @@ def read_metadata(
         annotations=_read_string_map(section, "annotations"),
     )
     if require_name:
-        _check_name(section, metadata, allows_colons=allows_colons)
+        _check_name(section, metadata, allows_colons=allows_colons, is_prefixed=is_prefixed)
     section.done()
     return metadata
 
@@ -133,7 +141,9 @@ def _read_string_map(section: Reader, key: str) -> dict[str, str]:
     return {name: text or "" for name, text in inner.texts_by_key().items()} if inner else {}
 
 
-def _check_name(section: Reader, metadata: Metadata, *, allows_colons: bool) -> None:
+def _check_name(
+    section: Reader, metadata: Metadata, *, allows_colons: bool, is_prefixed: bool
+) -> None:
     if not metadata.name:
         has_generate_name = section.has("generateName")
         message = (
@@ -148,6 +158,6 @@ def _check_name(section: Reader, metadata: Metadata, *, allows_colons: bool) -> 
     elif not _NAME.fullmatch(metadata.name):
         expected = "lower-case letters, digits, '-' and '.'"
         section.error("name", f"found {metadata.name!r}", expected, "rename it")
-    elif not NAME.fullmatch(metadata.stored_name):
+    elif is_prefixed and not NAME.fullmatch(metadata.stored_name):
         message = f"is {len(metadata.stored_name)} characters long including its namespace"
         section.error("name", message, "at most 63", "shorten it")

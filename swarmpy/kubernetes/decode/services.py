@@ -135,7 +135,7 @@ def _port(port: Reader, kind: str) -> BalancedPort:
     )
     result.target, result.target_name = read_port(port, "targetPort")
     port.text("appProtocol")  # informational only
-    node_port = port.integer("nodePort", 1, least=1) if port.has("nodePort") else 0
+    node_port = port.integer("nodePort")
     result.published = result.port if kind == "LoadBalancer" else node_port
     result.publish = kind in PUBLISHED_TYPES
     if not port.has("port"):

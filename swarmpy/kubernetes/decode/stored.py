@@ -10,7 +10,6 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from swarmpy.core.model.pod import all_containers
 from swarmpy.errors import InvalidInput, InvalidManifest
 from swarmpy.kubernetes.decode.context import DecodeContext, PriorityClass
 from swarmpy.kubernetes.decode.load import LoadedObjects, check_stacks
@@ -20,7 +19,6 @@ from swarmpy.kubernetes.machinery.defaults import default_pull_policy
 from swarmpy.kubernetes.machinery.schema import Object, Schema, schema_of
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.tree import Entry, MappingNode, Scalar, SequenceNode, SourcePosition, Value
-from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS
 
 _FILE_MODE = {"defaultMode": 0o644}
 _IMPLIED: Mapping[str, Object] = {
@@ -67,22 +65,7 @@ def decode_object(
     except InvalidManifest as error:
         lines = map(_without_position, error.message.splitlines())
         raise InvalidInput("\n".join(lines), remedy="correct the object") from error
-    _set_image_refresh(builder)
     return LoadedObjects(builder, [_without_position(line) for line in problems.warnings])
-
-
-def _set_image_refresh(builder: ApplyRequestBuilder) -> None:
-    """Express the default policy of a `latest` image, Always, so that it also works offline."""
-    for stack in builder.stacks.values():
-        for spec in (*stack.services, *(cron_job.job for cron_job in stack.cron_jobs)):
-            for container in all_containers(spec.task):
-                if container.pull_policy == PULL_POLICY_ALWAYS and _follows_tag(container.image):
-                    container.ClearField("pull_policy")
-                    container.refresh_image = True
-
-
-def _follows_tag(image: str) -> bool:
-    return default_pull_policy(image) == "Always"
 
 
 def _without_position(line: str) -> str:

@@ -135,7 +135,6 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ContainerSpec": (
             "name command args environment working_dir mounts health_check stop_signal "
             "stop_grace_s read_only init tty startup_probe readiness_probe liveness_probe "
-            "refresh_image "
             "post_start pre_stop limits reservations environment_from pull_policy device_requests "
             "stdin_open host dns stdin_once expands no_entrypoint no_args no_stop_grace "
             "environment_order sidecar_position"

@@ -131,13 +131,6 @@ class Images:
         reference = pinned_reference(spec.image, digests)
         if spec.pull_policy != PULL_POLICY_ALWAYS:
             found = await self._find(reference)
-            if found is not None and found.digest and spec.refresh_image and "@" not in reference:
-                credential = registries.get(registry_of(reference))
-                try:
-                    await self._wait_for_pull(task_id, reference, credential)
-                except ImageMissing as error:
-                    log.warning("image_refresh_failed", image=reference, error=error.message)
-                found = await self._find(reference)
             if found is not None:
                 return found
             if spec.pull_policy == PULL_POLICY_NEVER:

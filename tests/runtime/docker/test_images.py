@@ -130,19 +130,6 @@ async def test_the_pull_policy_decides_when_to_pull(
     assert found == [old, old, old, new]
 
 
-async def test_a_refreshed_image_follows_its_tag_and_survives_a_failed_pull(
-    runtime: DockerRuntime, registry: Registry, host: str, saved: bytes, task: Callable[..., Task]
-) -> None:
-    image = f"{host}/app:1"
-    registry.put("app", "1", saved)
-    await runtime.prepare(task(image, 1), NOTHING)
-    new = registry.put("app", "1", saved, layer=b"new")
-    await runtime.prepare(task(image, 2, refresh_image=True), NOTHING)
-    registry.login = LOGIN
-    await runtime.prepare(task(image, 3, refresh_image=True), NOTHING)
-    assert [(await digests(runtime, task(image, n).id))[image] for n in (2, 3)] == [new, new]
-
-
 async def test_a_private_registry_needs_a_login(
     runtime: DockerRuntime, registry: Registry, host: str, saved: bytes, task: Callable[..., Task]
 ) -> None:
