@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes_index import section_at
-from swarmpy.core.model.kubernetes_object import Object
+from swarmpy.core.model.kubernetes_object import POD_UID_ANNOTATION, TEMPLATE_ANNOTATION, Object
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import JOB_MODES
 from swarmpy.core.model.volumes import mounted_volumes
@@ -53,9 +53,12 @@ def derive_workload(row: KubernetesObject, objects: ObjectSet) -> Derivation:
     is_new_template = applied is None or template_hash != row.template_hash
     if applied is None and row.kind == "Job" and obj["spec"].get("suspend"):
         return Derivation(None, "the job is suspended", "Suspended")
+    warnings: tuple[str, ...] = ()
     if applied is not None and (not is_new_template or obj["spec"].get("paused")):
         request = decoded(row).builder.unresolved_request()
         _keep_resolved(_service_spec(request), applied, whole=is_new_template)
+        if row.kind == "Pod" and obj["metadata"].get("labels", {}) != dict(applied.task.labels):
+            warnings = ("metadata.labels: selectors keep matching the labels that it started with",)
         template_hash, is_new_template = row.template_hash, False
     else:
         try:
@@ -66,11 +69,12 @@ def derive_workload(row: KubernetesObject, objects: ObjectSet) -> Derivation:
             return Derivation(None, "; ".join(missing), FAILED_CREATE)
     spec = _service_spec(request)
     del request.unsized[:]
+    _record_source(row, spec, applied if template_hash != hash_template(obj) else None)
     if row.kind != "CronJob":
         add_policies(row, spec, objects)
         _add_target_ports(row, spec, objects, None if is_new_template else applied)
     can_apply, shortage = limit_to_quota(row, spec, objects, is_new_template=is_new_template)
-    result = Derivation(request, shortage, FAILED_CREATE, template_hash=template_hash)
+    result = Derivation(request, shortage, FAILED_CREATE, warnings, template_hash=template_hash)
     return result if can_apply else replace(result, request=None)
 
 
@@ -89,12 +93,26 @@ def _service_spec(request: ApplyObjectsRequest) -> ServiceSpec:
     return stack.cron_jobs[0].job if stack.cron_jobs else stack.services[0]
 
 
+def _record_source(row: KubernetesObject, spec: ServiceSpec, kept: ServiceSpec | None) -> None:
+    """Annotate a spec with its pod template as written, or with that of the `kept` spec."""
+    if row.kind == "Pod":
+        spec.annotations[POD_UID_ANNOTATION] = row.id
+    elif kept is None:
+        spec.annotations[TEMPLATE_ANNOTATION] = json.dumps(
+            pod_template(content(row)), sort_keys=True
+        )
+    elif TEMPLATE_ANNOTATION in kept.annotations:
+        spec.annotations[TEMPLATE_ANNOTATION] = kept.annotations[TEMPLATE_ANNOTATION]
+
+
 def _keep_resolved(spec: ServiceSpec, applied: ServiceSpec, *, whole: bool) -> None:
     """Copy what was resolved when the template was applied, or the `whole` template."""
     if whole:
         spec.task.CopyFrom(applied.task)
         spec.endpoint.CopyFrom(applied.endpoint)
         return
+    spec.task.labels.clear()
+    spec.task.labels.update(applied.task.labels)
     spec.task.priority = applied.task.priority
     spec.task.never_preempts = applied.task.never_preempts
     before = {container.name: container for container in all_containers(applied.task)}

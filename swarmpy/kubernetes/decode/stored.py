@@ -15,6 +15,7 @@ from swarmpy.kubernetes.decode.context import DecodeContext, PriorityClass
 from swarmpy.kubernetes.decode.load import LoadedObjects, check_stacks
 from swarmpy.kubernetes.decode.objects import read_object
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
+from swarmpy.kubernetes.machinery.defaults import default_pull_policy
 from swarmpy.kubernetes.machinery.schema import Object, Schema, schema_of
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.tree import Entry, MappingNode, Scalar, SequenceNode, SourcePosition, Value
@@ -51,7 +52,7 @@ def decode_object(
     obj = _without_defaults(obj, schema_of(obj))
     obj.pop("status", None)
     for key in _MANAGED_METADATA:
-        obj["metadata"].pop(key, None)
+        obj.get("metadata", {}).pop(key, None)
     tree = _TreeBuilder()
     problems, builder = Problems(), ApplyRequestBuilder()
     context = DecodeContext(problems, priorities=dict(priorities or {}))
@@ -72,12 +73,15 @@ def _without_position(line: str) -> str:
 
 
 def _without_defaults(value: Any, schema: Schema) -> Any:
-    """Return a copy without the fields that `_implied_values` lists."""
+    """Return a copy without the fields that `_implied_values` lists, and with pull policies."""
     if isinstance(value, list):
         return [_without_defaults(item, schema.items or schema) for item in value]
     if not isinstance(value, dict):
         return value
-    implied = _implied_values(value, schema.ref.rpartition(".")[2])
+    struct = schema.ref.rpartition(".")[2]
+    if struct == "Container":
+        value = {"imagePullPolicy": default_pull_policy(value.get("image", "")), **value}
+    implied = _implied_values(value, struct)
     return {
         key: _without_defaults(child, schema.child(key))
         for key, child in value.items()
