@@ -36,12 +36,14 @@ SUBRESOURCES: Mapping[str, Mapping[str, Sequence[str]]] = {
     "deployments": SCALE,
     "replicasets": SCALE,
     "replicationcontrollers": SCALE,
+    "serviceaccounts": {"token": ("create",)},
     "statefulsets": SCALE,
 }
 """Resource -> subresource -> supported verbs."""
 SUBRESOURCE_KINDS = {
     "eviction": {"group": "policy", "version": "v1", "kind": "Eviction"},
     "scale": {"group": "autoscaling", "version": "v1", "kind": "Scale"},
+    "token": {"group": "authentication.k8s.io", "version": "v1", "kind": "TokenRequest"},
 }
 """Subresources whose kind differs from that of their parent."""
 KUBERNETES_MINOR_VERSION = "34"

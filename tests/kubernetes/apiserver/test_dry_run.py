@@ -85,6 +85,8 @@ async def requests_for(api, root, resource, verb):  # noqa: C901  one case for e
     else:
         name = manifest["metadata"]["name"]
     url = f"{collection}/{name}/{subresource}".rstrip("/")
+    if subresource == "token":
+        return [(url, {"kind": "TokenRequest", "spec": {}}, JSON)]
     if manifest is None:
         manifest = (await api("GET", url)).body
     change = {"spec": {"replicas": 2}} if subresource == "scale" else LABELS
@@ -164,6 +166,10 @@ def test_every_mutating_handler_is_walked():
 STACK = StackSpec(name="other", services=[builders.service_spec("other_web")])
 RPC_REQUESTS = {
     "ApplyObjects": {"stacks": [STACK]},
+    "CreateAccountToken": {
+        "namespace": "shop",
+        "account": manifests("old")["ServiceAccount"]["metadata"]["name"],
+    },
     "DeleteObjects": {"objects": [control_pb2.ObjectName(kind="stack", name="shop")]},
     "DeployStack": {"spec": STACK},
     "Rebalance": {},
