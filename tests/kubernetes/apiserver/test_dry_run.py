@@ -74,7 +74,7 @@ def dry_runs(subresource, verb, body, content_type):
         yield "dryRun=All", {"propagationPolicy": "Background", "dryRun": []}, JSON
 
 
-async def requests_for(api, root, resource, verb):  # noqa: C901  one case for each verb
+async def requests_for(api, root, resource, verb):  # noqa: C901, PLR0911, PLR0912  one for each verb
     """Return (URL, body, content type) of requests that change something; the first is typical."""
     plural, _, subresource = resource.partition("/")
     kind = next(item for item in KINDS if item.plural == plural)
