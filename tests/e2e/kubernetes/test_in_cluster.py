@@ -32,7 +32,9 @@ def build_image(name: str, program: str | None, directory: Path) -> None:
     """Import an image that has one program of this machine, its libraries, and a shell."""
     if program is None:
         pytest.skip(f"{name} is not installed: run scripts/test as root")
-    linked = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
+    # A Go program may need the dynamic loader although ldd lists nothing for it.
+    argv = ["ldd", program, "/bin/true"]
+    linked = subprocess.run(argv, capture_output=True, text=True, check=False).stdout
     archive = directory / f"{name}.tar"
     with tarfile.open(archive, "w", dereference=True) as tar:
         tar.add(program, f"bin/{name}")
@@ -157,7 +159,8 @@ def test_kubectl_creates_a_token_that_ends_with_its_account(kubectl: RealClient)
     token = kubectl("create", "token", "ci", "-n", "shop", "--duration=20m").strip()
     assert claims_of(token)["exp"] - claims_of(token)["iat"] == 1200
     assert "system:serviceaccount:shop:ci" in with_token(kubectl, token, "auth", "whoami").stdout
-    assert "Forbidden" in with_token(kubectl, token, "create", "token", "ci", "-n", "shop").stderr
+    refused = with_token(kubectl, token, "create", "token", "ci", "-n", "shop")
+    assert "may not create serviceaccounts/token" in refused.stderr
     foreign = kubectl("create", "token", "ci", "-n", "shop", "--audience=vault").strip()
     assert "another audience" in with_token(kubectl, foreign, "get", "--raw", "/api").stderr
     kubectl("delete", "serviceaccount", "ci", "-n", "shop")
