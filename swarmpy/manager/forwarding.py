@@ -57,6 +57,8 @@ AUDITED = "swarmpy-audited"
 """Set by a follower that records the call in its own audit log."""
 LOCAL = ""
 """The value of the leader's address when this manager is the leader."""
+OLD_REQUEST_MAX_BYTES = 4 << 20
+"""The largest request that a manager of the first release accepts."""
 RETRY_S = 0.05
 CONNECT_TIMEOUT_S = 1.0
 """Timeout for connecting to the leader."""
@@ -120,6 +122,7 @@ class ControlForwarder:
                     is_enabled = any(one.kubernetes_format for one in self._ctx.store.view.clusters)
                     if method.name == "WriteKubernetesObjects" and not is_enabled:
                         self._require_upgraded_leader(STORE_KUBERNETES_OBJECTS)
+                    self._check_request_size(request)
                     on_behalf = (
                         (FOR_ACCOUNT, account_id),
                         (FOR_CREDENTIAL, certificate.encode()),
@@ -149,6 +152,12 @@ class ControlForwarder:
         """Return the metadata for the leader. Raises WrongState if the leader would ignore it."""
         self._require_upgraded_leader("impersonate a user")
         return IMPERSONATE, impersonated.encode()
+
+    def _check_request_size(self, request: Any) -> None:
+        """Raise WrongState if the leader would not accept a request of this size."""
+        if isinstance(request, bytes) and len(request) > OLD_REQUEST_MAX_BYTES:
+            operation = f"send a request of more than {OLD_REQUEST_MAX_BYTES >> 20} MiB"
+            self._require_upgraded_leader(operation)
 
     def _require_upgraded_leader(self, operation: str) -> None:
         leader = self._ctx.store.view.nodes.find(self._ctx.consensus.leadership.leader_id or "")

@@ -1,10 +1,10 @@
-"""The files of one manager in memory, and what can happen to them; for tests of bad files.
+"""In-memory copies of a manager's Raft files, with operations that corrupt them.
 
-WHOLE      log files from entry 1 on, a snapshot at entry 20
-TRIMMED    the same, but the files before entry 15 are gone
-AHEAD      the same as TRIMMED, with zeros ahead in the last file
+    whole()     log files from entry 1, and a snapshot at entry 20
+    trimmed()   the same, without the files before entry 15
+    ahead()     the same as trimmed(), with preallocated zeros in the last file
 
-Words 2 to 40 are durable. One more was written when the power went, and nobody was told.
+Entries 2 to 40 are durable. One more was written, but not acknowledged, when the power failed.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ KEYS = DataKeys({1: bytes(range(32))})
 WORD_BYTES = 40
 
 
-def sealing_of(cluster_id: str = "swarm1", keys: DataKeys = KEYS, seed: int = 1) -> Encryption:
+def encryption_of(cluster_id: str = "swarm1", keys: DataKeys = KEYS, seed: int = 1) -> Encryption:
     return Encryption(cluster_id, keys, random.Random(seed))
 
 
@@ -66,12 +66,12 @@ def make_disk() -> tuple[FaultyDisk, VirtualClock]:
 
 
 class ManagerFiles:
-    """Path -> content. The last word of each method's name is what it is done to."""
+    """File contents by path, with methods to select and corrupt files."""
 
     def __init__(self, files: dict[Path, bytes]) -> None:
         self.files = files
 
-    # --- which
+    # --- selecting files
 
     @property
     def logs(self) -> list[Path]:
@@ -90,11 +90,11 @@ class ManagerFiles:
         return max(path for path in self.files if path.parent == SNAPSHOTS)
 
     def records(self, path: Path) -> list[Record]:
-        header = read_header(self.files[path], path, sealing_of())
+        header = read_header(self.files[path], path, encryption_of())
         assert header is not None
         return list(intact_records(self.files[path], len(header.data)))
 
-    # --- what happens
+    # --- corrupting files
 
     def flip(self, path: Path, offset: int, bit: int = 3) -> None:
         data = bytearray(self.files[path])
@@ -128,7 +128,7 @@ class ManagerFiles:
         return self.files[path][record.offset : record.end]
 
     def forge(self, path: Path, offset: int, change: Callable[[bytearray], None]) -> None:
-        """Change a record and make its checksums right again, as no disk does."""
+        """Modify a record and recompute its checksums, which a disk fault would not do."""
         data = bytearray(self.files[path])
         change(data)
         length = int.from_bytes(data[offset + 4 : offset + 8], "little")
@@ -139,7 +139,7 @@ class ManagerFiles:
         self.files[path] = bytes(data)
 
     def forge_version(self, path: Path, version: int) -> None:
-        """Give a file another format version, with a header that is sound."""
+        """Change a file's format version and keep its header valid."""
         data = bytearray(self.files[path])
         data[8:10] = version.to_bytes(2, "little")
         length = int.from_bytes(data[10:12], "little")
@@ -150,20 +150,20 @@ class ManagerFiles:
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """What a manager came up with."""
+    """The state that a manager recovered at startup."""
 
     words: list[str]
     files: dict[Path, bytes]
 
 
 def start(files: dict[Path, bytes], encryption: Encryption | None = None) -> Start:
-    """Start on these files as RaftNode does. Raises StorageCorrupt."""
+    """Recover from these files as RaftNode does. Raises StorageCorrupt."""
     disk, clock = make_disk()
     for directory in (LOG, SNAPSHOTS):
         disk.make_dir(directory)
     for path, data in files.items():
         disk.replace(path, data)
-    encryption = encryption or sealing_of(seed=2)
+    encryption = encryption or encryption_of(seed=2)
     log = RaftLog(Segments(disk, LOG, 600, encryption))
     snapshot = recover(log, SnapshotStore(disk, SNAPSHOTS, clock, 300, encryption), keep=5)
     words = b"".join(snapshot.state).decode().split("\n") if snapshot else []
@@ -179,7 +179,7 @@ def start(files: dict[Path, bytes], encryption: Encryption | None = None) -> Sta
 def _made(
     cluster_id: str, keys: tuple[tuple[int, bytes], ...], ahead_bytes: int = 0
 ) -> dict[Path, bytes]:
-    return asyncio.run(_make(sealing_of(cluster_id, DataKeys(dict(keys))), ahead_bytes))
+    return asyncio.run(_make(encryption_of(cluster_id, DataKeys(dict(keys))), ahead_bytes))
 
 
 async def _make(encryption: Encryption, ahead_bytes: int) -> dict[Path, bytes]:
@@ -201,7 +201,7 @@ async def _make(encryption: Encryption, ahead_bytes: int) -> dict[Path, bytes]:
 
 
 class _Now:
-    """A clock on which nothing takes time."""
+    """A clock whose `sleep` returns immediately."""
 
     def now(self) -> float:
         return 0.0
@@ -213,7 +213,7 @@ class _Now:
 
 
 def whole(encryption: Encryption | None = None) -> ManagerFiles:
-    encryption = encryption or sealing_of()
+    encryption = encryption or encryption_of()
     made = _made(encryption.cluster_id, tuple(encryption.keys.keys.items()))
     return ManagerFiles(dict(made))
 
@@ -231,7 +231,7 @@ def ahead() -> ManagerFiles:
 
 
 def old() -> ManagerFiles:
-    """Return the same written by version 1: two log files and a snapshot."""
+    """Return the same history in format version 1: two log files and a snapshot."""
     first, second = OldFile(), OldFile()
     first.write(ballot(0))
     second.write(ballot(1))
@@ -250,13 +250,13 @@ def old() -> ManagerFiles:
 
 
 def upgraded() -> ManagerFiles:
-    """Return the files of version 1 and one of version 2 behind them, with one word more."""
+    """Return the version 1 files, followed by a version 2 file with one more entry."""
     disk, clock = make_disk()
     for directory in (LOG, SNAPSHOTS):
         disk.make_dir(directory)
     for path, data in old().files.items():
         disk.replace(path, data)
-    encryption = sealing_of(seed=3)
+    encryption = encryption_of(seed=3)
     log = RaftLog(Segments(disk, LOG, 600, encryption))
     recover(log, SnapshotStore(disk, SNAPSHOTS, clock, 300, encryption), keep=5)
     log.append(b"\x00" + word(DURABLE + 1).encode(), DURABLE + 1, 1)
