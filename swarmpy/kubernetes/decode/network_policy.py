@@ -50,10 +50,14 @@ def read_network_policy(
 
 def _rules(section: Reader, key: str, peers: str) -> Iterator[PolicyRule]:
     for rule in section.readers(key):
-        yield PolicyRule(
-            peers=[_peer(entry) for entry in rule.readers(peers)],
-            ports=[_port(entry) for entry in rule.readers("ports")],
-        )
+        listed = [_peer(entry) for entry in rule.readers(peers)]
+        ports = [_port(entry) for entry in rule.readers("ports")]
+        supported = [peer for peer in listed if ":" not in peer.subnet]
+        if supported != listed:
+            message = "an IPv6 ipBlock has no effect: it allows no traffic"
+            rule.problems.warn(rule.position_of(peers), rule.path_of(peers), message)
+        if supported or not listed:  # A rule without peers would allow all of them.
+            yield PolicyRule(peers=supported, ports=ports)
 
 
 def _peer(item: Reader) -> PolicyPeer:

@@ -72,7 +72,9 @@ def read_service(
         return []
     kind = section.choice("type", TYPES, "ClusterIP")
     selector = section.section("selector")
-    if selector is not None:
+    if kind == "ExternalName":
+        context.ignore(section, {"selector": "an ExternalName Service is only a DNS alias"})
+    elif selector is not None:
         spec.selector.update(read_selected_labels(selector))
     spec.networks.add(network=POD_NETWORK)
     builder.networks.add(POD_NETWORK)

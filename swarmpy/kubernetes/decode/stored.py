@@ -33,6 +33,7 @@ _IMPLIED: Mapping[str, Object] = {
     "DownwardAPIVolumeSource": _FILE_MODE,
     "ProjectedVolumeSource": _FILE_MODE,
     "SecretVolumeSource": _FILE_MODE,
+    "ServiceAccountTokenProjection": {"expirationSeconds": 3600},
     "RollingUpdateDaemonSet": {"maxSurge": 0},
 }
 """Struct name -> the defaults that a native spec expresses by leaving its field unset."""

@@ -52,6 +52,11 @@ _CONSTANTS: Mapping[str, Object] = {
     "ReplicationControllerSpec": {"replicas": 1},
     "ReplicaSetSpec": {"replicas": 1},
     "DeploymentSpec": {"replicas": 1, "revisionHistoryLimit": 10, "progressDeadlineSeconds": 600},
+    "extensions.v1beta1.DeploymentSpec": {
+        "replicas": 1,
+        "revisionHistoryLimit": 2**31 - 1,
+        "progressDeadlineSeconds": 2**31 - 1,
+    },
     "DeploymentStrategy": {"type": "RollingUpdate"},
     "DaemonSetSpec": {"revisionHistoryLimit": 10},
     "DaemonSetUpdateStrategy": {"type": "RollingUpdate"},
@@ -82,7 +87,7 @@ _CONSTANTS: Mapping[str, Object] = {
     "CustomResourceDefinitionSpec": {"conversion": {"strategy": "None"}},
     "ServiceReference": {"port": 443},
 }
-"""Struct name -> the defaults that do not depend on other fields."""
+"""Struct name, short or full -> the defaults that do not depend on other fields."""
 _RESOURCE_LISTS = frozenset(
     [
         "limits",
@@ -123,7 +128,8 @@ def _visit(value: Any, schema: Schema) -> None:
     elif schema.ref:
         name, fields = schema.ref.rpartition(".")[2], schema.properties
         constants = {key: one.default for key, one in fields.items() if one.default is not None}
-        for key, default in (constants | _CONSTANTS.get(name, {})).items():
+        constants |= _CONSTANTS.get(schema.ref) or _CONSTANTS.get(name, {})
+        for key, default in constants.items():
             if key in fields and (key not in value or not (fields[key].pointer or value[key])):
                 value[key] = copy.deepcopy(default)
         if rule := _RULES.get(name):

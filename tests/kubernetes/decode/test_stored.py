@@ -20,7 +20,7 @@ def valid_objects():
             continue
         for number, obj in enumerate(documents):
             kind = KINDS.get(obj.get("kind")) if isinstance(obj, dict) else None
-            if kind and obj.get("apiVersion") == kind.versions[0]:
+            if kind and obj.get("apiVersion") in kind.versions:
                 try:
                     plain = json.loads(json.dumps(obj, default=str))
                     decode_object(plain)
@@ -46,3 +46,24 @@ def test_an_error_names_the_field_without_a_position():
     obj = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"}, "spec": {"type": "X"}}
     with pytest.raises(InvalidInput, match=r"^spec\.type: found 'X'"):
         decode_object(obj)
+
+
+def decoded(api_version, kind, spec):
+    obj = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "a"}, "spec": spec}
+    loaded = decode_object(apply_defaults(obj))
+    return loaded.builder.stacks["default"], loaded.warnings
+
+
+def test_a_rule_with_only_ipv6_peers_allows_nothing():
+    rules = [{"from": [{"ipBlock": {"cidr": cidr}}]} for cidr in ("::/0", "10.0.0.0/8")]
+    stack, [warning] = decoded("networking.k8s.io/v1", "NetworkPolicy", {"ingress": rules})
+    [rule] = stack.network_policies[0].ingress
+    assert [peer.subnet for peer in rule.peers] == ["10.0.0.0/8"]
+    assert warning.startswith("spec.ingress[0].from: an IPv6 ipBlock has no effect")
+
+
+def test_an_external_name_ignores_its_selector():
+    spec = {"type": "ExternalName", "externalName": "db.example", "selector": {"app": "db"}}
+    stack, [warning] = decoded("v1", "Service", spec)
+    assert not stack.load_balancers[0].selector
+    assert warning.startswith("spec.selector: has no effect")

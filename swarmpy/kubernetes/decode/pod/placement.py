@@ -1,6 +1,6 @@
 """Decodes pod scheduling: selectors, affinities, tolerations, topology spread and priority.
 
-A priority is a number, or the name of a PriorityClass in the same manifests.
+A priority is a number, or the name of a PriorityClass.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ BUILT_IN_CLASSES = dict.fromkeys(
 def read_priority_class(
     item: Reader, metadata: Metadata, context: DecodeContext, _builder: ApplyRequestBuilder
 ) -> list[ObjectName]:
-    """Read a PriorityClass. It is not stored; it only sets the priority of pods that name it."""
+    """Read a PriorityClass. It only sets the priority of pods that name it."""
     item.text("description")
     priority_class = PriorityClass(
         item.integer("value", least=-PRIORITY_MAX),
