@@ -13,8 +13,8 @@ from dataclasses import dataclass
 
 from swarmpy.client.client import Client
 from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.task import has_run_before
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.encode.pod_containers import has_run_before
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import CONTAINER_STATE_ENDED, TASK_STATE_STARTING, ContainerStatus

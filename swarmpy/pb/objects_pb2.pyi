@@ -1097,6 +1097,7 @@ class PreviousAttempt(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     STARTED_AT_MS_FIELD_NUMBER: _builtins.int
     ENDED_AT_MS_FIELD_NUMBER: _builtins.int
+    DELAY_MS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     restarts: _builtins.int
     """consecutive tasks of the slot that ran and were replaced, including it"""
@@ -1105,6 +1106,8 @@ class PreviousAttempt(_message.Message):
     error: _builtins.str
     started_at_ms: _builtins.int
     ended_at_ms: _builtins.int
+    delay_ms: _builtins.int
+    """the back-off before its replacement starts"""
     def __init__(
         self,
         *,
@@ -1115,10 +1118,11 @@ class PreviousAttempt(_message.Message):
         error: _builtins.str = ...,
         started_at_ms: _builtins.int = ...,
         ended_at_ms: _builtins.int = ...,
+        delay_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_at_ms", b"ended_at_ms", "error", b"error", "exit_code", b"exit_code", "restarts", b"restarts", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delay_ms", b"delay_ms", "ended_at_ms", b"ended_at_ms", "error", b"error", "exit_code", b"exit_code", "restarts", b"restarts", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

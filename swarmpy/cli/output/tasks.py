@@ -13,8 +13,13 @@ from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.pod import restarts_of
-from swarmpy.core.model.task import has_failed, is_live, is_ready
+from swarmpy.core.model.task import (
+    awaits_delayed_restart,
+    has_failed,
+    is_live,
+    is_ready,
+    restart_count,
+)
 from swarmpy.core.update.status import update_pause_reason
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TaskState
@@ -39,6 +44,8 @@ class _Row:
             return f"outdated: {self.pause_reason}" if self.pause_reason else ""
         if has_failed(task):
             return termination_reason(task)
+        if awaits_delayed_restart(task) and not task.pending_reason:
+            return f"CrashLoopBackOff: last run: {task.previous.error or 'exited with code 0'}"
         engine_error = self.node.status.engine_silence if is_live(task) else ""
         return task.pending_reason or engine_error or task.status.error or task.status.message
 
@@ -49,7 +56,7 @@ _COLUMNS: Columns[_Row] = {
     "NODE": lambda row: row.hostname,
     "STATE": lambda row: enum_value_name(TaskState.DESCRIPTOR, row.task.status.state),
     "READY": lambda row: _ready(row.task),
-    "RESTARTS": lambda row: str(restarts_of(row.task.status.containers) or ""),
+    "RESTARTS": lambda row: str(restart_count(row.task) or ""),
     "SINCE": lambda row: time.age(row.task.status.since_ms or row.task.updated_at_ms),
     "IMAGE": lambda row: ", ".join(container.image for container in row.task.spec.containers),
     "MESSAGE": lambda row: row.message,

@@ -16,7 +16,6 @@ from swarmpy.core.container.template import (
     is_template,
     render,
 )
-from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import hostname_of
@@ -100,14 +99,8 @@ def expand_task(task: Task, find: FindSpec, values: Mapping[str, str]) -> Task:
 
 
 def _apply_pod_options(task: Task) -> None:
-    """Set a pod's hostname and DNS search list, and make its files readable by its fsGroup."""
-    first, options = task.spec.containers[0], task.spec.pod
-    if task.pod.name and task.addresses:
-        # The engine resolves the hostname of a container. A Service with the name of a pod must
-        # win, so short names are looked up in the namespace first.
-        first.dns.search.insert(0, f"{task.pod.namespace}.svc.{DOMAIN}")
-        if not any(option.startswith("ndots:") for option in first.dns.options):
-            first.dns.options.append("ndots:1")
+    """Set a pod's hostname, and make its files readable by its fsGroup."""
+    options = task.spec.pod
     task.hostname = hostname_of(task) or task.hostname
     if options.HasField("fs_group"):
         for container in all_containers(task.spec):

@@ -31,7 +31,7 @@ from swarmpy.core.dns.records import (
     PointerRecord,
     ServiceRecord,
 )
-from swarmpy.core.dns.zone import Zone, shared_networks
+from swarmpy.core.dns.zone import SEARCH_DOMAIN, Zone, shared_networks
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.network.endpoints import copy_with
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork, VirtualPort
@@ -117,6 +117,9 @@ def answer(zone: Zone, scope: ClientScope, name: str, record_type: str) -> Answe
     name = name.lower()
     if len(name) > NAME_MAX:
         return NXDOMAIN
+    label, _, domain = name.partition(".")
+    if domain == SEARCH_DOMAIN:
+        return answer(zone, scope, label, record_type) or NXDOMAIN
     if is_reverse(name):
         return _ptr_answer(zone, scope, name, record_type)
     found = _srv_answer(zone, scope, name, record_type) if name.startswith("_") else None

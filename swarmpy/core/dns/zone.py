@@ -20,6 +20,10 @@ T = TypeVar("T")
 Subnet: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 DOMAIN = "cluster.local"
+SEARCH_DOMAIN = "search.cluster.local"
+"""NAME in this domain resolves like NAME alone. It is first in the search list of pods, so that the
+engine does not answer for a container whose hostname is also the name of a service.
+"""
 IPV4_ONLY = DualStack()
 NO_STACK = "default"
 """The namespace of services that belong to no stack."""

@@ -18,14 +18,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from swarmpy.core.model.node import is_down
+from swarmpy.core.model.pod import is_pod, restarts_of
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
+    TASK_STATE_NEW,
     TASK_STATE_REJECTED,
     TASK_STATE_REMOVE,
     TASK_STATE_RUNNING,
+    TASK_STATE_STARTING,
     TaskState,
 )
 
@@ -57,6 +60,26 @@ def is_running(task: Task) -> bool:
     least once.
     """
     return task.status.state == TASK_STATE_RUNNING
+
+
+def has_run_before(task: Task) -> bool:
+    """Return whether a plain task replaces one whose container ran."""
+    never_ran = {TASK_STATE_NEW, TASK_STATE_REJECTED}
+    return not is_pod(task.spec) and task.previous.state not in never_ran
+
+
+def restart_count(task: Task) -> int:
+    """Return a pod's in-place restarts, or how often a plain task's slot has been started again."""
+    if is_pod(task.spec):
+        return restarts_of(task.status.containers)
+    has_started = TASK_STATE_REJECTED != task.status.state >= TASK_STATE_STARTING
+    return max(0, task.previous.restarts - (not has_started))
+
+
+def awaits_delayed_restart(task: Task) -> bool:
+    """Return whether a plain task waits out the back-off after its predecessor has exited."""
+    is_delayed = task.previous.delay_ms > 0
+    return has_run_before(task) and is_delayed and task.status.state < TASK_STATE_STARTING
 
 
 def is_ready(task: Task) -> bool:

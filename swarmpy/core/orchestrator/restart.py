@@ -142,7 +142,7 @@ def _decide_restart(
     waited = task.status.state == TASK_STATE_REJECTED
     wait_ms = 0 if waited else delay_ms(task.spec.restart, failures)
     replacement = successor(task, start_after_ms=now_ms + wait_ms)
-    replacement.previous.CopyFrom(_as_previous_attempt(task))
+    replacement.previous.CopyFrom(_as_previous_attempt(task, wait_ms))
     return (
         SetDesiredState(task.id, TASK_STATE_SHUTDOWN),
         CreateTask(hold_for_predecessors(replacement, terminated.slot_tasks)),
@@ -150,7 +150,7 @@ def _decide_restart(
     )
 
 
-def _as_previous_attempt(task: Task) -> PreviousAttempt:
+def _as_previous_attempt(task: Task, wait_ms: int) -> PreviousAttempt:
     return PreviousAttempt(
         task_id=task.id,
         restarts=task.previous.restarts + (task.status.state != TASK_STATE_REJECTED),
@@ -159,6 +159,7 @@ def _as_previous_attempt(task: Task) -> PreviousAttempt:
         error=task.status.error,
         started_at_ms=task.status.started_at_ms,
         ended_at_ms=since_ms(task),
+        delay_ms=wait_ms,
     )
 
 

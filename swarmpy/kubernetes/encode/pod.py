@@ -18,6 +18,7 @@ from swarmpy.core.model.pod_identity import COMPLETION_INDEX_LABEL, pod_identity
 from swarmpy.core.model.service import is_job
 from swarmpy.core.model.task import (
     has_node,
+    has_run_before,
     is_being_stopped,
     is_live,
     is_ready,
@@ -28,11 +29,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object, owner_of_pod
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty, timestamp
-from swarmpy.kubernetes.encode.pod_containers import (
-    container_statuses,
-    has_run_before,
-    is_initialized,
-)
+from swarmpy.kubernetes.encode.pod_containers import container_statuses, is_initialized
 from swarmpy.pb.objects_pb2 import PodIdentity, Service, Task
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_COMPLETE,

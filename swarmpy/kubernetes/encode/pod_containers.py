@@ -11,14 +11,21 @@ from typing import Any
 from swarmpy.core.container.pod_container import CRASH_LOOP_BACK_OFF, is_backing_off
 from swarmpy.core.model.events import termination_reason
 from swarmpy.core.model.pod import all_containers, is_pod, start_order
-from swarmpy.core.model.task import has_node, is_ready, is_running, is_terminated
+from swarmpy.core.model.task import (
+    awaits_delayed_restart,
+    has_node,
+    has_run_before,
+    is_ready,
+    is_running,
+    is_terminated,
+    restart_count,
+)
 from swarmpy.kubernetes.encode.metadata import omit_empty, timestamp
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import (
     CONTAINER_STATE_ENDED,
     CONTAINER_STATE_RUNNING,
-    TASK_STATE_NEW,
     TASK_STATE_REJECTED,
     TASK_STATE_STARTING,
     ContainerStatus,
@@ -69,14 +76,6 @@ def is_initialized(task: Task) -> bool:
     )
 
 
-def has_run_before(task: Task) -> bool:
-    """Return whether a plain task replaces one whose container ran."""
-    return not is_pod(task.spec) and task.previous.state not in {
-        TASK_STATE_NEW,
-        TASK_STATE_REJECTED,
-    }
-
-
 def creation_failure_reason(error: str) -> str:
     """Return the waiting reason for a container that could not be created."""
     if error.startswith(CONFIG_ERRORS):
@@ -101,15 +100,13 @@ def _mains(task: Task) -> list[ContainerSpec]:
 def _plain_container(task: Task, spec: ContainerSpec) -> dict[str, Any]:
     status, previous = task.status, task.previous
     has_started = TASK_STATE_REJECTED != status.state >= TASK_STATE_STARTING
-    last_state, restarts = None, previous.restarts
+    last_state = None
     if has_run_before(task):
         last_state = _terminated(
             previous.exit_code, previous.error, previous.started_at_ms, previous.ended_at_ms
         )
-        restarts -= not has_started  # this task is the restart
     if not has_started:
-        is_delayed = task.start_after_ms > previous.ended_at_ms and not task.stop_first
-        if has_run_before(task) and is_delayed and status.state != TASK_STATE_REJECTED:
+        if awaits_delayed_restart(task):
             message = f"back-off restarting failed container {spec.name}"
             state = _waiting(CRASH_LOOP_BACK_OFF, message)
         else:
@@ -123,7 +120,7 @@ def _plain_container(task: Task, spec: ContainerSpec) -> dict[str, Any]:
         **omit_empty(containerID=status.container_id, lastState=last_state),
         "ready": is_ready(task),
         "started": is_running(task),
-        "restartCount": restarts,
+        "restartCount": restart_count(task),
         "state": state,
     }
 

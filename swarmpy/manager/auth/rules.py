@@ -295,9 +295,29 @@ def _network(scope: Scope, attachment: NetworkAttachment) -> Requirements:
 def _service_dns_names(scope: Scope, spec: ServiceSpec) -> Requirements:
     """The engine resolves a container's hostname before the cluster DNS server is queried."""
     hostnames = [scope.expanded(container.hostname) for container in all_containers(spec.task)]
+    if (
+        spec.HasField("bare")
+        and spec.task.HasField("pod")
+        and _has_foreign_plain_client(scope, spec)
+    ):
+        hostnames.append(spec.name.removeprefix(f"{scope.namespace}_"))
     if spec.stateful.hostname:
         hostnames.append(f"{spec.stateful.hostname}-{VARIABLE}")
     yield from _dns_names(scope, spec.task.networks, hostnames)
+
+
+def _has_foreign_plain_client(scope: Scope, spec: ServiceSpec) -> bool:
+    """Return whether another namespace has tasks on its networks that query the engine first.
+
+    Only pods with PodOptions query the cluster DNS server first.
+    """
+    networks = {attachment.network for attachment in spec.task.networks}
+    return any(
+        attachment.network in networks
+        for _, row in scope.foreign("services")
+        if not row.spec.task.HasField("pod")
+        for attachment in row.spec.task.networks
+    )
 
 
 @rule("LoadBalancerSpec", "name NetworkAttachment.aliases")

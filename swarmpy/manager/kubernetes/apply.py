@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.first_release_pods import is_same_template
-from swarmpy.core.model.kubernetes_object import display_name, object_of
+from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION, display_name, object_of
 from swarmpy.core.stack.services import FIELDS as POLICY_FIELDS
 from swarmpy.errors import AlreadyExists
 from swarmpy.manager.api.objects import apply_request
@@ -204,6 +204,7 @@ def _keeping_native_state(
         if row.template_hash:
             new, old = (one if part.kind == "service" else one.job for one in (spec, stored.spec))
             is_unchanged = row.template_hash == derivation.template_hash
-            if is_unchanged or is_same_template(old.task, new.task):
+            is_first_write = TEMPLATE_ANNOTATION not in old.annotations  # since the migration
+            if is_unchanged or (is_first_write and is_same_template(old.task, new.task)):
                 new.task.CopyFrom(old.task)
     return request

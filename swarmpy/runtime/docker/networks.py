@@ -12,12 +12,14 @@ Containers use the node's DNS server on each network gateway where it is listeni
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from enum import Enum, auto
 from functools import partial
+from pathlib import Path
 
 import structlog
 from docker import APIClient
@@ -25,6 +27,7 @@ from docker.errors import APIError, NotFound
 from docker.utils import version_gte
 
 from swarmpy.core.allocator.subnets import overlap
+from swarmpy.core.dns.zone import SEARCH_DOMAIN
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Bridge, Clock, Dependencies, NameServer
@@ -54,11 +57,14 @@ async def dns_gateways(
     return served
 
 
-def with_dns_servers(plan: ContainerPlan, task: Task, served: Mapping[str, str]) -> ContainerPlan:
+def with_dns_servers(
+    plan: ContainerPlan, task: Task, served: Mapping[str, str], host_search: Sequence[str] = ()
+) -> ContainerPlan:
     """Return the plan with the gateways in `served` as the container's DNS servers.
 
     Service aliases are removed on those networks, because the engine's DNS would resolve them to
     local tasks only. The task's own names are kept, so that they resolve while the daemon is down.
+    A pod's search list replaces the engine's default, so it includes the node's, `host_search`.
     """
     first: Json = plan.body.get("NetworkingConfig", {}).get("EndpointsConfig", {})
     servers = [served[name] for name in (*first, *plan.extra_networks) if name in served]
@@ -66,15 +72,29 @@ def with_dns_servers(plan: ContainerPlan, task: Task, served: Mapping[str, str])
         return plan
     own = list(dict.fromkeys((task.name, task.hostname))) if task.name else []
     servers += plan.body["HostConfig"].get("Dns", [])
+    host = {**plan.body["HostConfig"], "Dns": servers}
+    if task.spec.HasField("pod"):
+        host["DnsSearch"] = [SEARCH_DOMAIN, *(host.get("DnsSearch") or host_search)]
+        if not any(option.startswith("ndots:") for option in host.get("DnsOptions", ())):
+            host["DnsOptions"] = [*host.get("DnsOptions", ()), "ndots:1"]
     return replace(
         plan,
         body={
             **plan.body,
-            "HostConfig": {**plan.body["HostConfig"], "Dns": servers},
+            "HostConfig": host,
             "NetworkingConfig": {"EndpointsConfig": _with_aliases(first, served, own)},
         },
         extra_networks=_with_aliases(plan.extra_networks, served, own),
     )
+
+
+def _host_search_list() -> list[str]:
+    try:
+        lines = Path("/etc/resolv.conf").read_text(errors="replace").splitlines()
+    except OSError:
+        return []
+    lists = [words[1:] for words in map(str.split, lines) if words[:1] in (["search"], ["domain"])]
+    return [domain for domain in lists[-1] if domain != "."] if lists else []
 
 
 def _with_aliases(
@@ -176,7 +196,8 @@ class Networks:
         self, plan: ContainerPlan, task: Task, networks: Mapping[str, Network]
     ) -> ContainerPlan:
         """Return the plan with the node's DNS server configured. The networks must exist."""
-        return with_dns_servers(plan, task, await dns_gateways(self._dns_server, networks))
+        search = await asyncio.to_thread(_host_search_list) if task.spec.HasField("pod") else []
+        return with_dns_servers(plan, task, await dns_gateways(self._dns_server, networks), search)
 
     async def recreate_missing(self, names: Iterable[str]) -> bool:
         """Recreate those of the networks that are missing, and return whether any was.

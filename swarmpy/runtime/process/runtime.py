@@ -53,6 +53,7 @@ from swarmpy.runtime.process.task_directory import (
 )
 from swarmpy.runtime.task_files import HostFile
 from swarmpy.runtime.volume_name import volume_id, volume_name
+from swarmpy.runtime.volume_tree import open_sub_path
 
 
 def describe_host(disk_bytes: int) -> NodeDescription:
@@ -80,8 +81,18 @@ def create_volumes(task: Task, needs: Dependencies, root: Path) -> list[HostFile
         volume = needs.volumes.get(mount.source)
         path = root / (mount.source if volume is None else volume_name(volume))
         path.mkdir(parents=True, exist_ok=True, mode=0o700)
+        if mount.sub_path and (volume is None or volume.has_sub_paths):
+            path = _sub_path(path, mount.sub_path)
         mounts.append(HostFile(mount.target, path))
     return mounts
+
+
+def _sub_path(volume: Path, sub_path: str) -> Path:
+    try:
+        os.close(open_sub_path(volume, sub_path))
+    except OSError as error:
+        raise TaskRefused(f"cannot mount subPath {sub_path!r}: {error.strerror}") from error
+    return volume / sub_path
 
 
 def volume_ids(root: Path) -> frozenset[str]:

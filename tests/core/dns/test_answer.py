@@ -42,6 +42,8 @@ DB_TASKS = a("10.1.0.21", "10.1.0.22")
     [
         pytest.param(SHOP, "web", a("10.1.0.200"), id="service in the same stack"),
         pytest.param(BLOG, "web", a("10.1.0.202"), id="the same name in another stack"),
+        pytest.param(SHOP, "lone.search.cluster.local", a("10.1.0.205"), id="searched by a pod"),
+        pytest.param(SHOP, "none.search.cluster.local", NXDOMAIN, id="searched in vain"),
         pytest.param(BLOG, "web.shop", a("10.1.0.200"), id="with its stack"),
         pytest.param(BLOG, "shop_web", a("10.1.0.200"), id="full name"),
         pytest.param(STACKLESS, "lone", a("10.1.0.205"), id="stackless"),

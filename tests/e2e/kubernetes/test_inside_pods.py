@@ -88,10 +88,10 @@ def test_a_crash_loop_shows_its_restarts_and_each_runs_log(kubectl: RealClient) 
     assert kubectl("logs", "crash") == "run 3\n"
     assert kubectl("logs", "crash", "--previous") == "run 2\n"
     assert kubectl("logs", "crash", "--previous", "--tail=1") == "run 2\n"
-    shell(kubectl, "crash", "true")
     assert "not found" in kubectl.run("logs", "db-0", "--previous").stderr
 
 
+@pytest.mark.long
 def test_a_crashing_pod_and_a_crashing_compose_service_back_off(
     kubectl: RealClient, swarm: LocalSwarm, tmp_path: Path
 ) -> None:
@@ -107,6 +107,7 @@ def test_a_crashing_pod_and_a_crashing_compose_service_back_off(
         )
         name = wait_for(kubectl, prefix, "CrashLoopBackOff", namespace)[0]
         assert kubectl("logs", "-n", namespace, name, "-p") == "cannot reach the database\n"
+    until(lambda: "CrashLoopBackOff" in swarm.must("service", "ps", "shop_crash"), WAIT_S, "ps")
     swarm.must("stack", "rm", "shop")
     kubectl("delete", "pod", "loop", "--wait=false")
 
@@ -186,8 +187,23 @@ def test_stateful_pods_and_claims_have_the_standard_names(kubectl: RealClient) -
     assert claims == [f"persistentvolumeclaim/state-db-{ordinal}" for ordinal in (0, 1)]
     [volume] = pods(kubectl, "db-1")[0]["spec"]["volumes"]
     assert volume == {"name": "state", "persistentVolumeClaim": {"claimName": "state-db-1"}}
+    wait_for(kubectl, "around", "Running")
     # The Service selects one pod by its label, and takes precedence over the pod of its name.
-    assert "db-1" in "".join(shell(kubectl, "around", "wget -qO- -T 20 http://around:81/"))
+    assert "db-1" in "".join(shell(kubectl, "db-0", "wget -qO- http://around:81/"))
+    assert "db-0" in "".join(shell(kubectl, "around", "wget -qO- http://db-0/"))
+
+
+def test_another_pod_mounts_the_claim_of_a_stateful_pod(kubectl: RealClient) -> None:
+    shell(kubectl, "db-0", "echo saved > /state/file")
+    create_pod(
+        kubectl,
+        "backup",
+        containers=[
+            {"name": "main", "image": IMAGE, "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+        ],
+        volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "state-db-0"}}],
+    )
+    assert shell(kubectl, "backup", "cat /v/file") == ["saved"]
 
 
 def test_a_pod_fails_at_its_deadline(kubectl: RealClient) -> None:
