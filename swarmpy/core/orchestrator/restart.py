@@ -10,7 +10,7 @@
     max_attempts  restarts per slot, 0 for unlimited; with a window, only those within the window
                   before the latest termination count
     jobs          are also limited by the failed tasks of the whole run (model/job_status.py)
-    bare tasks    are never replaced, whatever their policy (standalone.py)
+    bare tasks    are not replaced (standalone.py), except to retry a Kubernetes pod's pull
 
 All state is derived from the slot's tasks of the same service version: a delay is the
 replacement's `start_after_ms`, and a count is a number of stored tasks. A new leader therefore
@@ -63,12 +63,13 @@ def restart(service: Service, tasks: Iterable[Task], now_ms: int) -> Decision:
     if service.removing:
         return Decision()
     all_tasks = list(tasks)
-    service_reason = retry_blocked_reason(service, all_tasks) or (
-        "it is a bare pod" if is_bare(service) else ""
-    )
+    service_reason = retry_blocked_reason(service, all_tasks)
     terminated = [
         _TerminatedTask(
-            task, before, _no_restart_reason(task, before) or service_reason, slot.tasks
+            task,
+            before,
+            _no_restart_reason(task, before) or service_reason or _bare_reason(service, task),
+            slot.tasks,
         )
         for slot in slots_of(all_tasks)
         for index, task in enumerate(slot.tasks)
@@ -174,6 +175,15 @@ def _earlier_attempts(task: Task, older: Iterable[Task]) -> list[Task]:
         if (other.spec_version, other.job_iteration) == (task.spec_version, task.job_iteration)
         and (has_failed(other) or has_completed(other))
     ]
+
+
+def _bare_reason(service: Service, task: Task) -> str:
+    """A Kubernetes pod whose image is missing has not run, so its pull can be retried."""
+    is_rejected = task.status.state == TASK_STATE_REJECTED
+    may_retry = (
+        task.spec.HasField("pod") and is_rejected and task.status.error.startswith("no image")
+    )
+    return "it is a bare pod" if is_bare(service) and not may_retry else ""
 
 
 def _no_restart_reason(task: Task, before: list[Task]) -> str:

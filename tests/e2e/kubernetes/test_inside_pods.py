@@ -216,9 +216,13 @@ def test_a_private_image_needs_its_pull_secret(kubectl: RealClient) -> None:
     saved = subprocess.run(["docker", "-H", ENGINE, "save", IMAGE], capture_output=True, check=True)
     registry.put("private", "1", saved.stdout, layer=b"private")
     with serving(registry) as host:
-        kubectl("create", "deployment", "denied", f"--image={host}/private:1")
-        wait_for(kubectl, "denied", "ImagePullBackOff")
-        kubectl("delete", "deployment", "denied")
+        create_pod(
+            kubectl,
+            "private",
+            imagePullSecrets=[{"name": "absent"}, {"name": "wrong"}, {"name": "right"}],
+            containers=[{"name": "main", "image": f"{host}/private:1"}],
+        )
+        wait_for(kubectl, "private", "ImagePullBackOff")
         for password in ("wrong", "right"):
             login = (
                 f"--docker-server={host}",
@@ -226,10 +230,4 @@ def test_a_private_image_needs_its_pull_secret(kubectl: RealClient) -> None:
                 f"--docker-password={password}",
             )
             kubectl("create", "secret", "docker-registry", password, *login)
-        create_pod(
-            kubectl,
-            "private",
-            imagePullSecrets=[{"name": "absent"}, {"name": "wrong"}, {"name": "right"}],
-            containers=[{"name": "main", "image": f"{host}/private:1"}],
-        )
         assert shell(kubectl, "private", "cat /layer") == ["private"]
