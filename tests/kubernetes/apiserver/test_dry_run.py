@@ -22,6 +22,8 @@ from tests.kubernetes.apiserver.simulated import (
     with_api,
 )
 
+pytestmark = pytest.mark.slow
+
 METHODS = {
     "create": "POST",
     "update": "PUT",
@@ -74,7 +76,7 @@ def dry_runs(subresource, verb, body, content_type):
         yield "dryRun=All", {"propagationPolicy": "Background", "dryRun": []}, JSON
 
 
-async def requests_for(api, root, resource, verb):  # noqa: C901  one case for each verb
+async def requests_for(api, root, resource, verb):  # noqa: C901, PLR0911, PLR0912  one for each verb
     """Return (URL, body, content type) of requests that change something; the first is typical."""
     plural, _, subresource = resource.partition("/")
     kind = next(item for item in KINDS if item.plural == plural)
@@ -85,6 +87,8 @@ async def requests_for(api, root, resource, verb):  # noqa: C901  one case for e
     else:
         name = manifest["metadata"]["name"]
     url = f"{collection}/{name}/{subresource}".rstrip("/")
+    if subresource == "token":
+        return [(url, {"kind": "TokenRequest", "spec": {}}, JSON)]
     if manifest is None:
         manifest = (await api("GET", url)).body
     change = {"spec": {"replicas": 2}} if subresource == "scale" else LABELS
@@ -164,6 +168,10 @@ def test_every_mutating_handler_is_walked():
 STACK = StackSpec(name="other", services=[builders.service_spec("other_web")])
 RPC_REQUESTS = {
     "ApplyObjects": {"stacks": [STACK]},
+    "CreateAccountToken": {
+        "namespace": "shop",
+        "account": manifests("old")["ServiceAccount"]["metadata"]["name"],
+    },
     "DeleteObjects": {"objects": [control_pb2.ObjectName(kind="stack", name="shop")]},
     "DeployStack": {"spec": STACK},
     "Rebalance": {},

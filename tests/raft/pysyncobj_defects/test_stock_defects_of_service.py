@@ -1,5 +1,6 @@
-"""What stock pysyncobj 0.3.17 does to those who use it, and to whom it listens: shown on it,
-and shown not to happen here.
+"""API and network defects of unmodified ("stock") pysyncobj 0.3.17.
+
+Each class reproduces one defect and checks that SwarmPy does not have it.
 """
 
 from __future__ import annotations
@@ -30,18 +31,18 @@ from tests.raft.scripted_member import ScriptedMember, alone
 
 
 class TestALeaderThatWasPausedServesNothingStale:
-    def test_stock_says_it_leads_and_shows_what_it_had(self) -> None:
+    def test_stock_claims_leadership_and_serves_stale_state(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
         stock.cut_off("L")
         stock.elect("G")
-        outcomes = stock.say("G", "new")
+        outcomes = stock.propose("G", "new")
         stock.run()
         assert outcomes == [SUCCESS]
         assert stock.core["L"]._isLeader()
         assert stock.core["L"].words == []
 
-    def test_here_it_refuses_to_read(self) -> None:
+    def test_swarmpy_rejects_the_read(self) -> None:
         async def main(_rng: random.Random) -> None:
             async with TaskGroup() as tasks:
                 quorum = Quorum(1, tasks)
@@ -61,12 +62,12 @@ class TestALeaderThatWasPausedServesNothingStale:
         run(main, 1)
 
 
-class TestEveryWriteEndsThoughASnapshotGoesOverIt:
+class TestAWriteSupersededByASnapshotCompletes:
     def test_stock_never_calls_back(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
         stock.cut_off("L")
-        outcomes = stock.say("L", "lost")
+        outcomes = stock.propose("L", "lost")
         dump: tuple[object, ...] = (None, (b"\x01", 10, 2), (b"\x01", 9, 2), [])
         serializer = stock.core["L"]._SyncObj__serializer
         serializer.setTransmissionData = lambda _data: True
@@ -77,7 +78,7 @@ class TestEveryWriteEndsThoughASnapshotGoesOverIt:
         assert stock.core["L"].raftLastApplied == 10
         assert outcomes == []
 
-    def test_here_its_outcome_is_unknown(self) -> None:
+    def test_swarmpy_reports_an_unknown_outcome(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             leader = await cluster.leader()
@@ -99,8 +100,8 @@ class TestEveryWriteEndsThoughASnapshotGoesOverIt:
         simulate(scenario)
 
 
-class Picky(RecordingStateMachine):
-    """Breaks its promise never to raise."""
+class FailingStateMachine(RecordingStateMachine):
+    """A state machine that violates its contract by raising in `apply`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -111,8 +112,8 @@ class Picky(RecordingStateMachine):
         raise ValueError("bad input")
 
 
-class TestAnEntryThatCannotBeAppliedIsNotTriedForEver:
-    def test_stock_tries_it_each_tick_and_nothing_else_is_done(self) -> None:
+class TestAFailingEntryIsNotRetriedForever:
+    def test_stock_retries_on_every_tick_and_makes_no_progress(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
         core = stock.core["L"]
@@ -120,26 +121,26 @@ class TestAnEntryThatCannotBeAppliedIsNotTriedForEver:
         core._checkCommandsToApply()
         stock.deliver("L", "F")
         stock.deliver("F", "L")
-        later = stock.say("L", "later")
+        later = stock.propose("L", "later")
         for _ in range(5):
             with pytest.raises(ValueError, match="bad input"):
                 core.doTick(0)
         assert core.calls == 5
         assert later == []
 
-    def test_here_the_process_ends_with_the_bug(self) -> None:
-        async def scenario(lone: ScriptedMember) -> None:
-            lone.machine = machine = Picky()
-            await lone.start({"b": "b:4242"})
-            while not lone.node.leadership.is_self:
+    def test_swarmpy_stops_with_the_error(self) -> None:
+        async def scenario(scripted: ScriptedMember) -> None:
+            scripted.machine = machine = FailingStateMachine()
+            await scripted.start({"b": "b:4242"})
+            while not scripted.node.leadership.is_self:
                 await asyncio.sleep(0.05)
-            serving = asyncio.get_running_loop().create_task(lone.node.propose(b"x"))
+            serving = asyncio.get_running_loop().create_task(scripted.node.propose(b"x"))
             with pytest.raises(ValueError, match="bad input"):
-                await lone.running
+                await scripted.running
             assert machine.calls == 1
             with pytest.raises(OutcomeUnknown):
                 await serving
-            lone.running = asyncio.get_running_loop().create_task(asyncio.sleep(0))
+            scripted.running = asyncio.get_running_loop().create_task(asyncio.sleep(0))
 
         alone(scenario)
 
@@ -154,14 +155,14 @@ class TestAnEntryIsAppliedOnceWhateverItsProposerDoes:
         raised: list[bool] = []
         stock = Stock("LFG")
         stock.elect("L")
-        stock.core["L"].say("once", callback=raises_once)
+        stock.core["L"].propose("once", callback=raises_once)
         with pytest.raises(RuntimeError):
             stock.run()
         stock.run()
         assert stock.core["L"].words == ["once", "once"]
         assert stock.core["F"].words == ["once"]
 
-    def test_here_it_is_applied_once(self) -> None:
+    def test_swarmpy_applies_it_once(self) -> None:
         def raises(_task: asyncio.Task[int]) -> None:
             raise RuntimeError("a bug of the caller")
 
@@ -183,15 +184,15 @@ class TestAnEntryIsAppliedOnceWhateverItsProposerDoes:
         simulate(scenario)
 
 
-class TestALargeEntryTravelsWhole:
-    def test_stock_ends_it_a_chunk_too_early_and_raises_for_each(self) -> None:
+class TestALargeEntryIsReplicatedIntact:
+    def test_stock_finishes_one_chunk_early_and_raises(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
-        stock.say("L", "\n" * 100_000)
+        stock.propose("L", "\n" * 100_000)
         with pytest.raises(SyntaxError):
             stock.deliver("L", "F")
 
-    def test_here_it_arrives_at_once(self) -> None:
+    def test_swarmpy_replicates_it_immediately(self) -> None:
         async def scenario(cluster: Cluster) -> None:
             await cluster.start("abc")
             leader = await cluster.leader()
@@ -215,20 +216,20 @@ PICKLED = b"cos\nsystem\n(S'true'\ntR."
 
 
 class TestNothingFromThePortIsUnpickled:
-    def test_stock_unpickles_what_anybody_sends(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    def test_stock_unpickles_unauthenticated_data(self, monkeypatch: pytest.MonkeyPatch) -> None:
         opened: list[bytes] = []
         monkeypatch.setattr(pysyncobj.pickle, "loads", opened.append)
         data = zlib.compress(PICKLED)
         stock_connection(struct.pack("i", len(data)) + data)._TcpConnection__processParseMessage()
         assert opened == [PICKLED]
 
-    @pytest.mark.parametrize("data", [PICKLED, zlib.compress(PICKLED)], ids=["plain", "packed"])
-    def test_here_it_is_dropped(self, data: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
-        async def scenario(lone: ScriptedMember) -> None:
-            await lone.start()
-            lone.network.on_frames("stranger", [data])
+    @pytest.mark.parametrize("data", [PICKLED, zlib.compress(PICKLED)], ids=["plain", "compressed"])
+    def test_swarmpy_drops_it(self, data: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+        async def scenario(scripted: ScriptedMember) -> None:
+            await scripted.start()
+            scripted.network.on_frames("stranger", [data])
             await asyncio.sleep(0.1)
-            assert not lone.running.done()
+            assert not scripted.running.done()
 
         opened: list[bytes] = []
         monkeypatch.setattr(pysyncobj.pickle, "loads", opened.append)
@@ -244,11 +245,11 @@ class TestAFrameHasALimit:
         assert connection._TcpConnection__processParseMessage() is None
         assert len(connection._TcpConnection__readBuffer) == 1004
 
-    async def test_here_the_link_ends(self) -> None:
-        ours, theirs = socket.socketpair()
+    async def test_swarmpy_closes_the_link(self) -> None:
+        ours, leader_terms = socket.socketpair()
         ours.setblocking(False)
-        with theirs:
-            theirs.send(self.HEADER + bytes(1000))
+        with leader_terms:
+            leader_terms.send(self.HEADER + bytes(1000))
             loop = asyncio.get_running_loop()
             transport, _ = await loop.create_connection(asyncio.Protocol, sock=ours)
             with pytest.raises(InvalidInput, match="longer than"):
@@ -256,14 +257,14 @@ class TestAFrameHasALimit:
 
 
 class TestOneLinkToAPeerIsLive:
-    def test_stock_takes_messages_of_any_connection(self) -> None:
+    def test_stock_accepts_messages_from_any_connection(self) -> None:
         stock = Stock("LF")
         stock.receive("F", "L", stock_append(1, 9))
         on_the_old_connection = stock_append(1, 3)
         stock.receive("F", "L", on_the_old_connection)
         assert stock.log("F")[-1] == 3
 
-    def test_here_the_newest_one(self) -> None:
+    def test_swarmpy_uses_only_the_newest_connection(self) -> None:
         async def main(rng: random.Random) -> None:
             network = MemoryNetwork(rng)
             for name in "ab":
