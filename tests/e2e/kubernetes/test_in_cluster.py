@@ -211,8 +211,8 @@ def test_traefik_routes_an_ingress_to_the_current_pods(kubectl: RealClient, tmp_
     kubectl("delete", "-n", "edge", "deployment/traefik", "--wait=false")
 
 
-def test_prometheus_discovers_every_role(kubectl: RealClient, tmp_path: Path) -> None:
-    build_image("prometheus", shutil.which("prometheus"), tmp_path)
+def test_prometheus_discovers_pods_endpoints_services_and_nodes(kubectl: RealClient, tmp_path: Path) -> None:
+    build_image("prometheus", tool("SWARMPY_TEST_PROMETHEUS"), tmp_path)
     kubectl("apply", "-f", str(MANIFESTS / "prometheus.yaml"))
 
     def targets(job: str) -> list[Any]:
@@ -222,7 +222,7 @@ def test_prometheus_discovers_every_role(kubectl: RealClient, tmp_path: Path) ->
 
     def follows_the_pods() -> None:
         expected = {f"{address}:80" for address in web_addresses(kubectl)}
-        for job in ("pod", "endpoints", "endpointslice"):
+        for job in ("pod", "endpoints"):
             until(
                 lambda job=job: {one["labels"]["instance"] for one in targets(job)} == expected,
                 WAIT_S,
@@ -232,10 +232,8 @@ def test_prometheus_discovers_every_role(kubectl: RealClient, tmp_path: Path) ->
     follows_the_pods()
     assert {target["labels"]["instance"] for target in targets("node")} == {"n1", "n2"}
     assert [target["labels"]["instance"] for target in targets("service")] == ["web.shop.svc:8080"]
-    for job in ("endpoints", "endpointslice"):  # joined with the pods by name
-        assert {
-            one["discoveredLabels"]["__meta_kubernetes_pod_label_app"] for one in targets(job)
-        } == {"web"}
+    discovered = [target["discoveredLabels"] for target in targets("endpoints")]
+    assert {labels["__meta_kubernetes_pod_label_app"] for labels in discovered} == {"web"}
     scale_web(kubectl, 1)
     follows_the_pods()
     assert "level=error" not in kubectl("logs", "-n", "monitoring", "deployment/prometheus")

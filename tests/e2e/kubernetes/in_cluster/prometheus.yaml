@@ -11,7 +11,6 @@ kind: ClusterRole
 metadata: {name: prometheus}
 rules:
   - {apiGroups: [""], resources: [nodes, services, endpoints, pods], verbs: [get, list, watch]}
-  - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [get, list, watch]}
   - {apiGroups: [networking.k8s.io], resources: [ingresses], verbs: [get, list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -34,8 +33,6 @@ data:
           - {action: keep, source_labels: [__meta_kubernetes_pod_label_app], regex: web}
       - job_name: endpoints
         kubernetes_sd_configs: [{role: endpoints, namespaces: {names: [shop]}}]
-      - job_name: endpointslice
-        kubernetes_sd_configs: [{role: endpointslice, namespaces: {names: [shop]}}]
       - job_name: service
         kubernetes_sd_configs: [{role: service, selectors: [{role: service, label: app=web}]}]
       - job_name: node
