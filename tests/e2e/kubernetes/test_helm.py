@@ -134,3 +134,10 @@ def test_an_editor_installs_helm_s_starter_chart(
     assert [row["name"] for row in editor.json("list")] == ["b"]
     assert "may not list secrets" in editor.run("list", "-A").stderr
     editor("uninstall", "b", *WAIT)
+
+    kubectl("create", "serviceaccount", "ops")
+    kubectl(
+        "create", "clusterrolebinding", "ops", "--clusterrole=view", "--serviceaccount=store:ops"
+    )
+    flags = ("--set", "serviceAccount.create=false,serviceAccount.name=ops")
+    assert "has rights outside its namespace" in editor.run("install", "c", chart, *flags).stderr
