@@ -224,6 +224,7 @@ async def _apply_natively(
     ).builder
     request = builder.request()
     request.mode, request.dry_run = mode, options.dry_run
+    await native.keep_first_release_pods(client, request)
     response = await client.apply_objects(request)
     outcomes = list(apply_outcomes(builder.objects, response.changes))
     services = [service.spec.name for service in response.services]

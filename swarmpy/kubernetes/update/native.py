@@ -15,6 +15,7 @@ from typing import Any
 from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
 from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.first_release_pods import is_same_template
 from swarmpy.core.model.kubernetes_object import LAST_APPLIED
 from swarmpy.core.model.service import can_be_scaled
 from swarmpy.errors import InvalidInput, InvalidManifest
@@ -26,9 +27,14 @@ from swarmpy.kubernetes.update.conversion import from_current
 from swarmpy.kubernetes.update.merge import merge_changes
 from swarmpy.kubernetes.update.node_change import change_node
 from swarmpy.kubernetes.update.prepare import WriteOptions, last_applied
-from swarmpy.kubernetes.update.resource import ResourcePath, fetch_snapshot
+from swarmpy.kubernetes.update.resource import ResourcePath, fetch_snapshot, read_tables
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.control_pb2 import APPLY_MODE_REPLACE, ApplyMode, ApplyObjectsRequest
+from swarmpy.pb.control_pb2 import (
+    APPLY_MODE_REPLACE,
+    ApplyMode,
+    ApplyObjectsRequest,
+    KubernetesFilter,
+)
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import StackSpec
 
@@ -75,8 +81,21 @@ async def apply(
     loaded = _load(obj, options)
     request = loaded.builder.request()
     request.mode, request.dry_run = mode, options.dry_run
+    await keep_first_release_pods(client, request)
     await client.apply_objects(request)
     return [_POSITION_PREFIX.sub("", warning) for warning in loaded.warnings]
+
+
+async def keep_first_release_pods(client: Client, request: ApplyObjectsRequest) -> None:
+    """Put the stored task spec into a request wherever the first release applied that template."""
+    specs = {spec.name: spec for stack in request.stacks for spec in stack.services}
+    if not specs:
+        return
+    picture = await read_tables(client, ["services"], KubernetesFilter(kinds=["Namespace"]))
+    for stored in picture.services.values():
+        spec = specs.get(stored.spec.name)
+        if spec is not None and is_same_template(stored.spec.task, spec.task):
+            spec.task.CopyFrom(stored.spec.task)
 
 
 async def change(

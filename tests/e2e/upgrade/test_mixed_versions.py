@@ -22,6 +22,18 @@ services:
 networks:
   front: {driver: overlay}  # encrypted, so traffic between nodes uses the tunnel
 """
+DEPLOYMENT = """
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: idle}
+spec:
+  replicas: 0
+  selector: {matchLabels: {app: idle}}
+  template:
+    metadata: {labels: {app: idle}}
+    spec: {containers: [{name: web, image: "swarmpy/hello:1"}]}
+"""
+LEASE = "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: lock}}"
 NUMBERS = itertools.count()
 
 
@@ -114,16 +126,18 @@ def check_swarm(cluster, first_containers):
     assert {host: containers(host) for host in cluster.hosts} == first_containers
 
 
-def check_kubernetes_writes_are_refused(cluster, name):
-    """Only the release's command line can write, and a new one reads what it wrote."""
+def check_kubernetes_writes(cluster, name):
+    """Kinds that the release knows are applied natively, and other kinds are refused."""
     released, upgraded = cluster.hosts[:2]
-    create = ("kubectl", "create", "configmap", name, "--from-literal", "key=value")
-    refused = cluster.swarmpy(upgraded, *create, check=False)
+    cluster.swarmpy(released, "apply", "-f", "-", stdin=DEPLOYMENT)
+    assert "unchanged" in cluster.swarmpy(upgraded, "apply", "-f", "-", stdin=DEPLOYMENT).stdout
+    cluster.swarmpy(upgraded, "kubectl", "create", "configmap", name, "--from-literal", "key=value")
+    for host in (released, upgraded):
+        assert name in cluster.swarmpy(host, "kubectl", "get", "configmaps").stdout
+    refused = cluster.swarmpy(upgraded, "apply", "-f", "-", stdin=LEASE, check=False)
     assert refused.returncode == 1
     assert "cannot write Kubernetes objects" in refused.stderr
     assert "docs/operations/upgrades.md" in refused.stderr
-    cluster.swarmpy(released, *create)
-    assert name in cluster.swarmpy(upgraded, "kubectl", "get", "configmaps").stdout
     assert not cluster.rows(upgraded).kubernetes_object
 
 
@@ -145,7 +159,7 @@ def test_a_released_leader_leads_a_new_manager(cluster, first_containers):
     until(lambda: is_healthy(cluster), WAIT_S, "all nodes are healthy")
     make_leader(cluster, {first, third})
     check_swarm(cluster, first_containers)
-    check_kubernetes_writes_are_refused(cluster, "old-leader")
+    check_kubernetes_writes(cluster, "old-leader")
 
 
 def test_a_quorum_of_one_released_and_one_new_manager_commits_writes(cluster):
@@ -162,7 +176,7 @@ def test_a_new_leader_leads_a_released_manager_and_worker(cluster, first_contain
     until(lambda: is_healthy(cluster), WAIT_S, "all nodes are healthy")
     make_leader(cluster, {second, third})
     check_swarm(cluster, first_containers)
-    check_kubernetes_writes_are_refused(cluster, "new-leader")
+    check_kubernetes_writes(cluster, "new-leader")
 
 
 def test_a_new_leader_commits_writes_with_a_released_follower_alone(cluster):
@@ -178,9 +192,11 @@ def test_the_upgrade_ends_with_no_container_restarted(cluster, first_containers)
     cluster.upgrade(first)
     cluster.upgrade(worker)
     check_swarm(cluster, first_containers)
-    cluster.swarmpy(first, "kubectl", "create", "configmap", "upgraded")
+    cluster.swarmpy(first, "apply", "-f", "-", stdin=LEASE)
 
     def stored():
         return {row.name for row in cluster.rows(first).kubernetes_object}
 
-    until(lambda: stored() == {"old-leader", "new-leader", "upgraded"}, WAIT_S, "all are stored")
+    until(
+        lambda: stored() == {"old-leader", "new-leader", "idle", "lock"}, WAIT_S, "all are stored"
+    )
