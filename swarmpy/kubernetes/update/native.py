@@ -50,6 +50,8 @@ RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 """The template annotation that `kubectl rollout restart` sets to replace all pods."""
 PART_OF_SERVICE = frozenset({"HorizontalPodAutoscaler", "PodDisruptionBudget"})
 """Kinds that are settings of a service and share its ID."""
+STORED_ONLY = frozenset({"IngressClass", "LimitRange", "ResourceQuota", "StorageClass"})
+"""Kinds that have no effect unless they are stored."""
 _SOURCE = "request"
 _POSITION_PREFIX = re.compile(rf"^{_SOURCE}:\d+(:\d+)? ", re.MULTILINE)
 
@@ -58,7 +60,7 @@ RolloutAction = Callable[[Client, str], Awaitable[object]]
 
 def can_apply(kind: ResourceType) -> bool:
     """Return whether ApplyObjects can create objects of a kind."""
-    return kind.name in MANIFEST_KINDS and not kind.custom_versions
+    return kind.name in MANIFEST_KINDS.keys() - STORED_ONLY and not kind.custom_versions
 
 
 def is_replaced_by_apply(picture: Picture, entry: Entry, after: Object) -> bool:
