@@ -29,7 +29,9 @@ MEMBERS = {name: f"{name}:4242" for name in "abc"}
 
 
 class RecordingNetwork:
-    """Implements `interfaces.PeerNetwork`: every peer is linked, and whatever is said is kept."""
+    """Implements `interfaces.PeerNetwork`. Every peer is connected, and sent frames are
+    recorded.
+    """
 
     def __init__(self) -> None:
         self.sent: list[tuple[str, RaftFrame]] = []
@@ -59,7 +61,7 @@ class RecordingNetwork:
 
 
 class ScriptedMember:
-    """Member b of a, b and c, or the only one."""
+    """Member b of the cluster a, b, c, or of a single-member cluster."""
 
     def __init__(self, seed: int = 1) -> None:
         rng = random.Random(seed)
@@ -78,7 +80,7 @@ class ScriptedMember:
     async def start(
         self, members: Mapping[str, str] = MEMBERS, log_class: type[RaftLog] = RaftLog
     ) -> None:
-        """Start on what is on the disk; `log_class` may have a protection switched off."""
+        """Start from the current disk contents. `log_class` may disable a safeguard."""
         self.network = RecordingNetwork()
         rng = random.Random(1)
         self.node = RaftNode(
@@ -109,14 +111,14 @@ class ScriptedMember:
         self.disk.switch_on()
 
     async def receive(self, peer: str, term: int, **body: Any) -> None:
-        """Hear one frame, and give the member time to answer."""
+        """Receive one frame and give the member time to respond."""
         self.network.on_frames(peer, [RaftFrame(term=term, **body).SerializeToString()])
         await asyncio.sleep(0.01)
 
-    async def hear_append(
+    async def receive_append(
         self, prev: tuple[int, int], entries: range, term: int, commit_index: int = 0
     ) -> None:
-        """Hear entries that a, the leader, sends."""
+        """Receive entries from the leader, a."""
         sent = RaftRun(
             first_index=prev[0] + 1, term=term, commands=[b"\x00%d" % i for i in entries]
         )
@@ -125,30 +127,30 @@ class ScriptedMember:
         )
         await self.receive("a", term, append=append)
 
-    async def hear_candidate(self, peer: str, term: int) -> None:
+    async def receive_vote_request(self, peer: str, term: int) -> None:
         request = RaftVoteRequest(last_index=100, last_term=term - 1)
         await self.receive(peer, term, vote_request=request)
 
-    async def hear_ack(self, peer: str, term: int, match_index: int) -> None:
+    async def receive_ack(self, peer: str, term: int, match_index: int) -> None:
         reply = RaftAppendReply(success=True, match_index=match_index)
         await self.receive(peer, term, append_reply=reply)
 
     async def lead(self) -> int:
-        """Let a vote for this member until it leads; return the term."""
-        asked = len(self.network.sent)
-        while not (requests := self._said("pre_vote_request", asked)):
+        """Grant a's votes to this member so that it becomes leader, and return the term."""
+        sent_before = len(self.network.sent)
+        while not (requests := self._sent_since("pre_vote_request", sent_before)):
             await asyncio.sleep(0.05)
         round_number = requests[-1].pre_vote_request.round
         reply = RaftPreVoteReply(round=round_number, granted=True)
         await self.receive("a", requests[-1].term - 1, pre_vote_reply=reply)
-        term = int(self._said("vote_request", asked)[-1].term)
+        term = int(self._sent_since("vote_request", sent_before)[-1].term)
         await self.receive("a", term, vote_reply=RaftVoteReply())
         return term
 
     def sent(self, kind: str) -> list[tuple[str, RaftFrame]]:
         return [(peer, f) for peer, f in self.network.sent if f.WhichOneof("body") == kind]
 
-    def _said(self, kind: str, since: int) -> list[RaftFrame]:
+    def _sent_since(self, kind: str, since: int) -> list[RaftFrame]:
         frames = (frame for _, frame in self.network.sent[since:])
         return [frame for frame in frames if frame.WhichOneof("body") == kind]
 
@@ -159,10 +161,10 @@ def alone(
     """Run a scenario with one member in virtual time."""
 
     async def main(_rng: random.Random) -> None:
-        lone = ScriptedMember(seed)
+        scripted = ScriptedMember(seed)
         try:
-            await scenario(lone)
+            await scenario(scripted)
         finally:
-            await lone.stop()
+            await scripted.stop()
 
     run(main, seed)

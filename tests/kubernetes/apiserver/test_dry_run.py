@@ -22,6 +22,8 @@ from tests.kubernetes.apiserver.simulated import (
     with_api,
 )
 
+pytestmark = pytest.mark.slow
+
 METHODS = {
     "create": "POST",
     "update": "PUT",
