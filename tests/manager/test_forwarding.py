@@ -134,7 +134,8 @@ async def test_a_pending_write_is_not_retried_when_leadership_is_lost() -> None:
         managers.quorum.proposing = asyncio.Event()
         async with asyncio.TaskGroup() as group:
             call = group.create_task(_create_with_unknown_outcome(channel))
-            await asyncio.sleep(0.1)
+            while not managers.stores["m1"].is_writing:
+                await asyncio.sleep(0.01)
             managers.quorum.set_leader("m2")
             await asyncio.sleep(0.1)
             assert not call.done(), "only the Raft log can tell the outcome"
@@ -237,3 +238,11 @@ async def test_forwarded_calls_end_when_their_leader_is_deposed_and_unreachable(
 async def read_to_eof(call: Any) -> None:
     while await call.read() is not grpc.aio.EOF:  # type: ignore[attr-defined]
         pass
+
+
+async def test_a_request_that_an_older_leader_cannot_receive_is_not_forwarded(monkeypatch) -> None:
+    monkeypatch.setattr("swarmpy.manager.forwarding.OLD_REQUEST_MAX_BYTES", CREATE.ByteSize() - 1)
+    async with two_managers() as managers, managers.channel("m2") as channel:
+        with pytest.raises(WrongState, match=r"send a request.*older"), convert_grpc_errors():
+            await control(channel).CreateService(CREATE)
+        assert not managers.stores["m1"].view.services

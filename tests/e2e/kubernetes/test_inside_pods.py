@@ -88,10 +88,10 @@ def test_a_crash_loop_shows_its_restarts_and_each_runs_log(kubectl: RealClient) 
     assert kubectl("logs", "crash") == "run 3\n"
     assert kubectl("logs", "crash", "--previous") == "run 2\n"
     assert kubectl("logs", "crash", "--previous", "--tail=1") == "run 2\n"
-    shell(kubectl, "crash", "true")
     assert "not found" in kubectl.run("logs", "db-0", "--previous").stderr
 
 
+@pytest.mark.long
 def test_a_crashing_pod_and_a_crashing_compose_service_back_off(
     kubectl: RealClient, swarm: LocalSwarm, tmp_path: Path
 ) -> None:
@@ -107,6 +107,7 @@ def test_a_crashing_pod_and_a_crashing_compose_service_back_off(
         )
         name = wait_for(kubectl, prefix, "CrashLoopBackOff", namespace)[0]
         assert kubectl("logs", "-n", namespace, name, "-p") == "cannot reach the database\n"
+    until(lambda: "CrashLoopBackOff" in swarm.must("service", "ps", "shop_crash"), WAIT_S, "ps")
     swarm.must("stack", "rm", "shop")
     kubectl("delete", "pod", "loop", "--wait=false")
 
@@ -186,8 +187,23 @@ def test_stateful_pods_and_claims_have_the_standard_names(kubectl: RealClient) -
     assert claims == [f"persistentvolumeclaim/state-db-{ordinal}" for ordinal in (0, 1)]
     [volume] = pods(kubectl, "db-1")[0]["spec"]["volumes"]
     assert volume == {"name": "state", "persistentVolumeClaim": {"claimName": "state-db-1"}}
+    wait_for(kubectl, "around", "Running")
     # The Service selects one pod by its label, and takes precedence over the pod of its name.
-    assert "db-1" in "".join(shell(kubectl, "around", "wget -qO- -T 20 http://around:81/"))
+    assert "db-1" in "".join(shell(kubectl, "db-0", "wget -qO- http://around:81/"))
+    assert "db-0" in "".join(shell(kubectl, "around", "wget -qO- http://db-0/"))
+
+
+def test_another_pod_mounts_the_claim_of_a_stateful_pod(kubectl: RealClient) -> None:
+    shell(kubectl, "db-0", "echo saved > /state/file")
+    create_pod(
+        kubectl,
+        "backup",
+        containers=[
+            {"name": "main", "image": IMAGE, "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+        ],
+        volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "state-db-0"}}],
+    )
+    assert shell(kubectl, "backup", "cat /v/file") == ["saved"]
 
 
 def test_a_pod_fails_at_its_deadline(kubectl: RealClient) -> None:
@@ -200,9 +216,13 @@ def test_a_private_image_needs_its_pull_secret(kubectl: RealClient) -> None:
     saved = subprocess.run(["docker", "-H", ENGINE, "save", IMAGE], capture_output=True, check=True)
     registry.put("private", "1", saved.stdout, layer=b"private")
     with serving(registry) as host:
-        kubectl("create", "deployment", "denied", f"--image={host}/private:1")
-        wait_for(kubectl, "denied", "ImagePullBackOff")
-        kubectl("delete", "deployment", "denied")
+        create_pod(
+            kubectl,
+            "private",
+            imagePullSecrets=[{"name": "absent"}, {"name": "wrong"}, {"name": "right"}],
+            containers=[{"name": "main", "image": f"{host}/private:1"}],
+        )
+        wait_for(kubectl, "private", "ImagePullBackOff")
         for password in ("wrong", "right"):
             login = (
                 f"--docker-server={host}",
@@ -210,10 +230,4 @@ def test_a_private_image_needs_its_pull_secret(kubectl: RealClient) -> None:
                 f"--docker-password={password}",
             )
             kubectl("create", "secret", "docker-registry", password, *login)
-        create_pod(
-            kubectl,
-            "private",
-            imagePullSecrets=[{"name": "absent"}, {"name": "wrong"}, {"name": "right"}],
-            containers=[{"name": "main", "image": f"{host}/private:1"}],
-        )
         assert shell(kubectl, "private", "cat /layer") == ["private"]
