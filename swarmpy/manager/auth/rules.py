@@ -201,7 +201,7 @@ def _runtime_labels(_scope: Scope, container: ContainerSpec) -> Requirements:
 
 @rule("TaskSpec", "service_account ServiceAccountUse.name")
 def _service_account(scope: Scope, task: TaskSpec) -> Requirements:
-    """As in Kubernetes, whoever writes a workload may use the accounts of its namespace.
+    """As in Kubernetes, the writer of a workload may use the accounts of its namespace.
 
     An account that is bound outside the namespace would extend the writer's rights beyond it.
     """
