@@ -6,13 +6,20 @@ Joining by token needs real TLS, which cannot run in virtual time. tests/e2e cov
 from __future__ import annotations
 
 from collections.abc import Iterable
+from datetime import UTC, datetime
+from functools import cache
 from typing import TYPE_CHECKING
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from swarmpy.core.cluster.keyring import KEY_BYTES, first_ring
 from swarmpy.manager.bootstrap import DEFAULT_SPEC
 from swarmpy.pb.objects_pb2 import Cluster, ManagerStatus, Node, NodeStatus
 from swarmpy.pb.specs_pb2 import NodeSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, NODE_STATE_UNKNOWN
+from swarmpy.security.keys import pem_of_key
 from swarmpy.store.store import Store
 from swarmpy.testing.simulated_daemon import CLUSTER_ID
 from swarmpy.testing.workload_specs import TAINT
@@ -25,13 +32,26 @@ async def write_first_rows(store: Store, hosts: Iterable[SimulatedHost]) -> None
     """Create the cluster and its nodes in one transaction. The first host is the first manager."""
     first_manager, *others = hosts
     keys = first_ring(bytes(KEY_BYTES), int(first_manager.clock.now() * 1000))
+    cluster = Cluster(id=CLUSTER_ID, spec=DEFAULT_SPEC, gossip_keys=keys)
+    cluster.ca_certificate_pem, cluster.ca_key_pem = _reproducible_ca()
     async with store.update() as tx:
-        tx.clusters.create(Cluster(id=CLUSTER_ID, spec=DEFAULT_SPEC, gossip_keys=keys))
+        tx.clusters.create(cluster)
         tx.nodes.create(_node_object(first_manager, first_manager.manager_status()))
         for host in others:
             tx.nodes.create(_node_object(host, None))
         with tx.nodes.edit(first_manager.name if not others else others[-1].name) as last:
             last.spec.taints.append(TAINT)
+
+
+@cache
+def _reproducible_ca() -> tuple[bytes, bytes]:
+    """Return a CA certificate and key that are the same in every run. They sign pods' tokens."""
+    key = ec.derive_private_key(1, ec.SECP256R1())
+    name = x509.Name.from_rfc4514_string("CN=simulated-ca")
+    start, end = (datetime(year, 1, 1, tzinfo=UTC) for year in (2020, 2049))
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, start, end)
+    certificate = builder.sign(key, hashes.SHA256(), ecdsa_deterministic=True)
+    return certificate.public_bytes(serialization.Encoding.PEM), pem_of_key(key)
 
 
 def _node_object(host: SimulatedHost, manager: ManagerStatus | None) -> Node:

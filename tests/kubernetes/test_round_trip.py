@@ -13,7 +13,14 @@ from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.kubernetes.encode.pod_spec import pod_spec
 from tests.cli.kubectl.sample import sample_picture
 
-CREATED_BY_THE_SWARM = {"Node", "Event", "PersistentVolume"}
+CREATED_BY_THE_SWARM = {
+    "Node",
+    "Event",
+    "PersistentVolume",
+    "ControllerRevision",
+    "Endpoints",
+    "EndpointSlice",
+}
 REDACTED = {"Secret"}
 
 
