@@ -6,12 +6,8 @@ Joining by token needs real TLS, which cannot run in virtual time. tests/e2e cov
 from __future__ import annotations
 
 from collections.abc import Iterable
-from datetime import UTC, datetime
-from functools import cache
 from typing import TYPE_CHECKING
 
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from swarmpy.core.cluster.keyring import KEY_BYTES, first_ring
@@ -27,13 +23,26 @@ from swarmpy.testing.workload_specs import TAINT
 if TYPE_CHECKING:
     from swarmpy.testing.simulated_host import SimulatedHost
 
+CA_KEY_PEM = pem_of_key(ec.derive_private_key(1, ec.SECP256R1()))
+"""The CA signs the tokens of pods. It is fixed, so that a seed always gives the same run."""
+CA_CERTIFICATE_PEM = b"""\
+-----BEGIN CERTIFICATE-----
+MIIBGjCBwaADAgECAgEBMAoGCCqGSM49BAMCMBcxFTATBgNVBAMMDHNpbXVsYXRl
+ZC1jYTAeFw0yMDAxMDEwMDAwMDBaFw00OTAxMDEwMDAwMDBaMBcxFTATBgNVBAMM
+DHNpbXVsYXRlZC1jYTBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABGsX0fLhLEJH
++Lzm5WOkQPJ3A32BLeszoPShOUXYmMKWT+NC4v4af5uO5+tKfA+eFivOM1drMV7O
+y7ZAaDe/UfUwCgYIKoZIzj0EAwIDSAAwRQIhALYmDsLRzUdhoUCxTk1jk1+ynyUj
+niIOeGPpzJwP96ojAiBNsUWwMVucuUPK7pAGa/sXfFH6cECNhvV1WX+IMCAD3w==
+-----END CERTIFICATE-----
+"""
+
 
 async def write_first_rows(store: Store, hosts: Iterable[SimulatedHost]) -> None:
     """Create the cluster and its nodes in one transaction. The first host is the first manager."""
     first_manager, *others = hosts
     keys = first_ring(bytes(KEY_BYTES), int(first_manager.clock.now() * 1000))
     cluster = Cluster(id=CLUSTER_ID, spec=DEFAULT_SPEC, gossip_keys=keys)
-    cluster.ca_certificate_pem, cluster.ca_key_pem = _reproducible_ca()
+    cluster.ca_certificate_pem, cluster.ca_key_pem = CA_CERTIFICATE_PEM, CA_KEY_PEM
     async with store.update() as tx:
         tx.clusters.create(cluster)
         tx.nodes.create(_node_object(first_manager, first_manager.manager_status()))
@@ -41,17 +50,6 @@ async def write_first_rows(store: Store, hosts: Iterable[SimulatedHost]) -> None
             tx.nodes.create(_node_object(host, None))
         with tx.nodes.edit(first_manager.name if not others else others[-1].name) as last:
             last.spec.taints.append(TAINT)
-
-
-@cache
-def _reproducible_ca() -> tuple[bytes, bytes]:
-    """Return a CA certificate and key that are the same in every run. They sign pods' tokens."""
-    key = ec.derive_private_key(1, ec.SECP256R1())
-    name = x509.Name.from_rfc4514_string("CN=simulated-ca")
-    start, end = (datetime(year, 1, 1, tzinfo=UTC) for year in (2020, 2049))
-    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, start, end)
-    certificate = builder.sign(key, hashes.SHA256(), ecdsa_deterministic=True)
-    return certificate.public_bytes(serialization.Encoding.PEM), pem_of_key(key)
 
 
 def _node_object(host: SimulatedHost, manager: ManagerStatus | None) -> Node:
