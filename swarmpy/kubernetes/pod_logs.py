@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from swarmpy.client.client import Client
 from swarmpy.core.model.pod import is_pod
 from swarmpy.core.model.task import has_run_before
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import NotFound
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import CONTAINER_STATE_ENDED, TASK_STATE_STARTING, ContainerStatus
@@ -35,7 +35,7 @@ def find_run(task: Task, pod_name: str, container: str, *, previous: bool) -> Ru
     """Return the run whose log kubectl shows.
 
     Raises:
-        InvalidInput: `previous` is set, and the container has never been restarted.
+        NotFound: `previous` is set, and the container has never been restarted.
     """
     if not is_pod(task.spec):
         if has_run_before(task) and (previous or task.status.state < TASK_STATE_STARTING):
@@ -48,9 +48,7 @@ def find_run(task: Task, pod_name: str, container: str, *, previous: bool) -> Ru
     if not previous or is_waiting:
         return Run(task.id, container, status.log_start_ms)
     if not status.restarts:
-        raise InvalidInput(
-            f'previous terminated container "{container}" in pod "{pod_name}" not found'
-        )
+        raise NotFound(f'previous terminated container "{container}" in pod "{pod_name}" not found')
     # Nodes of the first release do not report where a run begins.
     until_ms = status.log_start_ms or status.started_at_ms
     return Run(task.id, container, status.previous_log_start_ms, until_ms)
