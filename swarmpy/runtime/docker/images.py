@@ -139,7 +139,8 @@ class Images:
                     remedy=f"run `docker pull {reference}` on this node, or change the policy",
                 )
         login = registries.get(registry_of(reference))
-        *others, last = [*pull_secrets, *filter(None, [login])] or [None]
+        logins: list[RegistryCredential | None] = [*pull_secrets]
+        *others, last = logins if logins and login is None else [*logins, login]
         for credential in others:
             with suppress(ImageMissing):
                 await self._wait_for_pull(task_id, reference, credential)
