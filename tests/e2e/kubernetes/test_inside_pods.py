@@ -193,6 +193,7 @@ def test_stateful_pods_and_claims_have_the_standard_names(kubectl: RealClient) -
     assert "db-0" in "".join(shell(kubectl, "around", "wget -qO- http://db-0/"))
 
 
+@pytest.mark.long
 def test_another_pod_mounts_the_claim_of_a_stateful_pod(kubectl: RealClient) -> None:
     shell(kubectl, "db-0", "echo saved > /state/file")
     create_pod(
@@ -211,6 +212,7 @@ def test_a_pod_fails_at_its_deadline(kubectl: RealClient) -> None:
     assert pods(kubectl, "late")[0]["status"]["phase"] == "Failed"
 
 
+@pytest.mark.long
 def test_a_private_image_needs_its_pull_secret(kubectl: RealClient) -> None:
     registry = Registry(login="me:right")
     saved = subprocess.run(["docker", "-H", ENGINE, "save", IMAGE], capture_output=True, check=True)
