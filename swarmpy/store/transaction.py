@@ -21,7 +21,7 @@ from swarmpy.store.wire import change_bytes
 M = TypeVar("M", bound=Row)
 
 FULL_BYTES = 500_000
-"""A third of the maximum Raft entry size, leaving room for the last step and for edits."""
+"""Keeps a controller's transactions short, so that they do not delay other writes."""
 
 
 @dataclass(slots=True)
@@ -115,6 +115,12 @@ class TableWriter(Generic[M]):
         """Return the stored rows that are removed."""
         return [self._before[row_id] for row_id, row in self._changed.items() if row is None]
 
+    def growth_bytes(self) -> int:
+        """Return by how much the table's serialized size grows. Negative if it shrinks."""
+        after: int = sum(row.ByteSize() for row in self._changed.values() if row is not None)
+        before: int = sum(row.ByteSize() for row in self._before.values())
+        return after - before
+
     def write_set(self) -> WriteSet:
         """Return the transaction's write set for this table."""
         rows = [*self._before.values(), *filter(None, self._changed.values())]
@@ -190,8 +196,8 @@ class Transaction:
                 for (table, row_id), version in self._draft.checks.items()
             ],
         )
-        changes = b"".join(chain.from_iterable(writer.changes() for writer in self._changed()))
-        return changes and transaction.SerializeToString() + changes
+        changes = list(chain.from_iterable(writer.changes() for writer in self._changed()))
+        return b"".join([transaction.SerializeToString(), *changes]) if changes else b""
 
     def write_sets(self) -> list[WriteSet]:
         """Return the write set of each changed table."""

@@ -131,13 +131,6 @@ class Images:
         reference = pinned_reference(spec.image, digests)
         if spec.pull_policy != PULL_POLICY_ALWAYS:
             found = await self._find(reference)
-            if found is not None and found.digest and spec.refresh_image and "@" not in reference:
-                credential = registries.get(registry_of(reference))
-                try:
-                    await self._wait_for_pull(task_id, reference, credential)
-                except ImageMissing as error:
-                    log.warning("image_refresh_failed", image=reference, error=error.message)
-                found = await self._find(reference)
             if found is not None:
                 return found
             if spec.pull_policy == PULL_POLICY_NEVER:
@@ -146,7 +139,8 @@ class Images:
                     remedy=f"run `docker pull {reference}` on this node, or change the policy",
                 )
         login = registries.get(registry_of(reference))
-        *others, last = [*pull_secrets, *filter(None, [login])] or [None]
+        logins: list[RegistryCredential | None] = [*pull_secrets]
+        *others, last = logins if logins and login is None else [*logins, login]
         for credential in others:
             with suppress(ImageMissing):
                 await self._wait_for_pull(task_id, reference, credential)
