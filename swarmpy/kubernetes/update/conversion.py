@@ -62,6 +62,7 @@ def from_current(obj: Object, api_version: str) -> Object:
         _downgrade_ingress(spec)
     elif api_version == "autoscaling/v1":
         spec.pop("behavior", None)
+        result.get("status", {}).pop("conditions", None)
         for metric in filter(_is_cpu_utilization, spec.pop("metrics", ())):
             spec[_CPU_TARGET] = metric["resource"]["target"]["averageUtilization"]
     elif api_version == "autoscaling/v2beta1":

@@ -187,7 +187,7 @@ def test_a_waiting_template_is_not_reported_as_rolled_out():
         await api.swarm.run_for(15)
         waiting = (await api("GET", OLD)).body
         assert waiting["status"]["updatedReplicas"] == 0
-        assert 'secret "later" not found' in json.dumps(waiting["status"]["conditions"])
+        assert 'secret "later" not found' in waiting["status"]["conditions"][-1]["message"]
         await api("POST", f"{CORE}/secrets", manifests("later")["Secret"])
         await api.swarm.run_for(30)
         assert (
