@@ -70,6 +70,9 @@ def _add_missing(stack: StackSpec, spec: ServiceSpec) -> None:
                 row.entries["any"] = b""
             if not row.data:
                 row.entries.setdefault(reference.key or "any", b"")
+    account = f"{stack.name}_{spec.task.service_account.name}"
+    if account not in {f"{stack.name}_default", *(one.name for one in stack.accounts)}:
+        stack.accounts.add(name=account)
     declared = {one.name for one in stack.volumes}
     for container in all_containers(spec.task):
         for mount in container.mounts:

@@ -59,7 +59,7 @@ def _users(row: KubernetesObject, objects: ObjectSet) -> Iterator[KubernetesObje
     """Yield the objects that refer to `row`. A workload only depends on them while it waits."""
     namespace = row.namespace
     match row.group, row.kind:
-        case "", "ConfigMap" | "Secret":
+        case "", "ConfigMap" | "Secret" | "ServiceAccount":
             yield from _naming(row.name, _waiting(objects, namespace))
             if row.kind == "Secret":
                 yield from _naming(row.name, objects.list(NETWORKING, "Ingress", namespace))

@@ -12,6 +12,7 @@ import json
 from collections.abc import Iterator
 from dataclasses import replace
 
+from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT, file_keys
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes_object import POD_UID_ANNOTATION, TEMPLATE_ANNOTATION, Object
@@ -161,7 +162,7 @@ def _priorities(obj: Object, objects: ObjectSet) -> dict[str, PriorityClass]:
 def _missing_references(
     row: KubernetesObject, stack: StackSpec, objects: ObjectSet
 ) -> Iterator[str]:
-    """Yield a message for each ConfigMap, Secret, key or claim that the pods have to wait for."""
+    """Yield a message for each ConfigMap, Secret, key, account or claim that the pods wait for."""
     task = (stack.cron_jobs[0].job if stack.cron_jobs else stack.services[0]).task
     prefix, own_configs = f"{row.namespace}_", {config.name for config in stack.configs}
     for kind, reference in _required_files(task):
@@ -173,6 +174,9 @@ def _missing_references(
             yield f'{kind.lower()} "{name}" not found'
         elif reference.key and reference.key not in keys:
             yield f'{kind.lower()} "{name}" has no key "{reference.key}"'
+    account = task.service_account.name
+    if file_keys(task, None) and not _has_account(row.namespace, account, objects):
+        yield f'serviceaccount "{account}" not found'
     own_volumes = {volume.name for volume in stack.volumes}
     for source in mounted_volumes(task):
         name = source.removeprefix(prefix)
@@ -201,6 +205,14 @@ def _keys_of(kind: str, namespace: str, name: str, objects: ObjectSet) -> set[st
     if native is None or _is_left_over(native_kind, stored_name, objects):
         return None
     return set(native.spec.entries)
+
+
+def _has_account(namespace: str, name: str, objects: ObjectSet) -> bool:
+    if name == DEFAULT_ACCOUNT or objects.get("", "ServiceAccount", namespace, name) is not None:
+        return True
+    stored_name = f"{namespace}_{name}"
+    is_native = bool(objects.view.accounts.by("name", stored_name))
+    return is_native and not _is_left_over("account", stored_name, objects)
 
 
 def _claim_problem(namespace: str, name: str, objects: ObjectSet) -> str:

@@ -168,6 +168,15 @@ def test_kubectl_creates_a_token_that_ends_with_its_account(kubectl: RealClient)
     assert "no longer exists" in with_token(kubectl, token, "get", "--raw", "/api").stderr
 
 
+def test_a_pod_waits_for_its_account(kubectl: RealClient) -> None:
+    account = '{"spec": {"serviceAccountName": "later", "terminationGracePeriodSeconds": 1}}'
+    kubectl("run", "-n", "shop", "early", "--image=swarmpy/hello:1", f"--overrides={account}")
+    status = kubectl.json("get", "pod", "-n", "shop", "early")["status"]
+    assert 'serviceaccount "later" not found' in status["message"]
+    kubectl("create", "serviceaccount", "later", "-n", "shop")
+    kubectl("wait", "-n", "shop", "--for=condition=Ready", "pod/early", f"--timeout={WAIT_S}s")
+
+
 def test_a_lease_has_one_holder(kubectl: RealClient) -> None:
     token = in_pod(kubectl, f"cat {DIRECTORY}/token")
     path = kubectl.kubeconfig.with_name("lease.json")
@@ -211,7 +220,9 @@ def test_traefik_routes_an_ingress_to_the_current_pods(kubectl: RealClient, tmp_
     kubectl("delete", "-n", "edge", "deployment/traefik", "--wait=false")
 
 
-def test_prometheus_discovers_pods_endpoints_services_and_nodes(kubectl: RealClient, tmp_path: Path) -> None:
+def test_prometheus_discovers_pods_endpoints_services_and_nodes(
+    kubectl: RealClient, tmp_path: Path
+) -> None:
     build_image("prometheus", tool("SWARMPY_TEST_PROMETHEUS"), tmp_path)
     kubectl("apply", "-f", str(MANIFESTS / "prometheus.yaml"))
 
