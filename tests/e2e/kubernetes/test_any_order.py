@@ -14,9 +14,9 @@ from tests.kubernetes.controllers import cluster as k
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
 
-def answers(port):
+def answers(address):
     try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=5) as response:
+        with urllib.request.urlopen(f"http://{address}/", timeout=5) as response:
             return response.status == 200
     except OSError:
         return False
@@ -37,13 +37,14 @@ def test_a_workload_waits_for_its_references_and_outlives_them(tmp_path):
         [k.claim(storageClassName="manual"), volume, k.secret(), k.budget(), service]
     )
     with local_swarm(workers=0) as swarm:
+        address = f"{swarm.nodes[0].address}:{port}"
         kubectl = RealClient(tool("SWARMPY_TEST_KUBECTL"), write_kubeconfig(swarm, tmp_path))
         kubectl("config", "set-context", "--current", f"--namespace={k.NAMESPACE}")
         kubectl("apply", "-f", "-", stdin=yaml.safe_dump(web))
         assert 'secret "db" not found' in kubectl("describe", "deployment/web")
 
         kubectl("apply", "-f", "-", stdin=references)
-        until(lambda: answers(port), 120, "the Service answers")
+        until(lambda: answers(address), 120, "the Service answers")
         kubectl("rollout", "status", "deployment/web", "--timeout=120s")
         until(lambda: len(kubectl.json("get", "pods")["items"]) == 1, 120, "one pod is left")
         pod = kubectl("get", "pods", "-o", "name").strip()
@@ -52,7 +53,7 @@ def test_a_workload_waits_for_its_references_and_outlives_them(tmp_path):
         assert kubectl.json("get", "pvc/data")["spec"]["volumeName"] == "disk"
 
         kubectl("delete", "--wait=false", "-f", "-", stdin=references)
-        until(lambda: not answers(port), 60, "the Service is gone")
+        until(lambda: not answers(address), 60, "the Service is gone")
         assert "deletionTimestamp" in kubectl.json("get", "pvc/data")["metadata"]
         assert kubectl(*show) == "one kept\n"
 
