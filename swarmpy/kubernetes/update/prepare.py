@@ -153,7 +153,7 @@ class Preparation:
             fields = ", ".join(f'unknown field "{path}"' for path in unknown)
             raise InvalidInput(f"strict decoding error: {fields}", remedy="check the spelling")
         for path in unknown if self.options.unknown_fields is UnknownFields.WARN else ():
-            self.warn(f'{UNKNOWN_FIELD} "{path}"')
+            self.warn(f"{UNKNOWN_FIELD} {path!r}")
         obj: Object = prune(submitted, schema)
         obj = obj if kind.custom_versions else _coerce(obj, schema)
         if causes := check_types(obj, schema):

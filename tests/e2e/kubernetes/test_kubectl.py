@@ -209,7 +209,7 @@ def test_diff_shows_changes_and_prune_deletes_unlisted_objects(
     assert kubectl("diff", "-f", str(path)) == ""
     path.write_text(config("one", "c"))
     differs = kubectl.swarm.run("kubectl", "diff", "-f", str(path))
-    assert (differs.returncode, "config default_one" in differs.stdout) == (1, True), differs
+    assert (differs.returncode, "configmap one" in differs.stdout) == (1, True), differs
     assert kubectl.swarm.run("kubectl", "diff", "-f", "nowhere.yaml").returncode == 2
     output = kubectl("apply", "-f", str(path), "--prune", "-l", "app=pruned")
     assert output == "configmap/one configured\nconfigmap/two pruned\n"

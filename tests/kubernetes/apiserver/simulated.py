@@ -43,8 +43,8 @@ def field(number, data):
     return bytes([number << 3 | 2, len(data)]) + data
 
 
-def protobuf(kind, raw):
-    return b"k8s\0" + field(1, field(1, b"v1") + field(2, kind.encode())) + field(2, raw)
+def protobuf(kind, raw, version=b"v1"):
+    return b"k8s\0" + field(1, field(1, version) + field(2, kind.encode())) + field(2, raw)
 
 
 @dataclass(frozen=True)

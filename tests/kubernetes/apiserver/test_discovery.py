@@ -80,7 +80,9 @@ def test_a_namespace_is_an_object_and_a_scope() -> None:
 def test_the_schema_advertises_server_side_validation() -> None:
     index = discovery_document("/openapi/v3")
     assert index is not None
-    document = discovery_document(index["paths"]["apis/apps/v1"]["serverRelativeURL"])
+    document = discovery_document(
+        index["paths"]["apis/apps/v1"]["serverRelativeURL"].partition("?")[0]
+    )
     assert document is not None
     operation = document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"][
         "patch"
@@ -90,4 +92,9 @@ def test_the_schema_advertises_server_side_validation() -> None:
         "version": "v1",
         "kind": "Deployment",
     }
-    assert {entry["name"] for entry in operation["parameters"]} == {"dryRun", "fieldValidation"}
+    assert {entry["name"] for entry in operation["parameters"]} == {
+        "dryRun",
+        "fieldManager",
+        "fieldValidation",
+        "force",
+    }

@@ -69,7 +69,7 @@ def dry_runs(subresource, verb, body, content_type):
     yield "dryRun=All", body, content_type
     if subresource == "eviction":
         yield "", {**body, "deleteOptions": options}, JSON
-        yield "", protobuf("Eviction", field(2, encoded)), PROTOBUF
+        yield "", protobuf("Eviction", field(2, encoded), b"policy/v1"), PROTOBUF
     if METHODS[verb] == "DELETE":
         yield "", options, JSON
         yield "", protobuf("DeleteOptions", encoded), PROTOBUF

@@ -9,6 +9,8 @@ from starlette.datastructures import QueryParams
 
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.apiserver.options import reject_dry_run
+from swarmpy.kubernetes.apiserver.request import parse_resource_path
+from swarmpy.kubernetes.update.resource import fetch_snapshot, find_entry
 from tests.kubernetes.apiserver.simulated import (
     APPS,
     CORE,
@@ -84,9 +86,9 @@ REJECTED = [
     ("DELETE", f"{APPS}/deployments?limit=1", None, 400, "more than limit=1"),
     ("DELETE", f"{MAPS}?continue=abc", None, 400, "not supported"),
     ("POST", f"{MAPS}?fieldValidation=strict", NEW_MAP, 400, "invalid fieldValidation"),
-    ("POST", f"{MAPS}?fieldValidation=Strict", NEW_MAP | {"dta": {}}, 400, "unknown key 'dta'"),
+    ("POST", f"{MAPS}?fieldValidation=Strict", NEW_MAP | {"dta": {}}, 400, 'field "dta"'),
     ("PATCH", f"{MAP}?fieldValidation=Strict", b'{"data": {}, "data": {}}', 400, "duplicate"),
-    ("PATCH", f"{CORE}/secrets/old?fieldValidation=Ignore", {"type": "x"}, 400, "is redacted"),
+    ("PATCH", f"{CORE}/secrets/old?fieldValidation=Ignore", {"type": "x"}, 422, "is immutable"),
     ("PATCH", MAP, b'{"data": {"a": "\xff"}}', 400, "not UTF-8"),
 ]
 
@@ -155,11 +157,12 @@ def test_a_collection_with_an_object_in_use_is_not_deleted_in_part():
     async def scenario(api):
         user = manifests("user")["Deployment"]
         container = user["spec"]["template"]["spec"]["containers"][0]
-        container["envFrom"] = [{"configMapRef": {"name": "old"}}]
-        await api.apply(NEW_MAP, user)
-        for url in (f"{MAP}?dryRun=All", MAP, MAPS):
+        container["envFrom"] = [{"secretRef": {"name": "used"}}]
+        await api.apply(manifests("new")["Secret"], manifests("used")["Secret"], user)
+        secrets = f"{CORE}/secrets"
+        for url in (f"{secrets}/used?dryRun=All", f"{secrets}/used", secrets):
             assert "is used by shop_user" in (await api("DELETE", url)).body["message"]
-        assert await names(api, MAPS) == ["new", "old"]
+        assert await names(api, secrets) == ["new", "old", "used"]
 
     with_api(scenario)
 
@@ -193,7 +196,8 @@ def test_a_pod_that_ignores_the_stop_signal_is_killed_after_the_requested_grace_
         selected = f"{CORE}/pods?labelSelector=app=slow"
         pods = await names(api, selected)
         url = f"{CORE}/pods/{pods[0]}"
-        task_id = (await api("GET", url)).body["metadata"]["uid"]
+        resource = parse_resource_path(url)
+        task_id = find_entry(await fetch_snapshot(api.client, resource, "get"), resource).native_id
 
         def is_running():
             return any(task_id in tasks for tasks in api.swarm.running_on().values())
@@ -247,7 +251,7 @@ def test_strings_round_trip_through_every_kind_of_write(seed):
             ("POST", f"{APPS}/deployments", JSON),
             ("PUT", url, JSON),
             ("PATCH", url, MERGE_PATCH),
-            ("PATCH", url, "application/apply-patch+yaml"),
+            ("PATCH", f"{url}?force=true", "application/apply-patch+yaml"),
         ):
             values = random_strings(rng, 25)
             env = [{"name": f"K{number:02}", "value": item} for number, item in enumerate(values)]

@@ -22,6 +22,8 @@ from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE
 from tests.e2e.paths import TUTORIAL
 from tests.kubernetes.apiserver.simulated import APPS, CORE, MERGE_PATCH, manifests, with_api
 
+pytestmark = pytest.mark.slow
+
 APPLY = "application/apply-patch+yaml"
 STRATEGIC = "application/strategic-merge-patch+json"
 OLD, NEW = f"{APPS}/deployments/old", f"{APPS}/deployments/new"
@@ -145,6 +147,7 @@ def test_old_api_versions_are_converted_both_ways():
         assert reply.body["spec"].items() >= target["spec"].items()
         [metric] = (await api("GET", autoscaler.format("v2"))).body["spec"]["metrics"]
         assert metric["resource"]["target"]["averageUtilization"] == 40
+        await api.swarm.run_for(15)
         url, before = "/apis/extensions/v1beta1/namespaces/shop/ingresses/old", api.state()
         ingress = (await api("GET", url)).body
         [path] = ingress["spec"]["rules"][0]["http"]["paths"]
@@ -170,7 +173,7 @@ def test_ready_workloads_have_the_status_that_clients_wait_for():
         stateful, daemon = found["StatefulSet"]["status"], found["DaemonSet"]["status"]
         assert stateful["currentRevision"] == stateful["updateRevision"]
         assert stateful["currentReplicas"] == stateful["readyReplicas"] == 1
-        assert daemon["desiredNumberScheduled"] == daemon["numberAvailable"] == 3
+        assert daemon["desiredNumberScheduled"] == daemon["numberAvailable"] == 2  # the workers
         assert conditions(found["CustomResourceDefinition"])["Established"][0] == "True"
         assert found["ResourceQuota"]["status"]["used"] == {"secrets": "1"}
         [(key, value)] = found["Job"]["spec"]["selector"]["matchLabels"].items()
@@ -251,6 +254,7 @@ def test_a_delete_precondition_is_checked_in_the_write():
 
 def test_a_deleted_workload_is_gone_at_once_and_can_be_created_again():
     async def scenario(api):
+        await api("DELETE", url_of(manifests("old")["HorizontalPodAutoscaler"]))
         for kind in ("Deployment", "Job", "CronJob", "Pod"):
             manifest = manifests("old")[kind]
             url = url_of(manifest)

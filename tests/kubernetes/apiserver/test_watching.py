@@ -13,7 +13,7 @@ PODS = parse_resource_path("/api/v1/namespaces/shop/pods")
 
 def _pod(name: str, phase: str = "Running", namespace: str = "shop") -> dict[str, Any]:
     metadata = {"name": name, "namespace": namespace, "uid": name, "labels": {"app": name[0]}}
-    return {"metadata": metadata, "status": {"phase": phase}}
+    return {"metadata": metadata | {"resourceVersion": "1"}, "status": {"phase": phase}}
 
 
 def _listing(index: int, *pods: dict[str, Any]) -> Listing:
