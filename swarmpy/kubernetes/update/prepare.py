@@ -158,7 +158,9 @@ class Preparation:
         obj = obj if kind.custom_versions else _coerce(obj, schema)
         if causes := check_types(obj, schema):
             error = InvalidObject.from_causes(obj, causes)
-            raise error if kind.custom_versions else InvalidInput(error.message)
+            has_comment = any(" //" in str(get_path(obj, cause.field)) for cause in causes)
+            remedy = "// is part of the value; write comments with #" if has_comment else ""
+            raise error if kind.custom_versions else InvalidInput(error.message, remedy=remedy)
         obj = to_current(obj, self._version)
         metadata = obj.setdefault("metadata", {}) | {"name": self.resource.name}
         metadata.pop("namespace", None)
