@@ -152,7 +152,8 @@ async function showDetails() {
 
 async function showObject(path) {
   const object = await (await request(path, { signal: detailsController.signal })).json();
-  const annotations = object.metadata.annotations;
+  const annotations = object.metadata.annotations ?? {};
+  delete object.metadata.managedFields;
   delete annotations["kubectl.kubernetes.io/last-applied-configuration"]; // duplicates the object
   if (!Object.keys(annotations).length) delete object.metadata.annotations;
   byId("text").textContent = asYaml(object).trimStart();
