@@ -14,6 +14,7 @@ from swarmpy.errors import Ambiguous, InvalidInput, NotFound
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.columns import field_text
 from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.encode.volume import FORMER_NAME
 
 BOOLEAN_FIELDS = frozenset({"spec.hostNetwork", "spec.unschedulable"})
 STANDARD_FIELDS = BOOLEAN_FIELDS | {
@@ -155,7 +156,9 @@ def find_by_name(
         NotFound: lists every name that does not exist.
         Ambiguous: several objects have the same name, one of them outside any stack.
     """
-    by_name = {_name(obj): obj for obj in objects}
+    former = ((obj["metadata"].get("annotations", {}).get(FORMER_NAME), obj) for obj in objects)
+    by_name = {name: obj for name, obj in former if name and kind.name == "PersistentVolumeClaim"}
+    by_name.update((_name(obj), obj) for obj in objects)
     by_name.update((obj["metadata"]["uid"], obj) for obj in objects)
     missing = [name for name in names if name not in by_name]
     if missing:

@@ -14,6 +14,8 @@ from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_NODE, VOL
 
 BOUND_LABEL = "swarmpy.io/persistent-volume"
 """On a native volume: the name of the PersistentVolume that its claim is bound to."""
+FORMER_NAME = "swarmpy.io/former-name"
+"""On a StatefulSet's claim: the name that the first release gave it, which still finds it."""
 
 
 def _is_template(volume: Volume) -> bool:
@@ -39,6 +41,8 @@ def _claim(swarm: ClusterView, volume: Volume) -> Object:
         namespace=swarm.namespace(volume.stack_id),
         labels=volume.spec.labels,
     )
+    if len(names_of(volume)) > 1:
+        meta["annotations"] = {FORMER_NAME: swarm.name(volume.spec.name, volume.stack_id)}
     if volume.removing:
         meta["deletionTimestamp"] = timestamp(volume.updated_at_ms)
     return {

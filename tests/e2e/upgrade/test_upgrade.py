@@ -220,7 +220,7 @@ def test_volumes_keep_their_names_and_data_when_a_migrated_pod_is_replaced(
     assert in_database(cluster, host, script).split() == ["rows", "photo", "fast", "db:swordfish"]
     volumes = {(row.id, row.spec.name) for row in cluster.rows(host).volume}
     assert volumes == {(row.id, row.spec.name) for row in before.rows.volume}
-    for claim in ("uploads", "db-state-0"):
+    for claim in ("uploads", "db-state-data_db-0", "state-db-0"):
         cluster.swarmpy(host, "kubectl", "get", "pvc", claim, "-n", "data")
 
 
