@@ -165,6 +165,8 @@ def _manifest(encoded: Object) -> Object:
             spec.pop("selector", None)
         case "ReplicationController":
             spec["selector"] = spec["selector"].get("matchLabels", spec["selector"])
+        case _:
+            pass
     return obj
 
 

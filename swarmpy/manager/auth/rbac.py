@@ -43,6 +43,7 @@ from swarmpy.pb.control_pb2 import (
     ResolveImagesRequest,
     WatchBatch,
     WatchChange,
+    WatchRequest,
 )
 from swarmpy.pb.objects_pb2 import (
     Account,
@@ -372,9 +373,11 @@ async def authorize_call(
     if method.name != "Watch":
         return request, send
 
+    reads = WatchRequest.FromString(request).reads
+
     async def send_readable(batch: WatchBatch) -> None:
         view = ctx.store.view
-        await send(filter_batch(view, subject.rights(view), batch, parsed.reads))
+        await send(filter_batch(view, subject.rights(view), batch, reads))
 
     return request, send_readable
 

@@ -282,7 +282,7 @@ def _is_current(row: KubernetesObject) -> bool:
 
 
 def _least_privileged(view: View, row: KubernetesObject) -> KubernetesAuthor:
-    """Return an author to whom the default Pod Security Standard applies, if there is one."""
+    """Return an author that is subject to the default Pod Security Standard, if there is one."""
 
     def is_administrator(author: KubernetesAuthor) -> bool:
         rights = rights_of_author(view, author)
