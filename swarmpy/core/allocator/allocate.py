@@ -75,7 +75,7 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
             with_vxlan_id.add(action.network_id)
     networks = NetworkIndex(state.networks, subnet_of, with_vxlan_id, state.pools, state.vxlan_ids)
     pods = pod_network(state.networks.values())
-    owners = (*services, *state.balancers)
+    owners: list[Service | LoadBalancer] = [*services, *state.balancers]
     addresses = AddressPools(subnet_of, state.held, owners, "" if pods is None else pods.id)
     yield from allocate_virtual_addresses(unsettled, networks, addresses)
     yield from allocate_balancers(state.balancers, holders, networks, addresses)
