@@ -133,8 +133,9 @@ class WatchFilter:
             kinds, namespace = self._kubernetes.kinds, self._kubernetes.namespace
             is_in_scope = not namespace or row.namespace in {"", namespace}
             return is_in_scope and (not kinds or row.kind in kinds)
-        if not self._is_filtered:
-            return True
+        return not self._is_filtered or self._matches_filter(view, table, row)
+
+    def _matches_filter(self, view: View, table: str, row: Any) -> bool:
         match table:
             case "services" | "cron_jobs":
                 return self._matches_service(view, row.id) or row.stack_id == self._stack_id != ""
