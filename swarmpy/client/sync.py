@@ -238,6 +238,7 @@ class SyncClient:
     remove_stack = _blocking(Client.remove_stack)
 
     certify_account = _blocking(Client.certify_account)
+    create_account_token = _blocking(Client.create_account_token)
     check_access = _blocking(Client.check_access)
     access_rules = _blocking(Client.access_rules)
     require_impersonation = _blocking(Client.require_impersonation)
@@ -246,6 +247,7 @@ class SyncClient:
     revoke_credential = _blocking(Client.revoke_credential)
     apply_objects = _blocking(Client.apply_objects)
     delete_objects = _blocking(Client.delete_objects)
+    write_kubernetes_objects = _blocking(Client.write_kubernetes_objects)
 
     wait_gone = _blocking(Client.wait_gone)
     wait_done = _blocking(Client.wait_done)

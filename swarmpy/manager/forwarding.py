@@ -42,7 +42,7 @@ from swarmpy.manager.server import (
     Send,
     invoke,
 )
-from swarmpy.manager.version_gate import require_upgraded
+from swarmpy.manager.version_gate import STORE_KUBERNETES_OBJECTS, require_upgraded
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, impersonation_in
 from swarmpy.rpc.grpc_errors import error_of, is_outcome_unknown
@@ -119,6 +119,9 @@ class ControlForwarder:
             impersonated = impersonation_in(metadata)
             try:
                 if leader != LOCAL:
+                    is_enabled = any(one.kubernetes_format for one in self._ctx.store.view.clusters)
+                    if method.name == "WriteKubernetesObjects" and not is_enabled:
+                        self._require_upgraded_leader(STORE_KUBERNETES_OBJECTS)
                     self._check_request_size(request)
                     on_behalf = (
                         (FOR_ACCOUNT, account_id),

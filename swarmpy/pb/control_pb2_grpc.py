@@ -387,10 +387,20 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.DeleteObjectsRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.DeleteObjectsResponse.FromString,
                 _registered_method=True)
+        self.WriteKubernetesObjects = channel.unary_unary(
+                '/swarmpy.v1.Control/WriteKubernetesObjects',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsResponse.FromString,
+                _registered_method=True)
         self.CertifyAccount = channel.unary_unary(
                 '/swarmpy.v1.Control/CertifyAccount',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.CertifyAccountRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.CertifyAccountResponse.FromString,
+                _registered_method=True)
+        self.CreateAccountToken = channel.unary_unary(
+                '/swarmpy.v1.Control/CreateAccountToken',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenResponse.FromString,
                 _registered_method=True)
         self.CheckAccess = channel.unary_unary(
                 '/swarmpy.v1.Control/CheckAccess',
@@ -904,8 +914,22 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def WriteKubernetesObjects(self, request, context):
+        """Atomically stores and deletes Kubernetes objects. Watch reads them.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def CertifyAccount(self, request, context):
         """Issues a client certificate for an account and records its serial number.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CreateAccountToken(self, request, context):
+        """Issues a bearer token for the Kubernetes API and records its id.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1371,10 +1395,20 @@ def add_ControlServicer_to_server(servicer, server):
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.DeleteObjectsRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.DeleteObjectsResponse.SerializeToString,
             ),
+            'WriteKubernetesObjects': grpc.unary_unary_rpc_method_handler(
+                    servicer.WriteKubernetesObjects,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsResponse.SerializeToString,
+            ),
             'CertifyAccount': grpc.unary_unary_rpc_method_handler(
                     servicer.CertifyAccount,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.CertifyAccountRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.CertifyAccountResponse.SerializeToString,
+            ),
+            'CreateAccountToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateAccountToken,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenResponse.SerializeToString,
             ),
             'CheckAccess': grpc.unary_unary_rpc_method_handler(
                     servicer.CheckAccess,
@@ -3358,6 +3392,33 @@ class Control:
             _registered_method=True)
 
     @staticmethod
+    def WriteKubernetesObjects(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/WriteKubernetesObjects',
+            swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
     def CertifyAccount(request,
             target,
             options=(),
@@ -3374,6 +3435,33 @@ class Control:
             '/swarmpy.v1.Control/CertifyAccount',
             swarmpy_dot_pb_dot_control__pb2.CertifyAccountRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.CertifyAccountResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateAccountToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/CreateAccountToken',
+            swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.CreateAccountTokenResponse.FromString,
             options,
             channel_credentials,
             insecure,

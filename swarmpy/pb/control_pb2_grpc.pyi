@@ -113,8 +113,12 @@ class ControlStub:
     """Atomically creates or updates objects in any stacks. Other objects are left unchanged."""
     DeleteObjects: _grpc.UnaryUnaryMultiCallable[_control_pb2.DeleteObjectsRequest, _control_pb2.DeleteObjectsResponse]
     """Atomically deletes objects in any stacks."""
+    WriteKubernetesObjects: _grpc.UnaryUnaryMultiCallable[_control_pb2.WriteKubernetesObjectsRequest, _control_pb2.WriteKubernetesObjectsResponse]
+    """Atomically stores and deletes Kubernetes objects. Watch reads them."""
     CertifyAccount: _grpc.UnaryUnaryMultiCallable[_control_pb2.CertifyAccountRequest, _control_pb2.CertifyAccountResponse]
     """Issues a client certificate for an account and records its serial number."""
+    CreateAccountToken: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateAccountTokenRequest, _control_pb2.CreateAccountTokenResponse]
+    """Issues a bearer token for the Kubernetes API and records its id."""
     CheckAccess: _grpc.UnaryUnaryMultiCallable[_control_pb2.CheckAccessRequest, _control_pb2.CheckAccessResponse]
     ListCredentials: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListCredentialsRequest, _control_pb2.ListCredentialsResponse]
     RevokeCredential: _grpc.UnaryUnaryMultiCallable[_control_pb2.RevokeCredentialRequest, _control_pb2.AccountCredential]
@@ -224,8 +228,12 @@ class ControlAsyncStub(ControlStub):
     """Atomically creates or updates objects in any stacks. Other objects are left unchanged."""
     DeleteObjects: _aio.UnaryUnaryMultiCallable[_control_pb2.DeleteObjectsRequest, _control_pb2.DeleteObjectsResponse]  # type: ignore[assignment]
     """Atomically deletes objects in any stacks."""
+    WriteKubernetesObjects: _aio.UnaryUnaryMultiCallable[_control_pb2.WriteKubernetesObjectsRequest, _control_pb2.WriteKubernetesObjectsResponse]  # type: ignore[assignment]
+    """Atomically stores and deletes Kubernetes objects. Watch reads them."""
     CertifyAccount: _aio.UnaryUnaryMultiCallable[_control_pb2.CertifyAccountRequest, _control_pb2.CertifyAccountResponse]  # type: ignore[assignment]
     """Issues a client certificate for an account and records its serial number."""
+    CreateAccountToken: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateAccountTokenRequest, _control_pb2.CreateAccountTokenResponse]  # type: ignore[assignment]
+    """Issues a bearer token for the Kubernetes API and records its id."""
     CheckAccess: _aio.UnaryUnaryMultiCallable[_control_pb2.CheckAccessRequest, _control_pb2.CheckAccessResponse]  # type: ignore[assignment]
     ListCredentials: _aio.UnaryUnaryMultiCallable[_control_pb2.ListCredentialsRequest, _control_pb2.ListCredentialsResponse]  # type: ignore[assignment]
     RevokeCredential: _aio.UnaryUnaryMultiCallable[_control_pb2.RevokeCredentialRequest, _control_pb2.AccountCredential]  # type: ignore[assignment]
@@ -754,12 +762,28 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         """Atomically deletes objects in any stacks."""
 
     @_abc_1.abstractmethod
+    def WriteKubernetesObjects(
+        self,
+        request: _control_pb2.WriteKubernetesObjectsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.WriteKubernetesObjectsResponse, _abc.Awaitable[_control_pb2.WriteKubernetesObjectsResponse]]:
+        """Atomically stores and deletes Kubernetes objects. Watch reads them."""
+
+    @_abc_1.abstractmethod
     def CertifyAccount(
         self,
         request: _control_pb2.CertifyAccountRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.CertifyAccountResponse, _abc.Awaitable[_control_pb2.CertifyAccountResponse]]:
         """Issues a client certificate for an account and records its serial number."""
+
+    @_abc_1.abstractmethod
+    def CreateAccountToken(
+        self,
+        request: _control_pb2.CreateAccountTokenRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.CreateAccountTokenResponse, _abc.Awaitable[_control_pb2.CreateAccountTokenResponse]]:
+        """Issues a bearer token for the Kubernetes API and records its id."""
 
     @_abc_1.abstractmethod
     def CheckAccess(

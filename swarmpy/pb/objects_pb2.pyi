@@ -155,6 +155,7 @@ class Cluster(_message.Message):
     GOSSIP_KEYS_FIELD_NUMBER: _builtins.int
     ACME_KEY_PEM_FIELD_NUMBER: _builtins.int
     CA_ROTATION_FIELD_NUMBER: _builtins.int
+    KUBERNETES_FORMAT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -166,6 +167,8 @@ class Cluster(_message.Message):
     """while spec.autolock is set; only GetUnlockKey returns it"""
     acme_key_pem: _builtins.bytes
     """the swarm's ACME account key; never returned by the control API"""
+    kubernetes_format: _builtins.int
+    """Set by the first KubernetesObject, to its format. Older managers can then no longer join."""
     @_builtins.property
     def spec(self) -> _specs_pb2.ClusterSpec: ...
     @_builtins.property
@@ -195,10 +198,11 @@ class Cluster(_message.Message):
         gossip_keys: _types_pb2.GossipKeyRing | None = ...,
         acme_key_pem: _builtins.bytes = ...,
         ca_rotation: Global___CaRotation | None = ...,
+        kubernetes_format: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ca_rotation", b"ca_rotation", "gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "gossip_keys", b"gossip_keys", "id", b"id", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -492,19 +496,23 @@ class ManagerStatus(_message.Message):
 
     RAFT_ADDRESS_FIELD_NUMBER: _builtins.int
     API_ADDRESS_FIELD_NUMBER: _builtins.int
+    KUBERNETES_ADDRESS_FIELD_NUMBER: _builtins.int
     raft_address: _builtins.str
     """host:port of the cluster port"""
     api_address: _builtins.str
     """host:port of the gRPC port"""
+    kubernetes_address: _builtins.str
+    """host:port of the Kubernetes API; empty if it is disabled"""
     def __init__(
         self,
         *,
         raft_address: _builtins.str = ...,
         api_address: _builtins.str = ...,
+        kubernetes_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_address", b"api_address", "raft_address", b"raft_address"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_address", b"api_address", "kubernetes_address", b"kubernetes_address", "raft_address", b"raft_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1021,6 +1029,7 @@ class TaskStatus(_message.Message):
     UNREADY_FIELD_NUMBER: _builtins.int
     READINESS_SINCE_MS_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
+    ACCEPTED_AT_MS_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     """observed; written from the agent's reports only"""
     since_ms: _builtins.int
@@ -1037,6 +1046,8 @@ class TaskStatus(_message.Message):
     """it is running but must not receive traffic"""
     readiness_since_ms: _builtins.int
     """time of the last readiness change; 0: unchanged since it started"""
+    accepted_at_ms: _builtins.int
+    """when its node accepted it; only for pods with an active deadline"""
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortBinding]: ...
     @_builtins.property
@@ -1063,14 +1074,136 @@ class TaskStatus(_message.Message):
         unready: _builtins.bool = ...,
         readiness_since_ms: _builtins.int = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        accepted_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "image_digests", b"image_digests", "message", b"message", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "image_digests", b"image_digests", "message", b"message", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TaskStatus: _TypeAlias = TaskStatus  # noqa: Y015
+
+@_typing.final
+class PreviousAttempt(_message.Message):
+    """The terminated task that a task replaces because of the restart policy."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    RESTARTS_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    EXIT_CODE_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    STARTED_AT_MS_FIELD_NUMBER: _builtins.int
+    ENDED_AT_MS_FIELD_NUMBER: _builtins.int
+    DELAY_MS_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    restarts: _builtins.int
+    """consecutive tasks of the slot that ran and were replaced, including it"""
+    state: _types_pb2.TaskState.ValueType
+    exit_code: _builtins.int
+    error: _builtins.str
+    started_at_ms: _builtins.int
+    ended_at_ms: _builtins.int
+    delay_ms: _builtins.int
+    """the back-off before its replacement starts"""
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        restarts: _builtins.int = ...,
+        state: _types_pb2.TaskState.ValueType = ...,
+        exit_code: _builtins.int = ...,
+        error: _builtins.str = ...,
+        started_at_ms: _builtins.int = ...,
+        ended_at_ms: _builtins.int = ...,
+        delay_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delay_ms", b"delay_ms", "ended_at_ms", b"ended_at_ms", "error", b"error", "exit_code", b"exit_code", "restarts", b"restarts", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviousAttempt: _TypeAlias = PreviousAttempt  # noqa: Y015
+
+@_typing.final
+class PodIdentity(_message.Message):
+    """What distinguishes one Kubernetes pod from the others of its template."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class LabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class ServiceVariablesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NAME_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    LABELS_FIELD_NUMBER: _builtins.int
+    SERVICE_VARIABLES_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """within its namespace"""
+    namespace: _builtins.str
+    @_builtins.property
+    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """added by its controller: "job-name" """
+
+    @_builtins.property
+    def service_variables(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """"DB_SERVICE_HOST"; set when it is assigned"""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        service_variables: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["labels", b"labels", "name", b"name", "namespace", b"namespace", "service_variables", b"service_variables"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PodIdentity: _TypeAlias = PodIdentity  # noqa: Y015
 
 @_typing.final
 class NetworkAddress(_message.Message):
@@ -1240,6 +1373,8 @@ class Task(_message.Message):
     SEQUENCE_FIELD_NUMBER: _builtins.int
     POD_SECURITY_FIELD_NUMBER: _builtins.int
     SERVICE_LABELS_FIELD_NUMBER: _builtins.int
+    POD_FIELD_NUMBER: _builtins.int
+    PREVIOUS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1305,6 +1440,12 @@ class Task(_message.Message):
     def service_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """its service's labels at creation, for templates; empty if it cannot use any"""
 
+    @_builtins.property
+    def pod(self) -> Global___PodIdentity:
+        """set at creation if its spec has PodOptions"""
+
+    @_builtins.property
+    def previous(self) -> Global___PreviousAttempt: ...
     def __init__(
         self,
         *,
@@ -1339,10 +1480,12 @@ class Task(_message.Message):
         sequence: _builtins.int = ...,
         pod_security: _builtins.str = ...,
         service_labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        pod: Global___PodIdentity | None = ...,
+        previous: Global___PreviousAttempt | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["eviction", b"eviction", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["eviction", b"eviction", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "pod_security", b"pod_security", "ports", b"ports", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "previous", b"previous", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1869,6 +2012,7 @@ class Volume(_message.Message):
     MADE_LIKE_FIELD_NUMBER: _builtins.int
     CANDIDATE_NODE_IDS_FIELD_NUMBER: _builtins.int
     CONFIRMED_AT_MS_FIELD_NUMBER: _builtins.int
+    HAS_SUB_PATHS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1884,6 +2028,10 @@ class Volume(_message.Message):
     """slot volumes only: the name of the template"""
     confirmed_at_ms: _builtins.int
     """when it was reattached, or its node was last connected while another reported a copy"""
+    has_sub_paths: _builtins.bool
+    """Mounts honor `sub_path`. The first release mounted the whole volume in place of a sub-path, so
+    a volume that it may have written keeps that layout.
+    """
     @_builtins.property
     def spec(self) -> _specs_pb2.VolumeSpec: ...
     @_builtins.property
@@ -1910,10 +2058,11 @@ class Volume(_message.Message):
         made_like: _builtins.str = ...,
         candidate_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         confirmed_at_ms: _builtins.int = ...,
+        has_sub_paths: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["candidate_node_ids", b"candidate_node_ids", "confirmed_at_ms", b"confirmed_at_ms", "created_at_ms", b"created_at_ms", "id", b"id", "made_like", b"made_like", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["candidate_node_ids", b"candidate_node_ids", "confirmed_at_ms", b"confirmed_at_ms", "created_at_ms", b"created_at_ms", "has_sub_paths", b"has_sub_paths", "id", b"id", "made_like", b"made_like", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2264,3 +2413,198 @@ class Certificate(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Certificate: _TypeAlias = Certificate  # noqa: Y015
+
+@_typing.final
+class KubernetesObject(_message.Message):
+    """A Kubernetes object as it was written, after defaulting. Its uid is `id`, and its resourceVersion
+    is `version`. Native objects are derived from it.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class FieldHashesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ID_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
+    FORMAT_FIELD_NUMBER: _builtins.int
+    GROUP_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    RESOURCE_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    JSON_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    DELETED_AT_MS_FIELD_NUMBER: _builtins.int
+    OWNER_IDS_FIELD_NUMBER: _builtins.int
+    AUTHORS_FIELD_NUMBER: _builtins.int
+    OBSERVED_GENERATION_FIELD_NUMBER: _builtins.int
+    WAITING_FIELD_NUMBER: _builtins.int
+    DERIVED_FIELD_NUMBER: _builtins.int
+    DERIVED_HASH_FIELD_NUMBER: _builtins.int
+    TEMPLATE_HASH_FIELD_NUMBER: _builtins.int
+    FIELD_HASHES_FIELD_NUMBER: _builtins.int
+    TOMBSTONE_FIELD_NUMBER: _builtins.int
+    REDACTED_FIELD_NUMBER: _builtins.int
+    MIGRATED_FROM_MS_FIELD_NUMBER: _builtins.int
+    HAS_MIGRATED_TEMPLATE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    version: _builtins.int
+    created_at_ms: _builtins.int
+    updated_at_ms: _builtins.int
+    format: _builtins.int
+    """version of the encoding of `json`; 1"""
+    group: _builtins.str
+    """"apps"; empty: the core group"""
+    kind: _builtins.str
+    """"Deployment" """
+    resource: _builtins.str
+    """"deployments" """
+    namespace: _builtins.str
+    """empty: cluster-scoped"""
+    name: _builtins.str
+    json: _builtins.bytes
+    """without the metadata that the other fields hold"""
+    generation: _builtins.int
+    """counts changes outside metadata and status, from 1"""
+    deleted_at_ms: _builtins.int
+    """deletionTimestamp: it waits for finalizers or, if a claim, its pods"""
+    observed_generation: _builtins.int
+    """the generation that the native objects were derived from"""
+    waiting: _builtins.str
+    """why it has not taken full effect; empty: it has"""
+    derived_hash: _builtins.str
+    """of the derivation that was last applied"""
+    template_hash: _builtins.str
+    """of the task template in that derivation"""
+    tombstone: _builtins.bool
+    """The object is deleted and must not be shown. The row remains, without `json`, until workloads
+    no longer use the objects in `derived`.
+    """
+    redacted: _builtins.bool
+    """in responses only: a Secret whose values are omitted"""
+    migrated_from_ms: _builtins.int
+    """creation time of the native object that it was migrated from"""
+    has_migrated_template: _builtins.bool
+    """no client has changed its pod template since the migration"""
+    @_builtins.property
+    def owner_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the uids in its ownerReferences"""
+
+    @_builtins.property
+    def authors(self) -> _containers.RepeatedCompositeFieldContainer[Global___KubernetesAuthor]:
+        """Derived objects are written with the permissions of each of these users."""
+
+    @_builtins.property
+    def derived(self) -> _containers.RepeatedCompositeFieldContainer[Global___DerivedObject]:
+        """the native objects that it owns, the main one first"""
+
+    @_builtins.property
+    def field_hashes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """of the fields of its main spec in that derivation"""
+
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        version: _builtins.int = ...,
+        created_at_ms: _builtins.int = ...,
+        updated_at_ms: _builtins.int = ...,
+        format: _builtins.int = ...,
+        group: _builtins.str = ...,
+        kind: _builtins.str = ...,
+        resource: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        json: _builtins.bytes = ...,
+        generation: _builtins.int = ...,
+        deleted_at_ms: _builtins.int = ...,
+        owner_ids: _abc.Iterable[_builtins.str] | None = ...,
+        authors: _abc.Iterable[Global___KubernetesAuthor] | None = ...,
+        observed_generation: _builtins.int = ...,
+        waiting: _builtins.str = ...,
+        derived: _abc.Iterable[Global___DerivedObject] | None = ...,
+        derived_hash: _builtins.str = ...,
+        template_hash: _builtins.str = ...,
+        field_hashes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        tombstone: _builtins.bool = ...,
+        redacted: _builtins.bool = ...,
+        migrated_from_ms: _builtins.int = ...,
+        has_migrated_template: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authors", b"authors", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "derived", b"derived", "derived_hash", b"derived_hash", "field_hashes", b"field_hashes", "format", b"format", "generation", b"generation", "group", b"group", "has_migrated_template", b"has_migrated_template", "id", b"id", "json", b"json", "kind", b"kind", "migrated_from_ms", b"migrated_from_ms", "name", b"name", "namespace", b"namespace", "observed_generation", b"observed_generation", "owner_ids", b"owner_ids", "redacted", b"redacted", "resource", b"resource", "template_hash", b"template_hash", "tombstone", b"tombstone", "updated_at_ms", b"updated_at_ms", "version", b"version", "waiting", b"waiting"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KubernetesObject: _TypeAlias = KubernetesObject  # noqa: Y015
+
+@_typing.final
+class KubernetesAuthor(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    """empty: an unrestricted administrator"""
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """impersonated groups"""
+
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+        groups: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KubernetesAuthor: _TypeAlias = KubernetesAuthor  # noqa: Y015
+
+@_typing.final
+class DerivedObject(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """as in ObjectName: "service", "load balancer", ..."""
+    name: _builtins.str
+    """full name: "shop_web" """
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DerivedObject: _TypeAlias = DerivedObject  # noqa: Y015

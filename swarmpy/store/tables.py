@@ -9,8 +9,11 @@ from typing import Any, TypeAlias
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.kubernetes_index import index_terms
+from swarmpy.core.model.kubernetes_object import key_of
 from swarmpy.core.model.labels import first_label, label_strings
 from swarmpy.core.model.references import files_of
+from swarmpy.core.model.volumes import names_of
 from swarmpy.core.routes.status import match_keys
 from swarmpy.pb.objects_pb2 import (
     Account,
@@ -20,6 +23,7 @@ from swarmpy.pb.objects_pb2 import (
     CronJob,
     Event,
     JoinToken,
+    KubernetesObject,
     LoadBalancer,
     Network,
     NetworkPolicy,
@@ -62,6 +66,7 @@ Row: TypeAlias = (
     | Role
     | RoleBinding
     | Certificate
+    | KubernetesObject
 )
 
 ValuesOf: TypeAlias = Callable[[Any], Collection[str]]
@@ -136,7 +141,7 @@ SCHEMAS: tuple[Schema, ...] = (
             "network_id": lambda task: (
                 [one.network_id for one in task.addresses] if task.addresses else ()
             ),
-            "label": lambda task: label_strings(task.spec),
+            "label": label_strings,
         },
         frozenset({"service_id", "label"}),
     ),
@@ -160,7 +165,7 @@ SCHEMAS: tuple[Schema, ...] = (
         "volume",
         Volume,
         {
-            "name": _SPEC_NAME,
+            "name": names_of,
             "stack_id": _STACK,
             "service_id": lambda volume: (volume.service_id,),
             "node_id": lambda volume: tuple(volume.node_ids),
@@ -187,6 +192,21 @@ SCHEMAS: tuple[Schema, ...] = (
         "registry_credential",
         RegistryCredential,
         {"registry": lambda row: (row.registry,)},
+    ),
+    Schema(
+        "kubernetes_objects",
+        "kubernetes_object",
+        KubernetesObject,
+        {
+            "key": lambda row: (key_of(row),),
+            "kind": lambda row: (f"{row.group}/{row.kind}",),
+            "namespace": lambda row: (row.namespace,),
+            "term": index_terms,
+            "owner_id": lambda row: set(row.owner_ids),
+            "derived": lambda row: {f"{item.kind}/{item.name}" for item in row.derived},
+            "waiting": lambda row: ("yes",) if row.waiting or row.deleted_at_ms else (),
+        },
+        frozenset({"key", "kind", "namespace"}),
     ),
     Schema("join_tokens", "join_token", JoinToken, {}),
     Schema("events", "event", Event, {"object_id": lambda event: (event.object_id,)}),

@@ -111,6 +111,10 @@ class TableWriter(Generic[M]):
         rows = self._changed.items()
         return [(self._before.get(row_id), row) for row_id, row in rows if row is not None]
 
+    def removed(self) -> list[M]:
+        """Return the stored rows that are removed."""
+        return [self._before[row_id] for row_id, row in self._changed.items() if row is None]
+
     def growth_bytes(self) -> int:
         """Return by how much the table's serialized size grows. Negative if it shrinks."""
         after: int = sum(row.ByteSize() for row in self._changed.values() if row is not None)
@@ -153,6 +157,7 @@ class Transaction:
     stacks: TableWriter[pb.Stack]
     stack_revisions: TableWriter[pb.StackRevision]
     registry_credentials: TableWriter[pb.RegistryCredential]
+    kubernetes_objects: TableWriter[pb.KubernetesObject]
     join_tokens: TableWriter[pb.JoinToken]
     events: TableWriter[pb.Event]
 

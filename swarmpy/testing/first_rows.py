@@ -8,11 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from cryptography.hazmat.primitives.asymmetric import ec
+
 from swarmpy.core.cluster.keyring import KEY_BYTES, first_ring
 from swarmpy.manager.bootstrap import DEFAULT_SPEC
 from swarmpy.pb.objects_pb2 import Cluster, ManagerStatus, Node, NodeStatus
 from swarmpy.pb.specs_pb2 import NodeSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, NODE_STATE_UNKNOWN
+from swarmpy.security.keys import pem_of_key
 from swarmpy.store.store import Store
 from swarmpy.testing.simulated_daemon import CLUSTER_ID
 from swarmpy.testing.workload_specs import TAINT
@@ -20,13 +23,28 @@ from swarmpy.testing.workload_specs import TAINT
 if TYPE_CHECKING:
     from swarmpy.testing.simulated_host import SimulatedHost
 
+CA_KEY_PEM = pem_of_key(ec.derive_private_key(1, ec.SECP256R1()))
+"""The CA signs the tokens of pods. It is fixed, so that a seed always gives the same run."""
+CA_CERTIFICATE_PEM = b"""\
+-----BEGIN CERTIFICATE-----
+MIIBGjCBwaADAgECAgEBMAoGCCqGSM49BAMCMBcxFTATBgNVBAMMDHNpbXVsYXRl
+ZC1jYTAeFw0yMDAxMDEwMDAwMDBaFw00OTAxMDEwMDAwMDBaMBcxFTATBgNVBAMM
+DHNpbXVsYXRlZC1jYTBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABGsX0fLhLEJH
++Lzm5WOkQPJ3A32BLeszoPShOUXYmMKWT+NC4v4af5uO5+tKfA+eFivOM1drMV7O
+y7ZAaDe/UfUwCgYIKoZIzj0EAwIDSAAwRQIhALYmDsLRzUdhoUCxTk1jk1+ynyUj
+niIOeGPpzJwP96ojAiBNsUWwMVucuUPK7pAGa/sXfFH6cECNhvV1WX+IMCAD3w==
+-----END CERTIFICATE-----
+"""
+
 
 async def write_first_rows(store: Store, hosts: Iterable[SimulatedHost]) -> None:
     """Create the cluster and its nodes in one transaction. The first host is the first manager."""
     first_manager, *others = hosts
     keys = first_ring(bytes(KEY_BYTES), int(first_manager.clock.now() * 1000))
+    cluster = Cluster(id=CLUSTER_ID, spec=DEFAULT_SPEC, gossip_keys=keys)
+    cluster.ca_certificate_pem, cluster.ca_key_pem = CA_CERTIFICATE_PEM, CA_KEY_PEM
     async with store.update() as tx:
-        tx.clusters.create(Cluster(id=CLUSTER_ID, spec=DEFAULT_SPEC, gossip_keys=keys))
+        tx.clusters.create(cluster)
         tx.nodes.create(_node_object(first_manager, first_manager.manager_status()))
         for host in others:
             tx.nodes.create(_node_object(host, None))

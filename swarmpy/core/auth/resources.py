@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from swarmpy.core.model.service import kind_of
-from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.objects_pb2 import KubernetesObject, Service
 
 CORE, APPS, BATCH, EXTENSIONS = "", "apps", "batch", "extensions"
 NETWORKING, ACCESS = "networking.k8s.io", "rbac.authorization.k8s.io"
@@ -27,10 +28,11 @@ RESOURCES: Mapping[str, Resource] = {
     "pods": Resource((CORE,), (*_TASKS, "nodes"), is_workload=True),
     "replicationcontrollers": Resource((CORE,), _TASKS, is_workload=True),
     "services": Resource((CORE,), ("stacks", "services", "load_balancers", "nodes")),
-    "daemonsets": Resource((APPS, EXTENSIONS), _TASKS, is_workload=True),
+    "daemonsets": Resource((APPS, EXTENSIONS), (*_TASKS, "nodes"), is_workload=True),
     "deployments": Resource((APPS, EXTENSIONS), _TASKS, is_workload=True),
     "replicasets": Resource((APPS, EXTENSIONS), (*_TASKS, "revisions"), is_workload=True),
     "statefulsets": Resource((APPS,), _TASKS, is_workload=True),
+    "controllerrevisions": Resource((APPS,), (*_TASKS, "revisions"), is_workload=True),
     "cronjobs": Resource((BATCH,), ("stacks", "services", "cron_jobs"), is_workload=True),
     "jobs": Resource((BATCH,), (*_TASKS, "cron_jobs"), is_workload=True),
     "horizontalpodautoscalers": Resource(("autoscaling",), ("stacks", "services")),
@@ -48,6 +50,15 @@ RESOURCES: Mapping[str, Resource] = {
     "clusterrolebindings": Resource((ACCESS,), ("role_bindings",)),
     "nodes": Resource((CORE,), ("nodes",)),
     "namespaces": Resource((CORE,), ("stacks",)),
+    "endpoints": Resource((CORE,), (*_TASKS, "load_balancers", "nodes")),
+    "endpointslices": Resource(("discovery.k8s.io",), (*_TASKS, "load_balancers", "nodes")),
+    "leases": Resource(("coordination.k8s.io",), ("stacks",)),
+    "limitranges": Resource((CORE,), ("stacks",)),
+    "resourcequotas": Resource((CORE,), ("stacks",)),
+    "storageclasses": Resource(("storage.k8s.io",), ("stacks",)),
+    "ingressclasses": Resource((NETWORKING,), ("stacks",)),
+    "priorityclasses": Resource(("scheduling.k8s.io",), ("stacks",)),
+    "customresourcedefinitions": Resource(("apiextensions.k8s.io",), ("stacks",)),
     "events": Resource((CORE, "events.k8s.io"), (*_TASKS, "nodes", "events")),
 }
 
@@ -55,3 +66,18 @@ RESOURCES: Mapping[str, Resource] = {
 def resource_of(service: Service) -> str:
     """Return the Kubernetes resource of a service, such as "deployments"."""
     return f"{kind_of(service).lower()}s"
+
+
+def is_built_in(group: str, resource: str) -> bool:
+    return resource in RESOURCES and group in RESOURCES[resource].groups
+
+
+def object_permission(verb: str, row: KubernetesObject, subresource: str = "") -> AccessQuestion:
+    """Return the permission to apply a verb to a stored Kubernetes object."""
+    return AccessQuestion(
+        verb=verb,
+        group="" if is_built_in(row.group, row.resource) else row.group,
+        resource=f"{row.resource}/{subresource}" if subresource else row.resource,
+        namespace=row.namespace,
+        name=row.name,
+    )

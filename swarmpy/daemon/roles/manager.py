@@ -28,6 +28,7 @@ from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.errors import NoLeader, NotLeader, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Disk
+from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
 from swarmpy.observe.audit_log import AuditLog
@@ -122,6 +123,7 @@ class ManagerRole:
             on_store_loop=self._raft_loop.run_on_main,
             images=None if settings.runtime == "process" else self._images,
             audit=self._audit,
+            kubernetes=Backend(),
         )
         self._port.register(
             JOIN_PROTOCOL, on_streams(self._manager.join_server.handle), needs_certificate=False
@@ -216,7 +218,7 @@ class ManagerRole:
             )
             group.create_task(advertising, name="gossip")
             kubernetes = serve_kubernetes(
-                self._settings, self._identity, self._clock, self._manager.record
+                self._settings, self._identity, self._store, self._clock, self._manager.record
             )
             group.create_task(kubernetes, name="kubernetes")
             try:
@@ -304,5 +306,7 @@ class ManagerRole:
 
     def _status(self) -> ManagerStatus:
         return ManagerStatus(
-            raft_address=self._settings.raft_address, api_address=self._settings.api_address
+            raft_address=self._settings.raft_address,
+            api_address=self._settings.api_address,
+            kubernetes_address=self._settings.kubernetes_address,
         )

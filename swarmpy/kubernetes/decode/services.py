@@ -72,7 +72,9 @@ def read_service(
         return []
     kind = section.choice("type", TYPES, "ClusterIP")
     selector = section.section("selector")
-    if selector is not None:
+    if kind == "ExternalName":
+        context.ignore(section, {"selector": "an ExternalName Service is only a DNS alias"})
+    elif selector is not None:
         spec.selector.update(read_selected_labels(selector))
     spec.networks.add(network=POD_NETWORK)
     builder.networks.add(POD_NETWORK)
@@ -135,7 +137,7 @@ def _port(port: Reader, kind: str) -> BalancedPort:
     )
     result.target, result.target_name = read_port(port, "targetPort")
     port.text("appProtocol")  # informational only
-    node_port = port.integer("nodePort", 1, least=1) if port.has("nodePort") else 0
+    node_port = port.integer("nodePort")
     result.published = result.port if kind == "LoadBalancer" else node_port
     result.publish = kind in PUBLISHED_TYPES
     if not port.has("port"):

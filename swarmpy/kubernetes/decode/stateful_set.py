@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.kubernetes.decode.context import DecodeContext
-from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata
+from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata, read_selector
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
 from swarmpy.kubernetes.decode.volume_claims import read_claim_spec
 from swarmpy.kubernetes.decode.workloads import (
@@ -24,6 +24,7 @@ from swarmpy.pb.specs_pb2 import (
 )
 
 POD_MANAGEMENT_POLICIES = {"OrderedReady": False, "Parallel": True}
+IGNORED_CLAIM_FIELDS = dict.fromkeys(("selector", "volumeName"), "each pod gets a new volume")
 RETENTIONS = {"Retain": VOLUME_RETENTION_RETAIN, "Delete": VOLUME_RETENTION_DELETE}
 
 
@@ -54,6 +55,9 @@ def read_stateful_set(
     scope = read_template(section, spec, metadata, context, names)
     check_selector(section, scope.labels)
     section.done()
+    selected = read_selector(section, "selector").labels if section.has("selector") else {}
+    for volume in claims.values():
+        volume.labels.update(selected)
     builder.stack(metadata).volumes.extend(claims.values())
     return add_service(builder, metadata, spec, scope)
 
@@ -82,5 +86,7 @@ def _read_claims(
             when_scaled=scaled,
         )
         read_claim_spec(template, context)
+        if (claim_spec := template.section("spec")) is not None:
+            context.ignore(claim_spec, IGNORED_CLAIM_FIELDS)
         volumes[claim.name] = volume
     return volumes

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from swarmpy.core.model.job_status import DEADLINE_ERROR
 from swarmpy.core.model.service import JOB, recorded_job_status
 from swarmpy.core.model.task import has_completed, has_failed, is_live, is_ready
 from swarmpy.core.orchestrator.cron import active_runs
@@ -16,6 +17,7 @@ from swarmpy.kubernetes.encode.metadata import (
     owner_reference,
     timestamp,
 )
+from swarmpy.kubernetes.encode.stored import job_selector
 from swarmpy.kubernetes.encode.workload import services_of, workload
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, JobStatus, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CONCURRENCY_POLICY_REPLACE
@@ -51,6 +53,7 @@ def job(swarm: ClusterView, service: Service) -> Object:
         completionTime=timestamp(run.ended_at_ms) if run.state == JOB_STATE_COMPLETE else None,
         conditions=_conditions(run),
     )
+    spec["selector"] = job_selector(swarm.name(service.spec.name, service.stack_id))
     obj = workload(swarm, service, spec, status)
     if owner := _owner(swarm, service):
         obj["metadata"]["ownerReferences"] = [owner]
@@ -66,9 +69,16 @@ def _conditions(run: JobStatus) -> list[Object]:
         {
             "type": kind,
             "status": "True",
+            "reason": _reason(run),
             **omit_empty(message=run.message, lastTransitionTime=changed),
         }
     ]
+
+
+def _reason(run: JobStatus) -> str:
+    if run.state == JOB_STATE_COMPLETE:
+        return "CompletionsReached"
+    return "DeadlineExceeded" if run.message.startswith(DEADLINE_ERROR) else "BackoffLimitExceeded"
 
 
 def _owner(swarm: ClusterView, service: Service) -> dict[str, Any] | None:
@@ -76,7 +86,7 @@ def _owner(swarm: ClusterView, service: Service) -> dict[str, Any] | None:
     if cron_job is None:
         return None
     name = swarm.name(cron_job.spec.name, cron_job.stack_id)
-    return {**owner_reference("batch/v1", "CronJob", name, cron_job.id), "controller": True}
+    return {**owner_reference("batch/v1", "CronJob", name, swarm.uid(cron_job)), "controller": True}
 
 
 def cron_jobs(swarm: ClusterView) -> Iterator[Object]:
