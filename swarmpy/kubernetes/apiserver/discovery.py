@@ -22,7 +22,7 @@ READ_VERBS, WRITE_VERBS = (
     ("get", "list", "watch"),
     ("create", "delete", "deletecollection", "patch", "update"),
 )
-READ_ONLY = frozenset({"controllerrevisions", "events"})
+READ_ONLY = frozenset({"controllerrevisions", "endpoints", "endpointslices", "events"})
 CORE = "v1"
 SCALE = {"scale": ("get", "patch", "update")}
 SUBRESOURCES: Mapping[str, Mapping[str, Sequence[str]]] = {

@@ -175,6 +175,9 @@ RPC_REQUESTS = {
     "DeleteObjects": {"objects": [control_pb2.ObjectName(kind="stack", name="shop")]},
     "DeployStack": {"spec": STACK},
     "Rebalance": {},
+    "WriteKubernetesObjects": {
+        "writes": [{"kind": "ConfigMap", "namespace": "shop", "name": "old", "delete": True}]
+    },
 }
 RPCS = [
     method
