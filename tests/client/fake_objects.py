@@ -63,6 +63,10 @@ class FakeObjects(FakeSwarm):
         self.called("RevokeCredential")
         return api.AccountCredential(credential={"id": request.id, "revoked_at_ms": 1})
 
+    async def CreateAccountToken(self, request, context):
+        self.called("CreateAccountToken")
+        return api.CreateAccountTokenResponse(token=f"{request.namespace}/{request.account}")
+
     async def CheckAccess(self, request: Any, context: Any) -> api.CheckAccessResponse:
         self.called("CheckAccess")
         return api.CheckAccessResponse(

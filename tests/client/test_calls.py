@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.client.client import Client
-from swarmpy.errors import AlreadyExists, Conflict, NotFound
+from swarmpy.errors import AlreadyExists, Conflict, NotFound, WrongState
 from swarmpy.pb.access_pb2 import AccountSpec
 from swarmpy.pb.control_pb2 import DESCRIPTOR, ApplyObjectsRequest, ObjectName
 from swarmpy.pb.objects_pb2 import Account
@@ -112,6 +112,9 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert [chunk async for chunk in client.exec("shop_web.1", ["true"])]
     async for _ in client.watch():
         break
+    with pytest.raises(WrongState):  # the fake stands for a swarm with an older manager
+        await client.write_kubernetes_objects([])
+    assert (await client.create_account_token("blog", "writer")).token == "blog/writer"
     await client.remove_stack("shop")
     await client.node("alpha")
     await client.update_node("beta", availability=AVAILABILITY_DRAIN)

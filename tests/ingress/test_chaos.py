@@ -167,6 +167,6 @@ def test_nothing_leaks_once_all_peers_are_idle(seed: int) -> None:
         for _ in range(STEPS):
             chaos.step()
         for _ in range(100):
-            chaos.turn(leap_s=1000)
+            chaos.turn(advance_s=1000)
         assert chaos.harness.loop.handlers() == before
         assert not any(one.in_flight for one in chaos.harness.router.config.upstreams.values())

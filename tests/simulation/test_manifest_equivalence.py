@@ -17,7 +17,14 @@ from tests.simulation.test_manifests import adapt_request, adapt_stack
 from tests.simulation.test_scenarios import run_scenario
 
 MANIFEST_PAIRS = sorted((Path(__file__).parent / "twins").iterdir())
-FORMAT_SPECIFIC_FIELDS = ("name", "labels", "expands", "limits", "reservations")
+FORMAT_SPECIFIC_FIELDS = (
+    "name",
+    "labels",
+    "expands",
+    "environment_order",
+    "limits",
+    "reservations",
+)
 """Container fields that differ by format. Resources are compared in normalized form."""
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.cluster import until
 from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
 from tests.e2e.local_swarm import LocalSwarm, local_swarm
 
@@ -90,3 +91,11 @@ def test_drain_can_leave_daemon_set_pods(swarm: LocalSwarm, kubectl: RealClient)
     swarm.must("kubectl", "drain", node["metadata"]["name"], "--ignore-daemonsets", "--force")
     running = kubectl.json("get", "pods", "--field-selector=status.phase=Running")["items"]
     assert [pod["metadata"]["labels"]["app"] for pod in running] == ["agent"]
+
+
+def test_exec_in_a_job_runs_in_its_own_pod(swarm: LocalSwarm, kubectl: RealClient) -> None:
+    kubectl("create", "job", "busy", "--image=swarmpy/hello:1")
+    until(lambda: "Running" in kubectl("get", "pods", "-l", "job-name=busy"), 60, "its pod runs")
+    pod = kubectl.json("get", "pods", "-l", "job-name=busy")["items"][0]["metadata"]["name"]
+    command = ("exec", "job/busy", "--", "hostname")
+    assert kubectl(*command) == swarm.must("kubectl", *command) == f"{pod}\n"

@@ -38,6 +38,7 @@ REFUSED = {
     ("namespaces", "deletecollection"), ("clusterroles", "deletecollection"),
     ("persistentvolumes", "deletecollection"),
     ("nodes", "create"), ("nodes", "delete"), ("nodes", "deletecollection"),
+    *((computed, verb) for computed in ("endpoints", "endpointslices") for verb in METHODS),
 }  # fmt: skip
 """Routes that fail for these objects with or without a dry run."""
 WEBHOOKS_AND_AGGREGATION = {kind.plural for kind in KINDS if kind.refusal}

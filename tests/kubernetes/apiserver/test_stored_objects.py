@@ -68,6 +68,7 @@ def test_a_second_apply_changes_nothing():
 
 def test_an_exported_object_can_be_applied_without_a_new_generation():
     async def scenario(api):
+        await api.swarm.run_for(60)  # let the autoscaler settle
         urls = [*map(url_of, manifests("old").values())]
         exported, tasks = [(await api("GET", url)).body for url in urls], api.swarm.running_on()
         await api.apply_text(yaml.safe_dump_all(exported))

@@ -31,7 +31,7 @@ from swarmpy.security.data_keys import DataKeys
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.virtual_loop import VirtualLoop
-from tests.raft.make_golden import MEMBERS, OldFile, ballot, entry, old_snapshot
+from tests.raft.make_golden import MEMBERS, OldFile, entry, hard_state, old_snapshot
 
 LOG = Path("/raft/log")
 SNAPSHOTS = Path("/raft/snapshots")
@@ -233,8 +233,8 @@ def ahead() -> ManagerFiles:
 def old() -> ManagerFiles:
     """Return the same history in format version 1: two log files and a snapshot."""
     first, second = OldFile(), OldFile()
-    first.write(ballot(0))
-    second.write(ballot(1))
+    first.write(hard_state(0))
+    second.write(hard_state(1))
     for index in range(2, DURABLE + 1):
         file = first if index <= 30 else second
         file.write(entry(b"\x00" + word(index).encode(), index, 1))
