@@ -35,6 +35,7 @@ class FakeObjects(FakeSwarm):
 
     async def WriteKubernetesObjects(self, request: Any, context: Any) -> Any:
         """Refuse as during a rolling upgrade, so that clients fall back to ApplyObjects."""
+        self.called("WriteKubernetesObjects")
         raise WrongState("a manager cannot store Kubernetes objects yet")
 
     async def CertifyAccount(self, request: Any, context: Any) -> api.CertifyAccountResponse:
