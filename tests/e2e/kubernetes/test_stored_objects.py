@@ -88,8 +88,12 @@ def test_custom_resources_are_served(swarm: LocalSwarm, kubectl: RealClient) -> 
 
 def test_drain_can_leave_daemon_set_pods(swarm: LocalSwarm, kubectl: RealClient) -> None:
     [node] = kubectl.json("get", "nodes")["items"]
-    swarm.must("kubectl", "drain", node["metadata"]["name"], "--ignore-daemonsets", "--force")
-    running = kubectl.json("get", "pods", "--field-selector=status.phase=Running")["items"]
+    name = node["metadata"]["name"]
+    try:
+        swarm.must("kubectl", "drain", name, "--ignore-daemonsets", "--force")
+        running = kubectl.json("get", "pods", "--field-selector=status.phase=Running")["items"]
+    finally:
+        kubectl("uncordon", name)
     assert [pod["metadata"]["labels"]["app"] for pod in running] == ["agent"]
 
 
