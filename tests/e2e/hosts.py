@@ -25,6 +25,7 @@ PREFIX = os.environ.get("SWARMPY_HOSTS_PREFIX", "sph")
 NET = os.environ.get("SWARMPY_HOSTS_NET", "10.99.0")
 ROOT = Path(os.environ.get("SWARMPY_HOSTS_ROOT", "/tmp/swarmpy-hosts"))
 FABRIC = f"{PREFIX}-fab"
+DOCKERD = Path(__file__).parents[2] / "scripts/dockerd"
 IMAGES = ROOT / "images.tar"
 
 
@@ -122,7 +123,7 @@ class Host:
         (self.root / "daemon.json").write_text("{}")
         run_detached(
             self.inside(
-                "dockerd",
+                str(DOCKERD),
                 f"--config-file={self.root}/daemon.json",
                 f"--data-root={self.root}/data",
                 f"--exec-root={self.root}/exec",
@@ -130,7 +131,6 @@ class Host:
                 f"--host=unix://{self.root}/docker.sock",
                 f"--bip=10.98.{self.number}.1/24",
                 f"--cgroup-parent=/{self.namespace}",
-                "--storage-driver=overlay2",
                 "--userland-proxy=false",
                 "--ip6tables=false",
                 "--log-level=warn",
