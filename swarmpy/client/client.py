@@ -15,6 +15,7 @@ from swarmpy.client.connection import Connection
 from swarmpy.client.cron_jobs import CronJobCalls
 from swarmpy.client.dependencies import DependencyCalls
 from swarmpy.client.dialing import dial_local
+from swarmpy.client.docker_semantics import DockerSemanticsCalls
 from swarmpy.client.images import ImageCalls
 from swarmpy.client.load_balancers import LoadBalancerCalls
 from swarmpy.client.nodes import NodeCalls
@@ -45,6 +46,7 @@ class Client(
     ObjectCalls,
     WaitCalls,
     ImageCalls,
+    DockerSemanticsCalls,
 ):
     """Async client for a local or remote swarm. All errors are from `swarmpy.errors`.
 

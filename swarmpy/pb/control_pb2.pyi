@@ -494,9 +494,14 @@ class UpdateNodeRequest(_message.Message):
     TAINTS_ADD_FIELD_NUMBER: _builtins.int
     TAINTS_REMOVE_FIELD_NUMBER: _builtins.int
     MAINTENANCE_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     availability: _types_pb2.Availability.ValueType
     role: _types_pb2.NodeRole.ValueType
+    version: _builtins.int
+    """the version that was read; 0 updates unconditionally"""
+    name: _builtins.str
     @_builtins.property
     def labels_add(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -524,12 +529,16 @@ class UpdateNodeRequest(_message.Message):
         taints_add: _abc.Iterable[_types_pb2.Taint] | None = ...,
         taints_remove: _abc.Iterable[_builtins.str] | None = ...,
         maintenance: _types_pb2.MaintenanceWindow | None = ...,
+        version: _builtins.int = ...,
+        name: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["maintenance", b"maintenance"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_name", b"_name", "maintenance", b"maintenance", "name", b"name"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["availability", b"availability", "labels_add", b"labels_add", "labels_remove", b"labels_remove", "maintenance", b"maintenance", "node", b"node", "role", b"role", "taints_add", b"taints_add", "taints_remove", b"taints_remove"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_name", b"_name", "availability", b"availability", "labels_add", b"labels_add", "labels_remove", b"labels_remove", "maintenance", b"maintenance", "name", b"name", "node", b"node", "role", b"role", "taints_add", b"taints_add", "taints_remove", b"taints_remove", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__name: _TypeAlias = _typing.Literal["name"]  # noqa: Y015
+    _WhichOneofArgType__name: _TypeAlias = _typing.Literal["_name", b"_name"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__name) -> _WhichOneofReturnType__name | None: ...
 
 Global___UpdateNodeRequest: _TypeAlias = UpdateNodeRequest  # noqa: Y015
 
@@ -690,12 +699,17 @@ class UpdateServiceRequest(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
+    ALWAYS_KEEP_PREVIOUS_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """id, unique id prefix or name"""
     version: _builtins.int
     """the version that was read; 0 updates unconditionally"""
     reason: _builtins.str
     """recorded with the revision"""
+    always_keep_previous: _builtins.bool
+    """As in Docker: the replaced spec always becomes the previous one, and the status of a finished
+    or paused update is cleared.
+    """
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
@@ -710,10 +724,11 @@ class UpdateServiceRequest(_message.Message):
         spec: _specs_pb2.ServiceSpec | None = ...,
         reason: _builtins.str = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        always_keep_previous: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image_digests", b"image_digests", "reason", b"reason", "service", b"service", "spec", b"spec", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["always_keep_previous", b"always_keep_previous", "image_digests", b"image_digests", "reason", b"reason", "service", b"service", "spec", b"spec", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -747,18 +762,26 @@ class RollbackServiceRequest(_message.Message):
 
     SERVICE_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
+    SWAP_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     revision: _builtins.int
     """revision number; 0 means the previous revision"""
+    swap: _builtins.bool
+    """As in Docker: exchange the spec with the previous one, including the replica count."""
+    version: _builtins.int
+    """the version that was read; 0 rolls back unconditionally"""
     def __init__(
         self,
         *,
         service: _builtins.str = ...,
         revision: _builtins.int = ...,
+        swap: _builtins.bool = ...,
+        version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["revision", b"revision", "service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["revision", b"revision", "service", b"service", "swap", b"swap", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -870,18 +893,28 @@ class RemoveServiceRequest(_message.Message):
 
     SERVICE_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    PRUNE_STACK_FIELD_NUMBER: _builtins.int
+    RELEASE_NAME_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     volumes: _builtins.bool
     """also remove its slot volumes"""
+    prune_stack: _builtins.bool
+    """also remove its stack if nothing else is in it"""
+    release_name: _builtins.bool
+    """Rename it while its tasks stop, so that the name is free at once. Only for services that were
+    written through the Docker API and have no stable task names.
+    """
     def __init__(
         self,
         *,
         service: _builtins.str = ...,
         volumes: _builtins.bool = ...,
+        prune_stack: _builtins.bool = ...,
+        release_name: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["service", b"service", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["prune_stack", b"prune_stack", "release_name", b"release_name", "service", b"service", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1551,15 +1584,19 @@ class RemoveConfigRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CONFIG_FIELD_NUMBER: _builtins.int
+    PRUNE_STACK_FIELD_NUMBER: _builtins.int
     config: _builtins.str
+    prune_stack: _builtins.bool
+    """also remove its stack if nothing else is in it"""
     def __init__(
         self,
         *,
         config: _builtins.str = ...,
+        prune_stack: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "prune_stack", b"prune_stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1704,15 +1741,19 @@ class RemoveSecretRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SECRET_FIELD_NUMBER: _builtins.int
+    PRUNE_STACK_FIELD_NUMBER: _builtins.int
     secret: _builtins.str
+    prune_stack: _builtins.bool
+    """also remove its stack if nothing else is in it"""
     def __init__(
         self,
         *,
         secret: _builtins.str = ...,
+        prune_stack: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["prune_stack", b"prune_stack", "secret", b"secret"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1732,6 +1773,78 @@ class RemoveSecretResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RemoveSecretResponse: _TypeAlias = RemoveSecretResponse  # noqa: Y015
+
+@_typing.final
+class RelabelFileRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class LabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    CONFIG_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    LABELS_FIELD_NUMBER: _builtins.int
+    EXPECTED_DATA_FIELD_NUMBER: _builtins.int
+    config: _builtins.str
+    """id, unique id prefix or name; a name selects the latest version"""
+    secret: _builtins.str
+    version: _builtins.int
+    """the version that was read; 0 updates unconditionally"""
+    expected_data: _builtins.bytes
+    """if set, fail unless this is its content"""
+    @_builtins.property
+    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        config: _builtins.str = ...,
+        secret: _builtins.str = ...,
+        version: _builtins.int = ...,
+        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        expected_data: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "file", b"file", "secret", b"secret"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "expected_data", b"expected_data", "file", b"file", "labels", b"labels", "secret", b"secret", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_file: _TypeAlias = _typing.Literal["config", "secret"]  # noqa: Y015
+    _WhichOneofArgType_file: _TypeAlias = _typing.Literal["file", b"file"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_file) -> _WhichOneofReturnType_file | None: ...
+
+Global___RelabelFileRequest: _TypeAlias = RelabelFileRequest  # noqa: Y015
+
+@_typing.final
+class RelabelFileResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RelabelFileResponse: _TypeAlias = RelabelFileResponse  # noqa: Y015
 
 @_typing.final
 class LoginRegistryRequest(_message.Message):
@@ -1890,15 +2003,19 @@ class RemoveNetworkRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NETWORK_FIELD_NUMBER: _builtins.int
+    PRUNE_STACK_FIELD_NUMBER: _builtins.int
     network: _builtins.str
+    prune_stack: _builtins.bool
+    """also remove its stack if nothing else is in it"""
     def __init__(
         self,
         *,
         network: _builtins.str = ...,
+        prune_stack: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["network", b"network"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["network", b"network", "prune_stack", b"prune_stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

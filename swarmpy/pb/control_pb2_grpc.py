@@ -267,6 +267,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.RemoveSecretRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.RemoveSecretResponse.FromString,
                 _registered_method=True)
+        self.RelabelFile = channel.unary_unary(
+                '/swarmpy.v1.Control/RelabelFile',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.RelabelFileRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.RelabelFileResponse.FromString,
+                _registered_method=True)
         self.LoginRegistry = channel.unary_unary(
                 '/swarmpy.v1.Control/LoginRegistry',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.LoginRegistryRequest.SerializeToString,
@@ -762,6 +767,13 @@ class ControlServicer:
 
     def RemoveSecret(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RelabelFile(self, request, context):
+        """Replaces the labels of a config or secret without creating a version.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -1274,6 +1286,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveSecret,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.RemoveSecretRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.RemoveSecretResponse.SerializeToString,
+            ),
+            'RelabelFile': grpc.unary_unary_rpc_method_handler(
+                    servicer.RelabelFile,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.RelabelFileRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.RelabelFileResponse.SerializeToString,
             ),
             'LoginRegistry': grpc.unary_unary_rpc_method_handler(
                     servicer.LoginRegistry,
@@ -2733,6 +2750,33 @@ class Control:
             '/swarmpy.v1.Control/RemoveSecret',
             swarmpy_dot_pb_dot_control__pb2.RemoveSecretRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.RemoveSecretResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RelabelFile(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/RelabelFile',
+            swarmpy_dot_pb_dot_control__pb2.RelabelFileRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.RelabelFileResponse.FromString,
             options,
             channel_credentials,
             insecure,

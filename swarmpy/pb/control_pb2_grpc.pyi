@@ -85,6 +85,8 @@ class ControlStub:
     GetSecret: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetSecretRequest, _objects_pb2.Secret]
     ListSecrets: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListSecretsRequest, _control_pb2.ListSecretsResponse]
     RemoveSecret: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveSecretRequest, _control_pb2.RemoveSecretResponse]
+    RelabelFile: _grpc.UnaryUnaryMultiCallable[_control_pb2.RelabelFileRequest, _control_pb2.RelabelFileResponse]
+    """Replaces the labels of a config or secret without creating a version."""
     LoginRegistry: _grpc.UnaryUnaryMultiCallable[_control_pb2.LoginRegistryRequest, _objects_pb2.RegistryCredential]
     ListRegistries: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRegistriesRequest, _control_pb2.ListRegistriesResponse]
     LogoutRegistry: _grpc.UnaryUnaryMultiCallable[_control_pb2.LogoutRegistryRequest, _control_pb2.LogoutRegistryResponse]
@@ -200,6 +202,8 @@ class ControlAsyncStub(ControlStub):
     GetSecret: _aio.UnaryUnaryMultiCallable[_control_pb2.GetSecretRequest, _objects_pb2.Secret]  # type: ignore[assignment]
     ListSecrets: _aio.UnaryUnaryMultiCallable[_control_pb2.ListSecretsRequest, _control_pb2.ListSecretsResponse]  # type: ignore[assignment]
     RemoveSecret: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveSecretRequest, _control_pb2.RemoveSecretResponse]  # type: ignore[assignment]
+    RelabelFile: _aio.UnaryUnaryMultiCallable[_control_pb2.RelabelFileRequest, _control_pb2.RelabelFileResponse]  # type: ignore[assignment]
+    """Replaces the labels of a config or secret without creating a version."""
     LoginRegistry: _aio.UnaryUnaryMultiCallable[_control_pb2.LoginRegistryRequest, _objects_pb2.RegistryCredential]  # type: ignore[assignment]
     ListRegistries: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRegistriesRequest, _control_pb2.ListRegistriesResponse]  # type: ignore[assignment]
     LogoutRegistry: _aio.UnaryUnaryMultiCallable[_control_pb2.LogoutRegistryRequest, _control_pb2.LogoutRegistryResponse]  # type: ignore[assignment]
@@ -588,6 +592,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RemoveSecretRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveSecretResponse, _abc.Awaitable[_control_pb2.RemoveSecretResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def RelabelFile(
+        self,
+        request: _control_pb2.RelabelFileRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.RelabelFileResponse, _abc.Awaitable[_control_pb2.RelabelFileResponse]]:
+        """Replaces the labels of a config or secret without creating a version."""
 
     @_abc_1.abstractmethod
     def LoginRegistry(

@@ -1364,6 +1364,34 @@ class Dependency(_message.Message):
 Global___Dependency: _TypeAlias = Dependency  # noqa: Y015
 
 @_typing.final
+class DockerSpec(_message.Message):
+    """What a client of the Docker API wrote. Only that API reads it; the other fields of the spec decide
+    what runs, and take precedence if they were changed since.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FORMAT_FIELD_NUMBER: _builtins.int
+    JSON_FIELD_NUMBER: _builtins.int
+    format: _builtins.int
+    """version of the encoding of `json`; 1"""
+    json: _builtins.str
+    """in Docker's JSON form, after defaulting"""
+    def __init__(
+        self,
+        *,
+        format: _builtins.int = ...,
+        json: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["format", b"format", "json", b"json"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DockerSpec: _TypeAlias = DockerSpec  # noqa: Y015
+
+@_typing.final
 class ServiceSpec(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1427,6 +1455,7 @@ class ServiceSpec(_message.Message):
     NO_RESOLVE_IMAGE_FIELD_NUMBER: _builtins.int
     ANNOTATIONS_FIELD_NUMBER: _builtins.int
     KIND_FIELD_NUMBER: _builtins.int
+    DOCKER_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique; in a stack "stack_service" """
     revisions_kept: _builtins.int
@@ -1475,6 +1504,8 @@ class ServiceSpec(_message.Message):
     def annotations(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """user metadata; SwarmPy does not interpret it"""
 
+    @_builtins.property
+    def docker(self) -> Global___DockerSpec: ...
     def __init__(
         self,
         *,
@@ -1497,10 +1528,11 @@ class ServiceSpec(_message.Message):
         no_resolve_image: _builtins.bool = ...,
         annotations: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         kind: _builtins.str = ...,
+        docker: Global___DockerSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "autoscale", b"autoscale", "bare", b"bare", "disruption", b"disruption", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "mode", b"mode", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "autoscale", b"autoscale", "bare", b"bare", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "mode", b"mode", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "annotations", b"annotations", "autoscale", b"autoscale", "bare", b"bare", "depends_on", b"depends_on", "disruption", b"disruption", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "kind", b"kind", "labels", b"labels", "mode", b"mode", "name", b"name", "no_resolve_image", b"no_resolve_image", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "annotations", b"annotations", "autoscale", b"autoscale", "bare", b"bare", "depends_on", b"depends_on", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "kind", b"kind", "labels", b"labels", "mode", b"mode", "name", b"name", "no_resolve_image", b"no_resolve_image", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__revisions_kept: _TypeAlias = _typing.Literal["revisions_kept"]  # noqa: Y015
     _WhichOneofArgType__revisions_kept: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept"]  # noqa: Y015
@@ -1636,6 +1668,7 @@ class NetworkSpec(_message.Message):
     MTU_BYTES_FIELD_NUMBER: _builtins.int
     IPV6_FIELD_NUMBER: _builtins.int
     IPV6_SUBNET_FIELD_NUMBER: _builtins.int
+    DOCKER_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     driver: _builtins.str
     """"overlay", "bridge" (one for each node) or "host" """
@@ -1653,6 +1686,8 @@ class NetworkSpec(_message.Message):
     """CIDR; generated if empty and ipv6 is set"""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def docker(self) -> Global___DockerSpec: ...
     def __init__(
         self,
         *,
@@ -1666,10 +1701,11 @@ class NetworkSpec(_message.Message):
         mtu_bytes: _builtins.int = ...,
         ipv6: _builtins.bool = ...,
         ipv6_subnet: _builtins.str = ...,
+        docker: Global___DockerSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_encrypted", b"_encrypted", "encrypted", b"encrypted"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_encrypted", b"_encrypted", "docker", b"docker", "encrypted", b"encrypted"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_encrypted", b"_encrypted", "attachable", b"attachable", "driver", b"driver", "encrypted", b"encrypted", "internal", b"internal", "ipv6", b"ipv6", "ipv6_subnet", b"ipv6_subnet", "labels", b"labels", "mtu_bytes", b"mtu_bytes", "name", b"name", "subnet", b"subnet"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_encrypted", b"_encrypted", "attachable", b"attachable", "docker", b"docker", "driver", b"driver", "encrypted", b"encrypted", "internal", b"internal", "ipv6", b"ipv6", "ipv6_subnet", b"ipv6_subnet", "labels", b"labels", "mtu_bytes", b"mtu_bytes", "name", b"name", "subnet", b"subnet"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__encrypted: _TypeAlias = _typing.Literal["encrypted"]  # noqa: Y015
     _WhichOneofArgType__encrypted: _TypeAlias = _typing.Literal["_encrypted", b"_encrypted"]  # noqa: Y015
@@ -1859,9 +1895,12 @@ class NodeSpec(_message.Message):
     AVAILABILITY_FIELD_NUMBER: _builtins.int
     TAINTS_FIELD_NUMBER: _builtins.int
     MAINTENANCE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
     role: _types_pb2.NodeRole.ValueType
     """desired role; the node's certificate is reissued to match"""
     availability: _types_pb2.Availability.ValueType
+    name: _builtins.str
+    """Spec.Name in the Docker API; SwarmPy does not interpret it"""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1876,10 +1915,11 @@ class NodeSpec(_message.Message):
         availability: _types_pb2.Availability.ValueType = ...,
         taints: _abc.Iterable[_types_pb2.Taint] | None = ...,
         maintenance: _types_pb2.MaintenanceWindow | None = ...,
+        name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["maintenance", b"maintenance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["availability", b"availability", "labels", b"labels", "maintenance", b"maintenance", "role", b"role", "taints", b"taints"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["availability", b"availability", "labels", b"labels", "maintenance", b"maintenance", "name", b"name", "role", b"role", "taints", b"taints"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2000,6 +2040,7 @@ class ClusterSpec(_message.Message):
     NODE_CERTIFICATE_GRACE_S_FIELD_NUMBER: _builtins.int
     SHARED_HOSTS_FIELD_NUMBER: _builtins.int
     DEFAULT_POD_SECURITY_FIELD_NUMBER: _builtins.int
+    DOCKER_FIELD_NUMBER: _builtins.int
     heartbeat_s: _builtins.float
     """default 2"""
     task_history: _builtins.int
@@ -2032,6 +2073,8 @@ class ClusterSpec(_message.Message):
         a list of one empty string removes all of them.
         """
 
+    @_builtins.property
+    def docker(self) -> Global___DockerSpec: ...
     def __init__(
         self,
         *,
@@ -2047,10 +2090,11 @@ class ClusterSpec(_message.Message):
         node_certificate_grace_s: _builtins.float | None = ...,
         shared_hosts: _abc.Iterable[_builtins.str] | None = ...,
         default_pod_security: _builtins.str = ...,
+        docker: Global___DockerSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "node_certificate_grace_s", b"node_certificate_grace_s", "rebalance", b"rebalance"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "docker", b"docker", "node_certificate_grace_s", b"node_certificate_grace_s", "rebalance", b"rebalance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "default_pod_security", b"default_pod_security", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "shared_hosts", b"shared_hosts", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "default_pod_security", b"default_pod_security", "docker", b"docker", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "shared_hosts", b"shared_hosts", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__node_certificate_grace_s: _TypeAlias = _typing.Literal["node_certificate_grace_s"]  # noqa: Y015
     _WhichOneofArgType__node_certificate_grace_s: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s"]  # noqa: Y015

@@ -69,6 +69,11 @@ class FakeDependencies(FakeSwarm):
         self.drop("secrets", self.find("secrets", request.secret).id)
         return api.RemoveSecretResponse()
 
+    async def RelabelFile(self, request: Any, context: Any) -> api.RelabelFileResponse:
+        self.called("RelabelFile")
+        self.find("secrets", request.secret).spec.labels.update(request.labels)
+        return api.RelabelFileResponse()
+
     async def CreateNetwork(self, request: Any, context: Any) -> Network:
         self.called("CreateNetwork")
         network = Network(spec=request.spec, subnet=request.spec.subnet or "10.128.0.0/24")

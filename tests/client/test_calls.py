@@ -73,6 +73,7 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert [item.spec.data for item in await client.secrets()] == [b""]
     assert [item.subnet for item in await client.networks()] == ["10.128.0.0/24"]
     await client.remove_config("motd")
+    await client.relabel_file(await client.secret("key"), {"tier": "db"})
     await client.remove_secret("key")
     await client.remove_network("back")
     balancer = await client.create_load_balancer(LoadBalancerSpec(name="front"))

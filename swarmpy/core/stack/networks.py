@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from swarmpy.core.allocator.subnets import clashing_network, overlap_of
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.network.host_subnets import describe_overlaps
-from swarmpy.core.network.overlay import is_encrypted
+from swarmpy.core.network.overlay import is_encrypted, is_overlay
 from swarmpy.errors import AlreadyExists, Clash, InUse
 from swarmpy.pb.objects_pb2 import CronJob, Network, Node, Service
 from swarmpy.pb.specs_pb2 import NetworkSpec
@@ -114,6 +114,8 @@ def reject_removal_if_used(
 
 def _reject_immutable_change(old: NetworkSpec, new: NetworkSpec) -> None:
     changed = [field for field in IMMUTABLE_FIELDS if getattr(old, field) != getattr(new, field)]
+    if "driver" in changed and is_overlay(old) and is_overlay(new):
+        changed.remove("driver")  # the Docker CLI names the default driver explicitly
     if is_encrypted(old) != is_encrypted(new):
         changed.append("encrypted")
     if changed:

@@ -7,10 +7,12 @@ handlers and is sent only to the nodes that need it.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from hmac import compare_digest
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from swarmpy.core.model.file_versions import new_version, sizes
+from swarmpy.core.model.file_versions import family_of, new_version, sizes
 from swarmpy.core.validation.stack import validate_config, validate_configs
+from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.file_versions import (
     newest,
     next_version,
@@ -18,7 +20,7 @@ from swarmpy.manager.api.file_versions import (
     resolve_versions,
     update_followers,
 )
-from swarmpy.manager.api.lookup import reject_if_file_used
+from swarmpy.manager.api.lookup import prune_stack, reject_if_file_used, reject_stale
 from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     BatchCreateConfigsRequest,
@@ -32,6 +34,8 @@ from swarmpy.pb.control_pb2 import (
     ListConfigsResponse,
     ListSecretsRequest,
     ListSecretsResponse,
+    RelabelFileRequest,
+    RelabelFileResponse,
     RemoveConfigRequest,
     RemoveConfigResponse,
     RemoveSecretRequest,
@@ -112,7 +116,24 @@ class VersionedFiles(Generic[R]):
         """Return every version of every object."""
         return list(self._table(await self._ctx.read()))
 
-    async def remove(self, reference: str) -> None:
+    async def relabel(self, reference: str, request: RelabelFileRequest) -> None:
+        """Replace the labels of the newest version. Raises Conflict, InvalidInput."""
+
+        def decide(tx: Transaction) -> None:
+            table = self._table(tx.view)
+            found = newest(table, reference)
+            what = f"{table.kind} {family_of(found)!r}"
+            reject_stale(what, found.version, request.version)
+            expected = request.expected_data
+            if expected and not compare_digest(expected, found.spec.data):
+                raise InvalidInput(f"{what} has other content", remedy="change only its labels")
+            with self._editor(tx).edit(found.id) as row:
+                row.spec.labels.clear()
+                row.spec.labels.update(request.labels)
+
+        await self._ctx.write(decide)
+
+    async def remove(self, reference: str, *, prune: bool = False) -> None:
         """Delete all versions of an object. Raises InUse while it is referenced."""
 
         def decide(tx: Transaction) -> None:
@@ -121,6 +142,8 @@ class VersionedFiles(Generic[R]):
             reject_if_file_used(tx.view, table.kind, rows)
             for row in rows:
                 self._editor(tx).delete(row.id)
+            if prune:
+                prune_stack(tx, rows[0].stack_id)
 
         await self._ctx.write(decide)
 
@@ -154,7 +177,7 @@ class Configs:
         return ListConfigsResponse(configs=await self._files.list_all())
 
     async def remove_config(self, request: RemoveConfigRequest) -> RemoveConfigResponse:
-        await self._files.remove(request.config)
+        await self._files.remove(request.config, prune=request.prune_stack)
         return RemoveConfigResponse()
 
 
@@ -187,8 +210,25 @@ class Secrets:
         return ListSecretsResponse(secrets=map(without_data, await self._files.list_all()))
 
     async def remove_secret(self, request: RemoveSecretRequest) -> RemoveSecretResponse:
-        await self._files.remove(request.secret)
+        await self._files.remove(request.secret, prune=request.prune_stack)
         return RemoveSecretResponse()
+
+
+class FileLabels:
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._configs = VersionedFiles(
+            ctx, Config, lambda view: view.configs, lambda tx: tx.configs
+        )
+        self._secrets = VersionedFiles(
+            ctx, Secret, lambda view: view.secrets, lambda tx: tx.secrets
+        )
+
+    async def relabel_file(self, request: RelabelFileRequest) -> RelabelFileResponse:
+        if request.HasField("secret"):
+            await self._secrets.relabel(request.secret, request)
+        else:
+            await self._configs.relabel(request.config, request)
+        return RelabelFileResponse()
 
 
 def without_data(secret: Secret) -> Secret:

@@ -9,12 +9,46 @@ from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to, r
 from swarmpy.core.model.references import file_references, task_spec
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import occupies_slot
-from swarmpy.errors import Ambiguous, InUse, NotFound
+from swarmpy.core.stack.objects import KINDS
+from swarmpy.errors import Ambiguous, Conflict, InUse, NotFound
+from swarmpy.manager.auth.admission import CALLER, NAME_LABEL
 from swarmpy.pb.objects_pb2 import Config, CronJob, Network, Node, Secret, Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import FileReference
 from swarmpy.store.table import Table
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
+
+
+def reject_stale(what: str, stored_version: int, read_version: int) -> None:
+    """Raise Conflict if an object has changed since it was read. A read version of 0 passes."""
+    if read_version not in {0, stored_version}:
+        raise Conflict(
+            f"{what} changed since it was read", remedy="read it again and repeat the change"
+        )
+
+
+def prune_stack(tx: Transaction, stack_id: str) -> None:
+    """Mark a stack for removal if the transaction leaves it empty.
+
+    Volumes outlive their stack, and routes from a service's labels go with it. A stack is kept if
+    it has labels or Kubernetes objects, or if the caller is an account.
+    """
+    view = tx.view
+    stack = view.stacks.find(stack_id)
+    if stack is None or CALLER.get() is not None or set(stack.labels) - {NAME_LABEL}:
+        return
+    for table in ("services", "cron_jobs", "networks", "configs", "secrets", *KINDS):
+        for stored in view.table(table).by("stack_id", stack_id):
+            row = tx.table(table).find(stored.id)
+            if row and not getattr(row, "removing", False) and not getattr(row, "made_from", ""):
+                return
+    if not any(
+        stack.name == (row.name if row.kind == "Namespace" else row.namespace)
+        for row in view.kubernetes_objects
+    ):
+        with tx.stacks.edit(stack_id) as edited:
+            edited.removing = True
 
 
 def reject_if_file_used(view: View, kind: str, versions: Iterable[Config | Secret]) -> None:

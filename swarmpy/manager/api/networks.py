@@ -14,7 +14,7 @@ from swarmpy.core.routes.table import IngressTable, ingress_table
 from swarmpy.core.stack.networks import reject_subnet_overlap
 from swarmpy.core.validation.stack import validate_network
 from swarmpy.errors import AlreadyExists
-from swarmpy.manager.api.lookup import reject_if_network_used
+from swarmpy.manager.api.lookup import prune_stack, reject_if_network_used
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.leader import LeaderState
@@ -136,6 +136,8 @@ class Networks:
             network = tx.view.networks.resolve(request.network)
             reject_if_network_used(tx.view, network)
             tx.networks.delete(network.id)
+            if request.prune_stack:
+                prune_stack(tx, network.stack_id)
 
         await self._ctx.write(decide)
         return RemoveNetworkResponse()

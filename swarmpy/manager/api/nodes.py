@@ -12,7 +12,7 @@ from swarmpy.core.orchestrator.rebalance import REBALANCE_REASON, first_moves, p
 from swarmpy.core.scheduler.taint import updated_taints
 from swarmpy.core.validation.stack import validate_node_update
 from swarmpy.errors import WrongState
-from swarmpy.manager.api.lookup import find_node
+from swarmpy.manager.api.lookup import find_node, reject_stale
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.quorum import require_quorum_without
@@ -125,6 +125,7 @@ class Nodes:
 
         def decide(tx: Transaction) -> str:
             found = find_node(tx.view, request.node)
+            reject_stale(f"node {node_display_name(found)}", found.version, request.version)
             if request.role == NODE_ROLE_WORKER:
                 require_quorum_without(self._ctx, tx.view, found)
             with tx.nodes.edit(found.id) as node:
@@ -141,6 +142,7 @@ class Nodes:
                     require_can_manage(tx.view, name, node.description.protocols)
                 if request.role:
                     node.spec.role = request.role
+                node.spec.name = request.name if request.HasField("name") else node.spec.name
                 node.spec.labels.update(request.labels_add)
                 for name in request.labels_remove:
                     node.spec.labels.pop(name, None)

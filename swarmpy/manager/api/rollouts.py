@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from swarmpy.core.model.references import resolve_references
 from swarmpy.errors import NotFound, WrongState
-from swarmpy.manager.api.service_changes import restart, restore_revision, resume, roll_back
+from swarmpy.manager.api.lookup import reject_stale
+from swarmpy.manager.api.service_changes import (
+    restart,
+    restore_revision,
+    resume,
+    roll_back,
+    swap_with_previous,
+)
 from swarmpy.manager.api.services import edit_service, names_for
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries.image_pins import digests_of_revision
@@ -35,11 +42,12 @@ class Rollouts:
         """
 
         def change(tx: Transaction, service: Service) -> None:
+            reject_stale(f"service {service.spec.name!r}", service.version, request.version)
+            tasks = tx.view.tasks.by("service_id", service.id)
             if request.revision:
                 spec = _revision(tx.view, service, request.revision).spec
                 resolved = resolve_references(spec, names_for(spec, tx.view))
                 digests = digests_of_revision(tx.view, service, spec, request.revision)
-                tasks = tx.view.tasks.by("service_id", service.id)
                 restore_revision(service, resolved, digests, tasks, self._ctx.now_ms)
                 reason = f"rolled back to revision {request.revision}"
             else:
@@ -47,7 +55,10 @@ class Rollouts:
                 digests = dict(service.previous_image_digests) or digests_of_revision(
                     tx.view, service, service.previous_spec, service.revision - 1
                 )
-                roll_back(service, digests, self._ctx.now_ms)
+                if request.swap:
+                    swap_with_previous(service, digests, tasks, self._ctx.now_ms)
+                else:
+                    roll_back(service, digests, self._ctx.now_ms)
                 reason = "rolled back"
             record_revision(tx, service, reason, self._ctx.ids)
 

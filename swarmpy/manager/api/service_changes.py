@@ -18,7 +18,7 @@ from swarmpy.core.container.images import (
     set_pins,
 )
 from swarmpy.core.model.events import port_name
-from swarmpy.core.model.service import with_current_scale
+from swarmpy.core.model.service import is_job, with_current_scale
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
 from swarmpy.pb.objects_pb2 import (
@@ -98,6 +98,40 @@ def set_spec(
     _replace(service, spec, next_pins(service, spec, resolved), changes_tasks=changes_tasks)
 
 
+def replace_spec(
+    service: Service, spec: ServiceSpec, tasks: Iterable[Task], resolved: Mapping[str, str]
+) -> None:
+    """Like `set_spec`, but as in Docker the replaced spec always becomes the previous one.
+
+    The status of an update that has ended is cleared, so that clients do not take it for the
+    result of this one.
+    """
+    replaced = Service(spec=service.spec, previous_image_digests=digests_for(service))
+    set_spec(service, spec, tasks, resolved)
+    _set_previous(service, replaced)
+    if service.rollout.state not in {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_ROLLING_BACK}:
+        service.ClearField("rollout")
+
+
+def swap_with_previous(
+    service: Service, digests: Mapping[str, str], tasks: Iterable[Task], now_ms: int
+) -> None:
+    """Roll back as Docker does: the scale is restored too, and a second rollback undoes it."""
+    _mark_proven(service, list(tasks))
+    replaced = Service(spec=service.spec, previous_image_digests=digests_for(service))
+    _apply_rollback(service, Service(spec=service.previous_spec).spec, digests, now_ms)
+    _set_previous(service, replaced)
+    if not is_job(service):
+        service.ClearField("rollout")
+        _start_rollback(service, now_ms)
+
+
+def _set_previous(service: Service, replaced: Service) -> None:
+    service.previous_spec.CopyFrom(replaced.spec)
+    service.ClearField("previous_image_digests")
+    service.previous_image_digests.update(replaced.previous_image_digests)
+
+
 def roll_back(service: Service, digests: Mapping[str, str], now_ms: int) -> None:
     """Restore the previous spec and its image digests. A second rollback does not undo
     the first.
@@ -172,10 +206,14 @@ def _apply_rollback(
     changes_tasks = changes_digests or service.spec.task != spec.task
     _replace(service, spec, pins, changes_tasks=changes_tasks)
     if changes_tasks:
-        service.rollout.state = ROLLOUT_STATE_ROLLING_BACK
-        service.rollout.message = "rollback requested"
-        service.rollout.started_at_ms = now_ms
-        service.rollout.spec_version = service.spec_version
+        _start_rollback(service, now_ms)
+
+
+def _start_rollback(service: Service, now_ms: int) -> None:
+    service.rollout.state = ROLLOUT_STATE_ROLLING_BACK
+    service.rollout.message = "rollback requested"
+    service.rollout.started_at_ms = now_ms
+    service.rollout.spec_version = service.spec_version
 
 
 def _replace(service: Service, spec: ServiceSpec, pins: ImagePins, *, changes_tasks: bool) -> None:

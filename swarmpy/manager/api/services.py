@@ -10,8 +10,10 @@ from swarmpy.core.model.service import (
     REPLICATED_JOB,
     can_be_scaled,
     desired_replicas,
+    is_bare,
     is_current_version,
     is_job,
+    is_stateful,
     mode_of,
     resize,
 )
@@ -23,12 +25,18 @@ from swarmpy.core.stack.services import reject_if_removing
 from swarmpy.core.stack.volumes import reject_invalid_slot_mounts
 from swarmpy.core.validation.errors import REPLICAS_MAX
 from swarmpy.core.validation.stack import validate_service, validate_service_update
-from swarmpy.errors import AlreadyExists, Conflict, InUse, InvalidInput, WrongState
-from swarmpy.manager.api.lookup import relevant_files
-from swarmpy.manager.api.service_changes import init_service, reject_taken_ports, set_spec
+from swarmpy.errors import AlreadyExists, InUse, InvalidInput, WrongState
+from swarmpy.manager.api.lookup import prune_stack, reject_stale, relevant_files
+from swarmpy.manager.api.service_changes import (
+    init_service,
+    reject_taken_ports,
+    replace_spec,
+    set_spec,
+)
 from swarmpy.manager.api.volumes import remove_service_volumes
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.kubernetes.derived import Part, owners_of
 from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
@@ -73,6 +81,15 @@ def _completed(service: Service, tasks: list[Task]) -> int:
     )
 
 
+def _can_release_name(view: View, service: Service) -> bool:
+    """Kubernetes objects, stable task names and their volumes are tied to the service's name."""
+    return (
+        service.spec.HasField("docker")
+        and not (service.removing or is_stateful(service) or is_bare(service))
+        and not owners_of(view, Part("service", service.spec.name))
+    )
+
+
 class Services:
     def __init__(self, ctx: ManagerContext) -> None:
         self._ctx = ctx
@@ -104,19 +121,19 @@ class Services:
         validate_digests(request.image_digests)
 
         def change(tx: Transaction, service: Service) -> None:
-            if request.version and request.version != service.version:
-                raise Conflict(
-                    f"service {service.spec.name!r} changed since it was read",
-                    remedy="read it again and repeat the change",
-                )
+            reject_stale(f"service {service.spec.name!r}", service.version, request.version)
             validate_service_update(service.spec, request.spec)
             spec = resolve_references(request.spec, names_for(request.spec, tx.view))
             reject_taken_ports(spec, tx.view.services, (service.id,))
             reject_invalid_slot_mounts([(spec.name, spec)], volume_finder(tx.view))
             reject_dependency_cycle([spec], tx.view.services)
             tasks, digests = tx.view.tasks.by("service_id", service.id), request.image_digests
-            if spec != service.spec or changed_digests(service, spec, digests, tasks):
+            is_changed = spec != service.spec or changed_digests(service, spec, digests, tasks)
+            if request.always_keep_previous:
+                replace_spec(service, spec, tasks, digests)
+            elif is_changed:
                 set_spec(service, spec, tasks, digests)
+            if is_changed:
                 record_revision(tx, service, request.reason or "updated", self._ctx.ids)
 
         return await edit_service(self._ctx, request.service, change)
@@ -145,8 +162,12 @@ class Services:
             found = tx.view.services.resolve(request.service)
             with tx.services.edit(found.id) as service:
                 service.removing = True
+                if request.release_name and _can_release_name(tx.view, found):
+                    service.spec.name = f"{found.spec.name[:46]}-{found.id}"
             if request.volumes:
                 remove_service_volumes(tx, found.id)
+            if request.prune_stack:
+                prune_stack(tx, found.stack_id)
             return RemoveServiceResponse(id=found.id)
 
         return await self._ctx.write(decide)

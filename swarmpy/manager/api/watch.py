@@ -115,7 +115,10 @@ class WatchFilter:
 
     def _snapshot(self, view: View) -> Iterator[WatchChange]:
         for table in self.tables:
-            for row in view.table(table):
+            rows: Iterable[Any] = view.table(table)
+            if table == "tasks" and self._services and not self._stack_id:
+                rows = view.tasks.by("service_id", min(self._services))
+            for row in rows:
                 if self._matches(view, table, row):
                     yield self._to_change(table, row)
 

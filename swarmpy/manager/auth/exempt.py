@@ -49,6 +49,19 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Checked for the call as a whole: it needs `create` on the account's token subresource.": {
         "CreateAccountTokenRequest": "namespace account audiences ttl_s dry_run",
     },
+    "Checked for the call as a whole, or in prune_stack, which does nothing for accounts.": {
+        "RelabelFileRequest": "config secret version labels expected_data",
+        "RemoveServiceRequest": "prune_stack release_name",
+        "RemoveConfigRequest": "prune_stack",
+        "RemoveSecretRequest": "prune_stack",
+        "UpdateServiceRequest": "always_keep_previous",
+        "RollbackServiceRequest": "swap version",
+    },
+    "Only returned by the Docker API. Whatever is written back through it is checked again.": {
+        "ServiceSpec": "docker",
+        "NetworkSpec": "docker",
+        "DockerSpec": "format json",
+    },
     "Decides only how a task gets the tokens of its own service account, which has a rule.": {
         "ContainerSpec": "service_account_files",
         "ServiceAccountUse": "automount tokens",

@@ -40,6 +40,7 @@ from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     ApplyObjectsRequest,
     DeleteObjectsRequest,
+    RelabelFileRequest,
     ResolveImagesRequest,
     WatchBatch,
     WatchChange,
@@ -166,6 +167,13 @@ def _on_versions(verb: str, table: str, field: str) -> PermissionRule:
     return required
 
 
+def _for_relabel(view: View, request: RelabelFileRequest) -> Iterator[AccessQuestion]:
+    """Comparing the content reveals whether a guess is right, so it counts as reading."""
+    field = request.WhichOneof("file") or "config"
+    for verb in ("patch", "get") if request.expected_data else ("patch",):
+        yield from _on_versions(verb, f"{field}s", field)(view, request)
+
+
 def _on_pod(
     verb: str, find: Callable[[View, Any], Service | Task], part: str = ""
 ) -> PermissionRule:
@@ -258,6 +266,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "RemoveCronJob": _on_object("delete", "cron_jobs", "cron_job"),
     "RemoveConfig": _on_versions("delete", "configs", "config"),
     "RemoveSecret": _on_versions("delete", "secrets", "secret"),
+    "RelabelFile": _for_relabel,
     "RemoveLoadBalancer": _on_object("delete", "load_balancers", "load_balancer"),
     "ReattachVolume": _on_object("patch", "volumes", "volume"),
     "ResolveImages": _for_resolve_images,
@@ -274,7 +283,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
 
 
 CONTAINER_FIELDS = {
-    "services": ("spec.task", "previous_spec"),
+    "services": ("spec.task", "spec.docker", "previous_spec"),
     "tasks": ("spec", "environment"),
     "revisions": ("spec",),
     "cron_jobs": ("spec.job",),
