@@ -1,0 +1,1 @@
+"""The swarm routes of the Docker Engine API, implemented on the SDK."""
