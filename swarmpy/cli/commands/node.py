@@ -101,6 +101,7 @@ _COLUMNS: Columns[_Row] = {
     "ADDRESS": lambda row: row.node.status.address,
     "ENGINE": lambda row: row.node.description.engine,
     "AGE": lambda row: time.age(row.node.created_at_ms),
+    "VERSION": lambda row: row.node.description.swarmpy_version,
 }
 
 

@@ -64,7 +64,8 @@ def test_lists_in_every_format(populated: Run, args: list[str]) -> None:
 def test_node_ls_marks_the_leader(populated: Run) -> None:
     lines = populated("node", "ls").stdout.splitlines()
     assert lines[0].split() == [
-        "ID", "HOSTNAME", "STATE", "GOSSIP", "AVAILABILITY", "ROLE", "ADDRESS", "ENGINE", "AGE"
+        "ID", "HOSTNAME", "STATE", "GOSSIP", "AVAILABILITY", "ROLE", "ADDRESS", "ENGINE", "AGE",
+        "VERSION",
     ]  # fmt: skip
     assert "alpha" in lines[1]
     assert "manager (leader)" in lines[1]
