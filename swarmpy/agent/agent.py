@@ -53,7 +53,7 @@ from swarmpy.interfaces import (
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
-from swarmpy.pb.objects_pb2 import ManagerStatus
+from swarmpy.pb.objects_pb2 import ManagerStatus, Network
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup
@@ -120,6 +120,8 @@ class Agent:
     """Returns the configured addresses that the host has lost."""
     session_state: SessionState = field(default_factory=SessionState)
     """Kept up to date by `run`."""
+    networks: Callable[[], list[Network]] = field(init=False, default=list)
+    """Returns the networks of the local tasks."""
 
     def apply_address_change(self) -> None:
         """Have the tasks replaced that depend on the node's previous address. Call before `run`.
@@ -171,6 +173,7 @@ class Agent:
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock)
         worker = Worker(context, routes, volumes)
+        self.networks = lambda: list(dependencies.networks.values())
         components = SessionComponents(
             worker=worker,
             reporter=reporter,

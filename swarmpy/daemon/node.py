@@ -19,6 +19,7 @@ from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.roles.backends import create_ingress, create_overlay, create_runtime
 from swarmpy.daemon.roles.data_plane import open_data_plane
+from swarmpy.daemon.roles.docker_socket import DockerApi, DockerSocket
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
 from swarmpy.daemon.roles.metrics_port import serve_metrics
@@ -100,6 +101,7 @@ class Node:
     ) -> None:
         settings, rng, node_id = self._settings, random.SystemRandom(), self._identity.node_id
         dns_server = self._dns_server()
+        docker_socket = DockerSocket(settings, self._clock)
         runtime = create_runtime(settings, node_id, self._clock, dns_server)
         data_plane, choice = await asyncio.to_thread(
             open_data_plane, settings, self._disk, self._clock, rng
@@ -146,6 +148,7 @@ class Node:
             agent.apply_address_change()
             addresses.change_applied()
         self._status.watch_agent(agent.session_state, runtime)
+        docker_api = DockerApi(settings, agent, self._is_manager)
         log.info("node_started", node=node_id, role=self._role_name())
         try:
             async with TaskGroup() as group:
@@ -153,6 +156,7 @@ class Node:
                     group.create_task(dns_server.run(), name="names")
                 group.create_task(agent.run(), name="agent")
                 group.create_task(gossip.run(), name="gossip")
+                group.create_task(docker_socket.run(docker_api), name="docker socket")
                 group.create_task(serve_metrics(settings.metrics_port, ingress), name="metrics")
                 group.create_task(self._run_roles(node_key, seal, gossip), name="role")
         finally:

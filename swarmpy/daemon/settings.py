@@ -113,6 +113,11 @@ class Settings:
         return "" if address.is_unspecified else str(address)
 
     @property
+    def docker_socket_path(self) -> Path:
+        """The socket of the Docker API."""
+        return self.socket_path.with_name("docker.sock")
+
+    @property
     def raft_dir(self) -> Path:
         """The directory of a manager's Raft log."""
         return self.state_dir / "raft"

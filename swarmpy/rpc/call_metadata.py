@@ -16,7 +16,8 @@ from swarmpy.errors import InvalidInput
 
 IMPERSONATE: Final = "swarmpy-impersonate"
 KUBERNETES_SOURCE: Final = "swarmpy-kubernetes-source"
-"""The address of the Kubernetes API client. Managers trust it only on their local socket."""
+DOCKER_SOURCE: Final = "swarmpy-docker-source"
+"""The address of that API's client. Managers trust these only on their local socket."""
 
 Metadata: TypeAlias = tuple[tuple[str, str], ...]
 

@@ -18,8 +18,8 @@ from swarmpy.daemon.keys.data_key_file import RaftKeys
 from swarmpy.daemon.keys.rewrap import KeyRewrapper
 from swarmpy.daemon.keys.self_signing import sign_from_log
 from swarmpy.daemon.known_managers import KnownManagers, host_of
+from swarmpy.daemon.roles.api_ports import ApiPorts
 from swarmpy.daemon.roles.gossip import GossipComponent, advertise_manager
-from swarmpy.daemon.roles.kubernetes_port import serve_kubernetes
 from swarmpy.daemon.roles.locked import NotLocked, serve_lock
 from swarmpy.daemon.roles.raft_port import RaftPort
 from swarmpy.daemon.roles.threads import ConsensusThread, LoopThread, StoreProxy
@@ -217,10 +217,10 @@ class ManagerRole:
                 self._neighbours, self._raft, self._settings.api_address
             )
             group.create_task(advertising, name="gossip")
-            kubernetes = serve_kubernetes(
+            ports = ApiPorts(
                 self._settings, self._identity, self._store, self._clock, self._manager.record
             )
-            group.create_task(kubernetes, name="kubernetes")
+            group.create_task(ports.serve_kubernetes(), name="kubernetes")
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:

@@ -13,6 +13,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from swarmpy.client.client import Client
 from swarmpy.errors import InvalidInput, SwarmPyError
+from swarmpy.httpapi.server import source_of
 from swarmpy.kubernetes.apiserver.status import status_of
 from swarmpy.rpc.call_metadata import IMPERSONATE, KUBERNETES_SOURCE, Impersonation, attached
 
@@ -49,8 +50,3 @@ class CallerMetadata:
         impersonated = Impersonation(headers.get(USER, ""), tuple(headers.getlist(GROUP)))
         stack.enter_context(attached(IMPERSONATE, impersonated.encode()))
         await self._client.require_impersonation(impersonated.user)
-
-
-def source_of(scope: Scope) -> str:
-    """Return the IP address of a request's client."""
-    return str(scope["client"][0]) if scope.get("client") else ""

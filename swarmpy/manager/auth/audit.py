@@ -25,7 +25,7 @@ from swarmpy.manager.forwarding import AUDITED, FOR_ACCOUNT
 from swarmpy.manager.server import Behaviour, Context, Method, prepended
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_STARTED, AuditEntry
 from swarmpy.pb.control_pb2 import WatchRequest
-from swarmpy.rpc.call_metadata import KUBERNETES_SOURCE, impersonation_in
+from swarmpy.rpc.call_metadata import DOCKER_SOURCE, KUBERNETES_SOURCE, impersonation_in
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.view import View
 
@@ -131,11 +131,9 @@ class _Call:
     def _caller(self) -> AuditEntry:
         peer, metadata, view = self._peer, self._metadata, self._ctx.store.view
         entry = AuditEntry(api="grpc", source="local" if peer.local else _address(self._context))
-        if peer.local and KUBERNETES_SOURCE in metadata:
-            entry.api, entry.source = (
-                "kubernetes",
-                audit.printable(str(metadata[KUBERNETES_SOURCE])),
-            )
+        for api, key in (("kubernetes", KUBERNETES_SOURCE), ("docker", DOCKER_SOURCE)):
+            if peer.local and key in metadata:
+                entry.api, entry.source = api, audit.printable(str(metadata[key]))
         account_id = str(metadata.get(FOR_ACCOUNT, "")) if peer.is_manager else peer.account_id
         if account_id:
             account = account_with_id(view, account_id)

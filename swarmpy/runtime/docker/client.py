@@ -163,6 +163,10 @@ DEFAULT_SOCKET = "unix:///var/run/docker.sock"
 REMEDY = "run `docker version` to check that the engine is running and this user can access it"
 
 
+def engine_url(docker_host: str | None) -> str:
+    return docker_host or os.environ.get("DOCKER_HOST") or DEFAULT_SOCKET
+
+
 class Engine:
     """A client for one Docker Engine. It connects on first use."""
 
@@ -170,7 +174,7 @@ class Engine:
         """`docker_host` is a URL as in DOCKER_HOST. None means that variable, or else the default
         socket.
         """
-        self.url = docker_host or os.environ.get("DOCKER_HOST") or DEFAULT_SOCKET
+        self.url = engine_url(docker_host)
         self.calls = ThreadPoolExecutor(MAX_CONCURRENT_CALLS, "docker-call")
         self.removals = ThreadPoolExecutor(MAX_CONCURRENT_REMOVALS, "docker-remove")
         self.pulls = ThreadPoolExecutor(MAX_CONCURRENT_PULLS, "docker-pull")

@@ -1,17 +1,16 @@
-"""Serves the Kubernetes API on a manager, for kubectl, Helm and other remote clients.
+"""Serves the Kubernetes and Docker APIs on a manager's TLS ports, for remote clients.
 
-The API server is imported on the first connection, because many managers never get one. It runs on
+An API server is imported on its first connection, because many managers never get one. It runs on
 its own event loop, so that large list requests do not block the manager.
 """
 
 from __future__ import annotations
 
-import asyncio
 import socket
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
 from functools import lru_cache
-from typing import NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import structlog
 
@@ -19,6 +18,7 @@ from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.client.dialing import dial_local
 from swarmpy.core.network.kubernetes_service import HOST_NAMES, pod_network, service_address
+from swarmpy.daemon.roles.listeners import wait_for_connection
 from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
 from swarmpy.interfaces import Clock
@@ -34,78 +34,82 @@ from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.task_group import TaskGroup
 
+if TYPE_CHECKING:
+    from swarmpy.httpapi.accounts import Accounts
+
 log = structlog.get_logger()
 
 PROTOCOL = "http/1.1"
 DAY_S = 86400
 
 
-async def serve_kubernetes(
-    settings: Settings,
-    identity: Callable[[], NodeIdentity],
-    store: Store,
-    clock: Clock,
-    audit: Callable[[AuditEntry], None],
-) -> None:
-    """Serve until cancelled. Return at once if the port is disabled or cannot be bound."""
-    host, port = settings.listen_address, settings.kubernetes_port
-    if not port:
-        return
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    try:
-        listener = socket.create_server((host, port), family=family)
-    except OSError as error:
-        log.warning("kubernetes_port_not_opened", port=port, error=str(error))
-        return
-    with listener:
-        listener.setblocking(False)
-        await _wait_for_connection(listener)
-        side = LoopThread("kubernetes")
-        certificates = _ServerCertificates(settings, identity, clock)
-        certificates.update(store.view)
+class ApiPorts:
+    """Each method serves until cancelled, or returns at once if its port is not available."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        identity: Callable[[], NodeIdentity],
+        store: Store,
+        clock: Clock,
+        audit: Callable[[AuditEntry], None],
+    ) -> None:
+        self._settings = settings
+        self._identity = identity
+        self._store = store
+        self._clock = clock
+        self._audit = audit
+
+    async def serve_kubernetes(self) -> None:
+        async def start(listener: socket.socket, tls: ssl.SSLContext, thread: LoopThread) -> None:
+            from swarmpy.kubernetes.apiserver.tls_auth import serve  # noqa: PLC0415
+
+            await serve(listener, tls, self._accounts(thread))
+
+        await self._serve("kubernetes", self._settings.kubernetes_port, start)
+
+    async def _serve(
+        self,
+        name: str,
+        port: int,
+        start: Callable[[socket.socket, ssl.SSLContext, LoopThread], Coroutine[Any, Any, None]],
+    ) -> None:
+        host = self._settings.listen_address
+        if not port:
+            return
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        try:
+            listener = socket.create_server((host, port), family=family)
+        except OSError as error:
+            log.warning(f"{name}_port_not_opened", port=port, error=str(error))  # noqa: G004
+            return
+        with listener:
+            listener.setblocking(False)
+            await wait_for_connection(listener)
+            thread = LoopThread(name)
+            certificates = _ServerCertificates(self._settings, self._identity, self._clock)
+            certificates.update(self._store.view)
+            async with thread.running(), TaskGroup() as group:
+                group.create_task(certificates.follow(self._store))
+                await thread.run(start(listener, certificates.context(), thread))
+
+    def _accounts(self, thread: LoopThread) -> Accounts:
+        from swarmpy.httpapi.accounts import Accounts  # noqa: PLC0415
 
         async def authenticate(token: str) -> PeerCertificate:
-            return authenticate_token(store.view, token, clock.now())
+            return authenticate_token(self._store.view, token, self._clock.now())
 
-        async with side.running(), TaskGroup() as group:
-            group.create_task(certificates.follow(store))
-            await side.run(
-                _serve(
-                    listener,
-                    settings,
-                    certificates.context(),
-                    lambda token: side.run_on_main(authenticate(token)),
-                    clock,
-                    audit,
-                )
-            )
+        return Accounts(
+            self._client_of,
+            lambda token: thread.run_on_main(authenticate(token)),
+            self._clock.now,
+            self._audit,
+        )
 
-
-async def _wait_for_connection(listener: socket.socket) -> None:
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(listener, readable.set)
-    try:
-        await readable.wait()
-    finally:
-        loop.remove_reader(listener)
-
-
-async def _serve(
-    listener: socket.socket,
-    settings: Settings,
-    context: ssl.SSLContext,
-    authenticate: Callable[[str], Awaitable[PeerCertificate]],
-    clock: Clock,
-    audit: Callable[[AuditEntry], None],
-) -> None:
-    from swarmpy.kubernetes.apiserver.tls_auth import AuthenticatingApp, serve  # noqa: PLC0415
-
-    def client_of(certificate: PeerCertificate) -> Client:
-        local_address = f"unix:{settings.socket_path}"
+    def _client_of(self, certificate: PeerCertificate) -> Client:
+        local_address = f"unix:{self._settings.socket_path}"
         metadata = [(FOR_ACCOUNT, certificate.account_id), (FOR_CREDENTIAL, certificate.encode())]
         return Client(Connection([local_address], dial_local, metadata=metadata))
-
-    await serve(listener, context, AuthenticatingApp(client_of, authenticate, clock.now, audit))
 
 
 class _Credentials(NamedTuple):

@@ -1,0 +1,1 @@
+"""The swarm routes of the Docker API."""

@@ -1,0 +1,5 @@
+"""The swarm routes."""
+
+from starlette.routing import Route
+
+ROUTES: list[Route] = []
