@@ -13,6 +13,7 @@ from typing import Any, ClassVar, TypeVar
 
 import typer
 import typer.main
+from typer._click.shell_completion import CompletionItem
 from typer.core import TyperGroup
 
 from swarmpy.cli.go_flags import DockerCommand
@@ -28,9 +29,32 @@ class _App(typer.Typer):
         return super().command(name, **settings)
 
 
-def group_app(help_text: str) -> typer.Typer:
-    """Return a Typer app for a command that has subcommands."""
+class _SplitGroup(TyperGroup):
+    """A group that imports the module `more` only for a subcommand that it does not have itself."""
+
+    more: ClassVar[str]
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        self._load_more()
+        return super().list_commands(ctx)
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        if cmd_name not in self.commands:
+            self._load_more()
+        return super().get_command(ctx, cmd_name)
+
+    def _load_more(self) -> None:
+        group = typer.main.get_group(importlib.import_module(self.more).app)
+        self.commands = {**group.commands, **self.commands}
+
+
+def group_app(help_text: str, *, more: str = "") -> typer.Typer:
+    """Return a Typer app for a command that has subcommands.
+
+    `more` names a module whose `app` has further subcommands that are slow to load.
+    """
     app = _App(
+        cls=type("Group", (_SplitGroup,), {"more": more}) if more else TyperGroup,
         help=help_text,
         no_args_is_help=True,
         rich_markup_mode=None,
@@ -87,6 +111,15 @@ class LazyGroup(TyperGroup):
         if cmd_name not in self.summaries:
             return None
         return load_command(self.packages, cmd_name)
+
+    def shell_complete(self, ctx: Any, incomplete: str) -> list[CompletionItem]:
+        """Complete command names and options without importing the commands."""
+        commands = [
+            CompletionItem(name, help=summary)
+            for name, summary in self.summaries.items()
+            if name.startswith(incomplete)
+        ]
+        return [*commands, *super(TyperGroup, self).shell_complete(ctx, incomplete)]
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """List the commands without importing them."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import importlib
 import os
 from typing import Annotated, Any
@@ -153,4 +154,7 @@ def root(
 
 def main() -> None:
     """Run the CLI."""
-    app()
+    try:
+        app()
+    finally:
+        gc.freeze()  # otherwise the interpreter scans every object several times on exit

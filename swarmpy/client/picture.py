@@ -8,10 +8,35 @@ from typing import Any
 
 from swarmpy.client.streams import Changes
 from swarmpy.core.model.slots import oldest_first
+from swarmpy.pb import objects_pb2
 from swarmpy.pb.objects_pb2 import Service, Task
-from swarmpy.store.tables import SCHEMAS
 
-TABLE_OF: dict[type[Any], str] = {schema.row: schema.name for schema in SCHEMAS}
+TABLE_OF: dict[type[Any], str] = {
+    objects_pb2.Cluster: "clusters",
+    objects_pb2.Node: "nodes",
+    objects_pb2.Service: "services",
+    objects_pb2.Revision: "revisions",
+    objects_pb2.CronJob: "cron_jobs",
+    objects_pb2.Task: "tasks",
+    objects_pb2.Network: "networks",
+    objects_pb2.LoadBalancer: "load_balancers",
+    objects_pb2.Route: "routes",
+    objects_pb2.Certificate: "certificates",
+    objects_pb2.NetworkPolicy: "network_policies",
+    objects_pb2.Account: "accounts",
+    objects_pb2.Role: "roles",
+    objects_pb2.RoleBinding: "role_bindings",
+    objects_pb2.Config: "configs",
+    objects_pb2.Secret: "secrets",
+    objects_pb2.Volume: "volumes",
+    objects_pb2.Stack: "stacks",
+    objects_pb2.StackRevision: "stack_revisions",
+    objects_pb2.RegistryCredential: "registry_credentials",
+    objects_pb2.KubernetesObject: "kubernetes_objects",
+    objects_pb2.JoinToken: "join_tokens",
+    objects_pb2.Event: "events",
+}
+"""Repeats store/tables.py, whose indexes are too slow to import for a client."""
 
 
 @dataclass(slots=True)

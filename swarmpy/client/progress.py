@@ -15,9 +15,9 @@ from swarmpy.core.model.service import (
     is_job,
     mode_of,
     recorded_job_status,
+    update_pause_reason,
 )
 from swarmpy.core.model.task import has_node, is_terminated
-from swarmpy.core.update.status import update_pause_reason
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
     ROLLOUT_STATE_COMPLETED,

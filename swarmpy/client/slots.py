@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.pod import crash_loop_message
-from swarmpy.core.model.service import is_current_version, is_job
+from swarmpy.core.model.service import is_current_version, is_job, may_complete
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key
 from swarmpy.core.model.task import (
     has_completed,
@@ -21,7 +21,6 @@ from swarmpy.core.model.task import (
     occupies_slot,
     should_run,
 )
-from swarmpy.core.orchestrator.restart import may_complete
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
 

@@ -6,10 +6,15 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from swarmpy.core.model.service import desired_replicas, is_bare, is_job, is_job_finished
+from swarmpy.core.model.service import (
+    desired_replicas,
+    is_bare,
+    is_job,
+    is_job_finished,
+    may_complete,
+)
 from swarmpy.core.model.task import has_completed, is_serving, occupies_slot
 from swarmpy.core.network.routing import LocalNode, routing_table
-from swarmpy.core.orchestrator.restart import may_complete
 from swarmpy.manager.dispatcher.balancers import compute_endpoints
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JobState, Service, Task
 from swarmpy.pb.types_pb2 import NODE_STATE_READY, NodeState

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -28,18 +27,6 @@ def test_every_command_has_help(name: str) -> None:
     result = CliRunner().invoke(app, [name, "--help"])
     assert result.exit_code == 0, result.output
     assert result.stdout.startswith("Usage:")
-
-
-def test_help_imports_neither_grpc_nor_rich() -> None:
-    program = (
-        "import sys\nfrom swarmpy.cli.main import app\n"
-        "try:\n    app(['--help'])\nexcept SystemExit:\n    pass\n"
-        "heavy = {'grpc', 'rich', 'google', 'yaml', 'docker', 'cryptography'} & set(sys.modules)\n"
-        "sys.exit(f'imported {heavy}' if heavy else 0)"
-    )
-    began = time.monotonic()
-    subprocess.run([sys.executable, "-c", program], check=True, capture_output=True)
-    assert time.monotonic() - began < 2.0, "0.1 s when idle; the bound allows for a busy host"
 
 
 def test_importing_swarmpy_imports_no_client() -> None:

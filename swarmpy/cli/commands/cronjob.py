@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.service import default_service_name
+from swarmpy.cli.commands.service_create import default_service_name
 from swarmpy.cli.flags.base import ACCEPT_ADD_SUFFIX, InspectFlags, ListFlags, WaitFlags, with_flags
 from swarmpy.cli.flags.cron import CreateFlags, UpdateFlags, apply_cron_flags
 from swarmpy.cli.flags.service_spec import apply_change, apply_flags

@@ -14,7 +14,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
-from swarmpy.cli.output.serialize import as_yaml
+from swarmpy.cli.output.yaml_text import as_yaml
 from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object

@@ -9,12 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.service import show_services
 from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import ListFlags, WaitFlags, with_flags
 from swarmpy.cli.flags.resolve_image import ResolveImageOption, apply_mode, stack_digests
@@ -31,16 +30,17 @@ from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import show_changes
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
+from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.core.container.images import has_registry, replace_image
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
-from swarmpy.manifest.export.stack import export_stack_file
-from swarmpy.manifest.load import LoadedStack
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.runtime.docker.build import build_image
+
+if TYPE_CHECKING:
+    from swarmpy.manifest.load import LoadedStack
 
 app = group_app("Manage stacks.\n\nSTACK is the name of a stack.")
 
@@ -78,6 +78,8 @@ class DeployFlags(WaitFlags):
 def _build(loaded: LoadedStack) -> None:
     """Build the manifest's images and update its containers to use the results."""
     for build in loaded.builds:
+        from swarmpy.runtime.docker.build import build_image  # noqa: PLC0415
+
         replace_image(loaded.spec, build.image, build_image(build))
         if not has_registry(build.image):
             render.warn(f"{build.image} names no registry, so it exists only on this host's engine")
@@ -297,6 +299,8 @@ def config(
 
 
 def _print_compose(spec: StackSpec) -> None:
+    from swarmpy.manifest.export.stack import export_stack_file  # noqa: PLC0415
+
     text, missing = export_stack_file(spec)
     render.echo(text.rstrip())
     for secret in spec.secrets:

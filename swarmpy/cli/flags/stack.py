@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.errors import SwarmPyError
-from swarmpy.manifest.load import LoadedStack, load_stack
+
+if TYPE_CHECKING:
+    from swarmpy.manifest.load import LoadedStack
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 
@@ -69,6 +71,8 @@ def load_compose_files(
     files: list[Path] | None, name: str | None, profiles: list[str] | None
 ) -> LoadedStack:
     """Load the Compose files and print their warnings."""
+    from swarmpy.manifest.load import load_stack  # noqa: PLC0415
+
     paths = [path for given in files or () for path in _split_paths(given)]
     paths = paths or [path for path in map(Path, DEFAULT_FILES) if path.is_file()][:1]
     loaded = load_stack(

@@ -141,7 +141,7 @@ def print_objects(found: Sequence[TypedObject], output: str, *, as_list: bool) -
         case "json":
             write_lines([json.dumps(value, indent=4, ensure_ascii=False)])
         case "yaml":
-            from swarmpy.cli.output.serialize import as_yaml  # noqa: PLC0415  slow to load
+            from swarmpy.cli.output.yaml_text import as_yaml  # noqa: PLC0415  slow to load
 
             write_text(as_yaml(value))
         case "jsonpath" if template:

@@ -1,4 +1,7 @@
-"""Locates the local node: its ID, daemon socket and state directory."""
+"""Locates the local node: its ID, daemon socket and state directory.
+
+Listings import this module, so the daemon's modules are imported only where they are needed.
+"""
 
 from __future__ import annotations
 
@@ -6,14 +9,13 @@ from pathlib import Path
 
 from swarmpy import SyncClient
 from swarmpy.client.address import LocalSocket, resolve
-from swarmpy.client.identity import read_stored_identity
-from swarmpy.daemon.settings import default_state_dir, is_member, load
 from swarmpy.errors import InvalidInput
-from swarmpy.raft.storage.disk import LocalDisk
 
 
 def local_node_id() -> str:
     """Return the local node's ID; "" if there is none or the CLI targets a remote host."""
+    from swarmpy.daemon.settings import default_state_dir  # noqa: PLC0415
+
     target = resolve(None)
     if not isinstance(target, LocalSocket):
         return ""
@@ -38,6 +40,8 @@ def resolve_self(client: SyncClient, node: str) -> str:
 
 
 def _node_id(directory: Path) -> str:
+    from swarmpy.client.identity import read_stored_identity  # noqa: PLC0415
+
     try:
         return read_stored_identity(directory).node_id
     except InvalidInput:
@@ -52,6 +56,9 @@ def local_socket_path(state_dir: Path | None) -> Path:
         WrongState: `state_dir` contains no node.
     """
     if state_dir is not None:
+        from swarmpy.daemon.settings import load  # noqa: PLC0415
+        from swarmpy.raft.storage.disk import LocalDisk  # noqa: PLC0415
+
         return load(state_dir.absolute(), LocalDisk()).socket_path
     target = resolve(None)
     if not isinstance(target, LocalSocket):
@@ -65,6 +72,8 @@ def local_socket_path(state_dir: Path | None) -> Path:
 
 def local_state_dir(state_dir: Path | None, default: Path) -> Path:
     """Return `state_dir` if given, else the socket's directory if it has a node, else `default`."""
+    from swarmpy.daemon.settings import is_member  # noqa: PLC0415
+
     if state_dir is not None:
         return state_dir.absolute()
     socket_dir = local_socket_path(None).parent

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Annotated
+from itertools import groupby
+from typing import Annotated, TextIO
 
 import typer
 
@@ -19,6 +21,8 @@ from swarmpy.pb.objects_pb2 import Task
 
 SORT_BUFFER_LINES = 100_000
 """Maximum number of lines buffered for sorting. Longer logs are sorted in chunks."""
+
+ORIGIN_COLORS = ("cyan", "green", "yellow", "magenta", "blue", "bright_cyan", "bright_green")
 
 ALL = -1
 """The --tail value that selects all lines."""
@@ -84,16 +88,50 @@ def print_logs(client: SyncClient, ref: str, tasks: Iterable[Task], flags: LogFl
     responses = client.logs(
         ref, follow=flags.follow, tail=flags.tail, since_ms=since_ms, container=flags.container
     )
-    for line in _in_order(responses, immediate=flags.follow):
-        timestamp = time.format_timestamp(line.at_ms) + " " if flags.timestamps else ""
-        if flags.raw:
-            render.echo_raw(timestamp.encode() + line.data)
-        else:
+    prefixes: dict[tuple[str, str, bool], str] = {}
+
+    def prefix_of(line: LogLine) -> str:
+        key = (line.task_id, line.container, line.stderr)
+        if key not in prefixes:
             if not flags.no_resolve and line.task_id not in names:
                 _resolve(client, line, names, hosts)
-            render.echo_log_line(
-                _origin(line, names, hosts), timestamp, line.data, stderr=line.stderr
-            )
+            origin = _origin(line, names, hosts)
+            color = ORIGIN_COLORS[sum(origin.encode()) % len(ORIGIN_COLORS)]
+            prefixes[key] = render.styled(f"{origin} | ", _stream_of(line), fg=color)
+        return prefixes[key]
+
+    for lines in _in_order(responses, immediate=flags.follow):
+        if flags.raw:
+            _print_raw(lines, flags)
+        else:
+            _print_prefixed(lines, prefix_of, flags)
+
+
+def _stream_of(line: LogLine) -> TextIO:
+    return sys.stderr if line.stderr else sys.stdout
+
+
+def _timestamp(line: LogLine, flags: LogFlags) -> str:
+    return time.format_timestamp(line.at_ms) + " " if flags.timestamps else ""
+
+
+def _print_raw(lines: Iterable[LogLine], flags: LogFlags) -> None:
+    sys.stdout.buffer.writelines(
+        _timestamp(line, flags).encode() + line.data + b"\n" for line in lines
+    )
+    sys.stdout.flush()
+
+
+def _print_prefixed(
+    lines: Iterable[LogLine], prefix_of: Callable[[LogLine], str], flags: LogFlags
+) -> None:
+    """Print lines with one write for each run of lines of the same stream."""
+    for stream, run in groupby(lines, _stream_of):
+        text = "".join(
+            f"{prefix_of(line)}{_timestamp(line, flags)}{line.data.decode(errors='replace')}\n"
+            for line in run
+        )
+        render.write(text, stream)
 
 
 def _resolve(
@@ -113,13 +151,14 @@ def _origin(line: LogLine, names: Mapping[str, str], hosts: Mapping[str, str]) -
     return f"{origin} {line.container}" if line.container else origin
 
 
-def _in_order(responses: Iterable[LogsResponse], *, immediate: bool) -> Iterator[LogLine]:
+def _in_order(responses: Iterable[LogsResponse], *, immediate: bool) -> Iterator[list[LogLine]]:
+    """Yield batches of lines, each sorted by time."""
     buffered: list[LogLine] = []
     for response in responses:
         for warning in response.warnings:
             render.warn(warning)
         buffered.extend(response.lines)
         if immediate or len(buffered) >= SORT_BUFFER_LINES:
-            yield from sorted(buffered, key=lambda line: line.at_ms)
+            yield sorted(buffered, key=lambda line: line.at_ms)
             buffered.clear()
-    yield from sorted(buffered, key=lambda line: line.at_ms)
+    yield sorted(buffered, key=lambda line: line.at_ms)

@@ -1,20 +1,17 @@
-"""Renders tables, live progress, warnings and errors. This is the only module that uses rich."""
+"""Prints results in the requested format, warnings and errors."""
 
 from __future__ import annotations
 
 import json
+import os
+import re
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from typing import Any, TypeVar
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from typing import Any, TextIO, TypeVar
 
+import typer
 from google.protobuf.message import Message
-from rich.console import Console
-from rich.live import Live
-from rich.padding import Padding
-from rich.segment import Segment, Segments
-from rich.table import Table
-from rich.text import Text
 
 from swarmpy.cli.flags.base import Format, ListFlags
 from swarmpy.cli.output import table as text_table
@@ -25,91 +22,59 @@ from swarmpy.cli.output.table import Columns, Fields, matches_filters
 R = TypeVar("R")
 M = TypeVar("M", bound=Message)
 
-PIPE_COLUMNS = 10_000
-"""Console width when the output is not a terminal, so that `grep` and `awk` see whole lines."""
-COLOURS = {
-    "running": "green",
-    "ready": "green",
-    "complete": "green",
-    "completed": "green",
-    "active": "green",
-    "yes": "green",
-    "failed": "red",
-    "rejected": "red",
-    "orphaned": "red",
-    "down": "red",
-    "no": "red",
-    "warning": "yellow",
-    "pending": "yellow",
-    "drain": "yellow",
-    "pause": "yellow",
-}
-"""Colors of the cells that consist of exactly one of these words."""
 GAP = "  "
-UNTRUNCATED_COLUMNS = frozenset({"MESSAGE"})
-"""Headers of last columns that must never be truncated."""
+_OVERWRITING = re.compile("[\a\b\v\f\r]")
 
 
-def console(*, stderr: bool = False) -> Console:
-    """Return a console for the current stdout or stderr. NO_COLOR and pipes disable color."""
-    stream = sys.stderr if stderr else sys.stdout
-    return Console(
-        file=stream,
-        width=None if stream.isatty() else PIPE_COLUMNS,
-        highlight=False,
-        markup=False,
-        emoji=False,
-        soft_wrap=not stream.isatty(),
-    )
+def is_live() -> bool:
+    """Return whether stdout is a terminal that supports redrawing."""
+    return _is_terminal(sys.stdout)
+
+
+def _is_terminal(stream: TextIO) -> bool:
+    is_forced = bool(os.environ.get("FORCE_COLOR"))
+    return (is_forced or stream.isatty()) and os.environ.get("TERM") not in {"dumb", "unknown"}
+
+
+def styled(text: str, stream: TextIO, **style: Any) -> str:
+    """Return `text` in a style of `typer.style`. NO_COLOR and pipes disable styles."""
+    if not _is_terminal(stream) or os.environ.get("NO_COLOR"):
+        return text
+    return typer.style(text, **style)
+
+
+def write(text: str, stream: TextIO) -> None:
+    """Write and flush text, without the control characters that overwrite earlier output."""
+    stream.write(_OVERWRITING.sub("", text))
+    stream.flush()
 
 
 def echo(text: str) -> None:
     """Print a line on stdout."""
-    console().print(text)
+    write(f"{text}\n", sys.stdout)
 
 
 def warn(text: str) -> None:
     """Print a warning on stderr."""
-    console(stderr=True).print(Text.assemble(("warning: ", "yellow"), escape_controls(text)))
+    write(f"{styled('warning: ', sys.stderr, fg='yellow')}{escape_controls(text)}\n", sys.stderr)
 
 
 def fail(message: str, remedy: str) -> None:
     """Print an error message and its hint on stderr."""
-    out = console(stderr=True)
-    for line in escaped_lines(message):
-        out.print(Text.assemble(("error: ", "bold red"), line))
+    prefix = styled("error: ", sys.stderr, fg="red", bold=True)
+    lines = [prefix + line for line in escaped_lines(message)]
     if remedy:
-        out.print(Text.assemble(("hint: ", "cyan"), "\n".join(escaped_lines(remedy))))
+        lines.append(styled("hint: ", sys.stderr, fg="cyan") + "\n".join(escaped_lines(remedy)))
+    write("\n".join(lines) + "\n", sys.stderr)
 
 
-def table(rows: Iterable[Sequence[str]], headers: Sequence[str]) -> Table:
-    """Return a borderless table. On a narrow terminal, its widest columns are truncated."""
-    result = Table(box=None, pad_edge=False, padding=(0, len(GAP), 0, 0), header_style="bold")
-    for header in headers:
-        result.add_column(_cell(header), no_wrap=header == "ID")
-    for row in rows:
-        result.add_row(*map(_cell, row))
-    return result
+def live_table(
+    headers: Sequence[str],
+) -> AbstractContextManager[Callable[[Sequence[Sequence[str]], str], None]]:
+    """Return a context that yields a function to redraw the table's rows and a footer line."""
+    from swarmpy.cli.output import rich_tables  # noqa: PLC0415
 
-
-def _cell(text: str) -> Text:
-    return Text(escape_controls(text), COLOURS.get(text, ""), no_wrap=True, overflow="ellipsis")
-
-
-def _print_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> None:
-    """Print a table. If the messages do not fit, each is printed in full below its row."""
-    out = console()
-    widths = text_table.align_rows([headers, *rows], gap=GAP)[1]
-    if headers[-1] not in UNTRUNCATED_COLUMNS or sum(widths) + len(GAP) * len(widths) <= out.width:
-        out.print(table(rows, headers))
-        return
-    narrow = table([row[:-1] for row in rows], headers[:-1])
-    head, *lines = out.render_lines(narrow, pad=False)
-    out.print(Segments([*head, Segment.line()]), end="")
-    for line, row in zip(lines, rows, strict=True):
-        out.print(Segments([*line, Segment.line()]), end="")
-        if row[-1]:
-            out.print(Padding(Text(row[-1]), (0, 0, 0, 4), expand=False))
+    return rich_tables.live_table(headers)
 
 
 def show(
@@ -130,7 +95,9 @@ def show(
     elif output is Format.TABLE:
         cells = [[escape_controls(column(row)) for column in columns.values()] for row in rows]
         if truncate and is_live():
-            _print_table(cells, list(columns))
+            from swarmpy.cli.output import rich_tables  # noqa: PLC0415
+
+            rich_tables.print_table(cells, list(columns))
         else:
             text_table.write_lines(text_table.align_rows([list(columns), *cells], gap=GAP)[0])
     else:
@@ -188,39 +155,9 @@ def dump(value: Any, output: Format) -> None:
     elif output is Format.JSON:
         echo(json.dumps(value, indent=2, ensure_ascii=False))
     else:
-        from swarmpy.cli.output.serialize import as_yaml  # noqa: PLC0415  tables need no yaml
+        from swarmpy.cli.output.yaml_text import as_yaml  # noqa: PLC0415  tables need no yaml
 
         echo(as_yaml(value).rstrip())
-
-
-@contextmanager
-def live_table(headers: Sequence[str]) -> Iterator[Callable[[Sequence[Sequence[str]], str], None]]:
-    """Yield a function that redraws the table's rows and a footer line."""
-    with Live(console=console(), auto_refresh=False, transient=True) as live:
-
-        def update(rows: Sequence[Sequence[str]], footer: str) -> None:
-            grid = Table.grid()
-            grid.add_row(table(rows, headers))
-            grid.add_row(Text(footer, "dim"))
-            live.update(grid, refresh=True)
-
-        yield update
-
-
-def is_live() -> bool:
-    """Return whether stdout is a terminal that supports redrawing."""
-    return console().is_terminal and not console().is_dumb_terminal
-
-
-ORIGIN_COLOURS = ("cyan", "green", "yellow", "magenta", "blue", "bright_cyan", "bright_green")
-
-
-def echo_log_line(origin: str, timestamp: str, data: bytes, *, stderr: bool) -> None:
-    """Print a log line prefixed with its origin. Each origin always gets the same color."""
-    colour = ORIGIN_COLOURS[sum(origin.encode()) % len(ORIGIN_COLOURS)]
-    line = data.decode(errors="replace")
-    text = Text.assemble((f"{origin} | ", colour), (timestamp, "dim"), line)
-    console(stderr=stderr).print(text)
 
 
 def echo_raw(data: bytes) -> None:

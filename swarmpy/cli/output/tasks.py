@@ -14,6 +14,7 @@ from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.node import is_down
+from swarmpy.core.model.service import update_pause_reason
 from swarmpy.core.model.task import (
     awaits_delayed_restart,
     has_failed,
@@ -21,7 +22,6 @@ from swarmpy.core.model.task import (
     is_ready,
     restart_count,
 )
-from swarmpy.core.update.status import update_pause_reason
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TaskState
 

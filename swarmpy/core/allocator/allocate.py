@@ -13,7 +13,7 @@ from ipaddress import IPv4Interface
 from swarmpy.core.allocator.addresses import HeldAddresses, held_addresses
 from swarmpy.core.allocator.balancers import allocate_balancers
 from swarmpy.core.allocator.ports import allocate_ports, holders_of
-from swarmpy.core.allocator.subnets import allocate_subnets, needs_subnet
+from swarmpy.core.allocator.subnets import allocate_subnets
 from swarmpy.core.allocator.tasks import AddressPools, NetworkIndex, allocate_tasks
 from swarmpy.core.allocator.virtual_addresses import allocate_virtual_addresses
 from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
@@ -23,6 +23,7 @@ from swarmpy.core.model.actions import Action, AllocateSubnet, AllocateVxlanId
 from swarmpy.core.model.volumes import VolumeLookup
 from swarmpy.core.network.host_subnets import reserved_subnets
 from swarmpy.core.network.kubernetes_service import pod_network
+from swarmpy.core.network.overlay import needs_subnet
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Task
 
 

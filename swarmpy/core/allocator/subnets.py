@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from swarmpy.core.model.actions import Action, AllocateSubnet
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.network.dual_stack import ipv6_subnet_of
+from swarmpy.core.network.overlay import needs_subnet
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Network
 from swarmpy.pb.specs_pb2 import NetworkSpec
 
@@ -50,11 +51,6 @@ def allocate_subnets(
             taken.append(subnet)
             actions.append(AllocateSubnet(network.id, str(subnet), ipv6_subnet_of(network)))
     return actions
-
-
-def needs_subnet(network: Network) -> bool:
-    """Return whether tasks get their own addresses in this network."""
-    return network.spec.driver != "host"
 
 
 def clashing_network(spec: NetworkSpec, networks: Iterable[Network]) -> Network | None:

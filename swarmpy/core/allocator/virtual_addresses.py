@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from swarmpy.core.allocator.subnets import needs_subnet
 from swarmpy.core.allocator.tasks import AddressPools, NetworkIndex, no_address_message
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, AllocateVirtualAddresses
 from swarmpy.core.model.service import LONG_RUNNING_MODES, mode_of
+from swarmpy.core.network.overlay import needs_subnet
 from swarmpy.pb.objects_pb2 import Network, Service, VirtualAddress
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_VIRTUAL_ADDRESS, NetworkAttachment
 

@@ -14,8 +14,19 @@ Source: Kubernetes, StatefulSet, stable network identity and spec.ordinals.start
 
 from __future__ import annotations
 
-from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, JobStatus, Service, Task
+from collections.abc import Iterable
+from math import ceil, floor
+
+from swarmpy.pb.objects_pb2 import (
+    JOB_STATE_COMPLETE,
+    JOB_STATE_FAILED,
+    ROLLOUT_STATE_PAUSED,
+    JobStatus,
+    Service,
+    Task,
+)
 from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.types_pb2 import RESTART_CONDITION_ANY, Budget
 
 REPLICATED = "replicated"
 GLOBAL = "global"
@@ -169,3 +180,33 @@ def set_stateful_identity(task: Task, service: Service) -> None:
     task.hostname = f"{service.spec.stateful.hostname or service.spec.name}-{ordinal}"
     task.environment[ORDINAL] = str(ordinal)
     task.environment[TASK_NAME] = task.name
+
+
+def may_complete(service: Service, task: Task) -> bool:
+    """Return whether exit code 0 completes this task, as opposed to causing a restart."""
+    runs_once = is_job(service) or is_bare(service)
+    return runs_once or task.spec.restart.condition != RESTART_CONDITION_ANY
+
+
+def update_pause_reason(service: Service) -> str:
+    """Return why the service's updates are paused, or "" if they are not."""
+    if service.paused:
+        return "paused by a user"
+    return service.rollout.message if service.rollout.state == ROLLOUT_STATE_PAUSED else ""
+
+
+def active_runs(runs: Iterable[Service]) -> list[Service]:
+    """Return the runs that have not finished and are not being removed."""
+    return [run for run in runs if not run.removing and not is_job_finished(run)]
+
+
+_EPSILON = 1e-9
+"""Absorbs floating-point error, so that a ratio of 0.3 of 10 slots is exactly 3."""
+
+
+def resolve_budget(budget: Budget, size: int, *, rounds_up: bool) -> int:
+    """Convert a budget, which is a count or a ratio of `size`, to a count."""
+    if budget.WhichOneof("budget") != "ratio":
+        return budget.count
+    share = budget.ratio * size
+    return ceil(share - _EPSILON) if rounds_up else floor(share + _EPSILON)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from swarmpy.core.allocator.subnets import needs_subnet
 from swarmpy.core.model.events import port_name, task_name
 from swarmpy.core.model.labels import format_label, task_labels
 from swarmpy.core.model.task import (
@@ -18,6 +17,7 @@ from swarmpy.core.model.task import (
     should_run,
 )
 from swarmpy.core.network.endpoints import backends_of, members_of
+from swarmpy.core.network.overlay import needs_subnet
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,
     BalancerOptions,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from swarmpy.core.allocator.subnets import needs_subnet
 from swarmpy.core.model.task import is_serving, reachable_tasks
+from swarmpy.core.network.overlay import needs_subnet
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,
     Frontend,

@@ -151,3 +151,8 @@ def _is_within(address: str, subnet: IPv4Network) -> bool:
         return IPv4Address(address) in subnet
     except ValueError:
         return False
+
+
+def needs_subnet(network: Network) -> bool:
+    """Return whether tasks get their own addresses in this network."""
+    return network.spec.driver != "host"

@@ -39,7 +39,7 @@ from swarmpy.core.model.actions import (
     RemoveService,
     batch_steps,
 )
-from swarmpy.core.model.service import is_job_finished
+from swarmpy.core.model.service import active_runs, is_job_finished
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CONCURRENCY_POLICY_REPLACE, ServiceSpec
@@ -192,11 +192,6 @@ def next_ms(cron_job: CronJob, now_ms: int) -> int | None:
     if cron_job.spec.suspend or cron_job.removing:
         return None
     return parse(cron_job.spec.schedule, cron_job.spec.time_zone).after(now_ms)
-
-
-def active_runs(runs: Iterable[Service]) -> list[Service]:
-    """Return the runs that have not finished and are not being removed."""
-    return [run for run in runs if not run.removing and not is_job_finished(run)]
 
 
 def _run_steps(

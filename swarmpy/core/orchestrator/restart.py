@@ -29,7 +29,7 @@ from math import ceil, log2
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
 from swarmpy.core.model.job_status import retry_blocked_reason
-from swarmpy.core.model.service import is_bare, is_job
+from swarmpy.core.model.service import is_bare, may_complete
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import (
     has_completed,
@@ -43,7 +43,6 @@ from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import successor
 from swarmpy.pb.objects_pb2 import PreviousAttempt, Service, Task
 from swarmpy.pb.types_pb2 import (
-    RESTART_CONDITION_ANY,
     RESTART_CONDITION_NONE,
     TASK_STATE_COMPLETE,
     TASK_STATE_REJECTED,
@@ -82,12 +81,6 @@ def restart(service: Service, tasks: Iterable[Task], now_ms: int) -> Decision:
             (entry.due_ms for entry in terminated if entry.due_ms > now_ms), default=None
         ),
     )
-
-
-def may_complete(service: Service, task: Task) -> bool:
-    """Return whether exit code 0 completes this task, as opposed to causing a restart."""
-    runs_once = is_job(service) or is_bare(service)
-    return runs_once or task.spec.restart.condition != RESTART_CONDITION_ANY
 
 
 def history_needed(policy: RestartPolicy) -> int:

@@ -18,12 +18,16 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
-from swarmpy.core.model.service import desired_slots, is_below_partition, set_stateful_identity
+from swarmpy.core.model.service import (
+    desired_slots,
+    is_below_partition,
+    may_complete,
+    set_stateful_identity,
+)
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import has_completed, is_live, occupies_slot
 from swarmpy.core.orchestrator.eviction import eviction_steps, next_taint_eviction_ms
 from swarmpy.core.orchestrator.reaper import removal_steps
-from swarmpy.core.orchestrator.restart import may_complete
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current, new_task, successor
 from swarmpy.pb.objects_pb2 import Node, Service, Task

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.model.events import format_ms_as_seconds, task_name, termination_reason
-from swarmpy.core.model.service import desired_replicas, is_bare, is_stateful
+from swarmpy.core.model.service import desired_replicas, is_bare, is_stateful, update_pause_reason
 from swarmpy.core.model.slots import slot_key
 from swarmpy.core.model.task import (
     has_failed,
@@ -35,7 +35,6 @@ from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.pending_reason import nearest_miss, pending_reason, volume_bound_reason
 from swarmpy.core.scheduler.place import is_pending
 from swarmpy.core.scheduler.topology import TopologyIndex
-from swarmpy.core.update.status import update_pause_reason
 from swarmpy.pb.control_pb2 import Explanation, FilterVerdict, NodeVerdict, TaskExplanation
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import (

@@ -23,11 +23,11 @@ from swarmpy.core.model.service import (
     desired_replicas,
     is_below_partition,
     is_job,
+    may_complete,
     recorded_job_status,
 )
 from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import has_completed, has_failed, is_ready, readiness_since_ms
-from swarmpy.core.orchestrator.restart import may_complete
 from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.core.update.update import SETTLED_ROLLOUT_STATES, deadline_ms
 from swarmpy.pb.objects_pb2 import (

@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from swarmpy.core.model.pod import crash_loop_message
+from swarmpy.core.model.service import may_complete
 from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import (
     has_completed,
@@ -27,7 +28,6 @@ from swarmpy.core.model.task import (
     readiness_since_ms,
     since_ms,
 )
-from swarmpy.core.orchestrator.restart import may_complete
 from swarmpy.core.orchestrator.stop_first import is_held_indefinitely
 from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.pb.objects_pb2 import Node, Service, Task

@@ -30,13 +30,6 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 
 
-def update_pause_reason(service: Service) -> str:
-    """Return why the service's updates are paused, or "" if they are not."""
-    if service.paused:
-        return "paused by a user"
-    return service.rollout.message if service.rollout.state == ROLLOUT_STATE_PAUSED else ""
-
-
 def is_known_good(service: Service, tasks: Iterable[Task]) -> bool:
     """Return whether the current revision is known to be good. `tasks` are all the service's.
 

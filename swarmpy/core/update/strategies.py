@@ -17,16 +17,16 @@ Source: Kubernetes, Deployment v1, strategy.rollingUpdate.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from math import ceil, floor
 
 from swarmpy.core.model.actions import Action, CreateTask, SetDesiredState
+from swarmpy.core.model.service import resolve_budget
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import has_node, is_live, is_serving
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, stop_deadline_ms
 from swarmpy.core.orchestrator.task_factory import new_task
 from swarmpy.core.update.progress import SlotProgress, UpdateStage
 from swarmpy.core.update.update import Update
-from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, UPDATE_ORDER_START_FIRST, Budget, UpdateConfig
+from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, UPDATE_ORDER_START_FIRST, UpdateConfig
 
 
 def next_batch(update: Update) -> Iterator[tuple[Action, ...]]:
@@ -62,10 +62,6 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
     )
     stops = (SetDesiredState(task.id, TASK_STATE_SHUTDOWN) for task in slot.holders)
     return (*stops, CreateTask(hold_for_predecessors(new, slot.tasks)))
-
-
-_EPSILON = 1e-9
-"""Absorbs floating-point error, so that a ratio of 0.3 of 10 slots is exactly 3."""
 
 
 def has_budgets(config: UpdateConfig) -> bool:
@@ -111,14 +107,6 @@ def budgets(config: UpdateConfig, size: int) -> tuple[int, int]:
     surge = resolve_budget(config.max_surge, size, rounds_up=True)
     unavailable = resolve_budget(config.max_unavailable, size, rounds_up=False)
     return surge, unavailable or (0 if surge else 1)
-
-
-def resolve_budget(budget: Budget, size: int, *, rounds_up: bool) -> int:
-    """Convert a budget, which is a count or a ratio of `size`, to a count."""
-    if budget.WhichOneof("budget") != "ratio":
-        return budget.count
-    share = budget.ratio * size
-    return ceil(share - _EPSILON) if rounds_up else floor(share + _EPSILON)
 
 
 def _is_surging(entry: SlotProgress) -> bool:

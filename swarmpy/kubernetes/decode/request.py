@@ -22,6 +22,7 @@ from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata
 from swarmpy.kubernetes.decode.pod.resources import QUANTITY_HINT
 from swarmpy.kubernetes.decode.quantity import integer_quantity, nano_cpus
+from swarmpy.kubernetes.pod_fields import HOST_NETWORK
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.tree import SourcePosition
@@ -200,7 +201,6 @@ def resolve_average_targets(
 
 POD_NETWORK = "pods"
 """The network of all pods in all namespaces, as Kubernetes has a single pod network."""
-HOST_NETWORK = "host"
 SHARED_NETWORKS = {
     POD_NETWORK: NetworkSpec(name=POD_NETWORK, subnet="10.244.0.0/16"),
     HOST_NETWORK: NetworkSpec(name=HOST_NETWORK, driver="host"),

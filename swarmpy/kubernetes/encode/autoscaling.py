@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.service import API_VERSION, desired_replicas, kind_of
+from swarmpy.core.model.service import API_VERSION, desired_replicas, kind_of, resolve_budget
 from swarmpy.core.model.slots import occupied_slots
-from swarmpy.core.orchestrator.disruption import disruptions_allowed
-from swarmpy.core.update.strategies import resolve_budget
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, field_text, spec_column, status_column
 from swarmpy.kubernetes.encode.kind import Column
@@ -70,6 +68,8 @@ def disruption_budgets(swarm: ClusterView) -> Iterator[Object]:
 
 
 def _disruption_budget(swarm: ClusterView, service: Service) -> Object:
+    from swarmpy.core.orchestrator.disruption import disruptions_allowed  # noqa: PLC0415
+
     disruption = service.spec.disruption
     count = ReplicaCounts.of(swarm, service)
     slots = occupied_slots(swarm.tasks_of(service.id)).values()

@@ -6,9 +6,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from swarmpy.core.model.job_status import DEADLINE_ERROR
-from swarmpy.core.model.service import JOB, recorded_job_status
+from swarmpy.core.model.service import JOB, active_runs, recorded_job_status
 from swarmpy.core.model.task import has_completed, has_failed, is_live, is_ready
-from swarmpy.core.orchestrator.cron import active_runs
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.metadata import (
     int_if_whole,

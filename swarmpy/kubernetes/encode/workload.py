@@ -16,7 +16,6 @@ from typing import Any
 from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION
 from swarmpy.core.model.service import API_VERSION, DEPLOYMENT, desired_replicas, kind_of
 from swarmpy.core.model.task import is_ready, is_up, should_run
-from swarmpy.core.orchestrator.eviction import is_eligible_node
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object, replica_set_id
 from swarmpy.kubernetes.encode.metadata import (
     int_if_whole,
@@ -185,6 +184,8 @@ def replicated(swarm: ClusterView, service: Service, count: ReplicaCounts) -> Ob
 
 
 def _daemon_set(swarm: ClusterView, service: Service, count: ReplicaCounts) -> Object:
+    from swarmpy.core.orchestrator.eviction import is_eligible_node  # noqa: PLC0415
+
     occupied = {task.node_id for task in swarm.tasks_of(service.id) if should_run(task)}
     eligible = {
         node.id for node in swarm.rows("nodes") if is_eligible_node(service.spec.task, node)

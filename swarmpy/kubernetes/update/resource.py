@@ -10,7 +10,6 @@ from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
 from swarmpy.core.model.kubernetes_object import TABLE
 from swarmpy.errors import Conflict
-from swarmpy.kubernetes.decode.kinds import KINDS as MANIFEST_KINDS
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.custom import DEFINITION, custom_kinds
 from swarmpy.kubernetes.encode.kind import Entry, ResourceType
@@ -69,6 +68,8 @@ def versions_of(kind: ResourceType) -> tuple[str, ...]:
     """Return every `apiVersion` that a kind is served under, the current one first."""
     if kind.custom_versions:
         return tuple(kind.custom_versions)
+    from swarmpy.kubernetes.decode.kinds import KINDS as MANIFEST_KINDS  # noqa: PLC0415
+
     decoder = MANIFEST_KINDS.get(kind.name)
     return decoder.versions if decoder else (kind.api_version,)
 

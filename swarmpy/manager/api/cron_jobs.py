@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from swarmpy.core.orchestrator.cron import active_runs, new_run, next_ms
+from swarmpy.core.model.service import active_runs
+from swarmpy.core.orchestrator.cron import new_run, next_ms
 from swarmpy.core.stack.services import resolve_cron_job
 from swarmpy.core.stack.volumes import reject_invalid_slot_mounts
 from swarmpy.core.validation.stack import validate_cron_job, validate_cron_job_update

@@ -4,7 +4,7 @@ import yaml
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from swarmpy.cli.output.serialize import as_yaml
+from swarmpy.cli.output.yaml_text import as_yaml
 
 
 def test_multiline_text_is_written_as_a_literal_block() -> None:

@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.orchestrator.cron import active_runs, new_run, reconcile
+from swarmpy.core.model.service import active_runs
+from swarmpy.core.orchestrator.cron import new_run, reconcile
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, Service
 from swarmpy.pb.specs_pb2 import (
     CONCURRENCY_POLICY_ALLOW,

@@ -13,7 +13,7 @@ from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE
 from swarmpy.cli.kubectl.generators import CreateFlags, GeneratorFlags, create_object, generate
 from swarmpy.cli.kubectl.manifests import apply_manifests
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.serialize import as_yaml
+from swarmpy.cli.output.yaml_text import as_yaml
 from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.kubeconfig import PORT, kubeconfig

@@ -16,8 +16,8 @@ from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_ob
 from swarmpy.cli.kubectl.output import without_managed_fields
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
-from swarmpy.cli.output.serialize import as_yaml
 from swarmpy.cli.output.table import write_lines
+from swarmpy.cli.output.yaml_text import as_yaml
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import ResourceType

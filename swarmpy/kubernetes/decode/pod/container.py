@@ -6,13 +6,14 @@ import re
 from collections.abc import Mapping
 
 from swarmpy.core.model.protocol import PROTOCOLS as PROTOCOLS_BY_NAME
-from swarmpy.kubernetes.decode.pod.downward_api import COMPLETION_INDEX, escape_template, read_field
+from swarmpy.kubernetes.decode.pod.downward_api import read_field
 from swarmpy.kubernetes.decode.pod.probes import read_hooks, read_probes
 from swarmpy.kubernetes.decode.pod.resources import read_amount, read_resources
 from swarmpy.kubernetes.decode.pod.scope import PodScope, read_reference
 from swarmpy.kubernetes.decode.pod.security import read_security
 from swarmpy.kubernetes.decode.pod.volume_mount import read_mounts
 from swarmpy.kubernetes.decode.pod.volumes import Mounter
+from swarmpy.kubernetes.pod_fields import COMPLETION_INDEX, escape_template
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec, EnvironmentSource
 from swarmpy.pb.types_pb2 import (

@@ -9,30 +9,13 @@ from swarmpy.core.model.pod_identity import (
     TEMPLATE_HASH_LABEL,
 )
 from swarmpy.kubernetes.decode.pod.scope import PodScope
+from swarmpy.kubernetes.pod_fields import (
+    FIELDS,
+    escape_template,
+)
 from swarmpy.manifest.reader import Reader
 
-COMPLETION_INDEX = "$(JOB_COMPLETION_INDEX)"
-"""A job pod's completion index in a variable. Files use a template that reads the variable."""
 COMPLETION_INDEX_IN_FILES = '{{env "JOB_COMPLETION_INDEX"}}'
-ESCAPED_BRACES = '{{"{{"}}'
-FIELDS = {
-    "metadata.name": "{{.Task.Hostname}}",
-    "metadata.uid": "{{.Task.ID}}",
-    **dict.fromkeys(
-        (
-            "metadata.annotations['batch.kubernetes.io/job-completion-index']",
-            "metadata.labels['batch.kubernetes.io/job-completion-index']",
-        ),
-        COMPLETION_INDEX,
-    ),
-    "metadata.labels['statefulset.kubernetes.io/pod-name']": "{{.Task.Hostname}}",
-    "spec.nodeName": "{{.Node.Hostname}}",
-    "status.hostIP": "{{.Node.Address}}",
-    "status.hostIPs": "{{.Node.Address}}",
-    "status.podIP": "{{.Task.Address}}",
-    "status.podIPs": "{{.Task.Address}}",
-}
-"""Field path -> the template that the pod's node expands."""
 CONTROLLER_LABELS = (
     POD_INDEX_LABEL,
     REVISION_LABEL,
@@ -40,16 +23,6 @@ CONTROLLER_LABELS = (
     *(prefix + key for prefix in ("", JOB_PREFIX) for key in ("job-name", "controller-uid")),
 )
 """Labels that a pod gets when it is created. Templates see them among the service's labels."""
-
-
-def escape_template(text: str) -> str:
-    """Escape text so that template expansion leaves it unchanged."""
-    return text.replace("{{", ESCAPED_BRACES)
-
-
-def unescape_template(text: str) -> str:
-    """Reverse `escape_template`."""
-    return text.replace(ESCAPED_BRACES, "{{")
 
 
 def read_field(section: Reader, scope: PodScope) -> str:

@@ -10,14 +10,11 @@ from functools import partial
 from typing import Literal, TypeAlias
 
 from swarmpy.core.auth.service_accounts import CA_CERTIFICATE, LIFETIME_MAX_S, token_key
-from swarmpy.kubernetes.decode.pod.downward_api import (
-    COMPLETION_INDEX,
-    COMPLETION_INDEX_IN_FILES,
-    read_field,
-)
+from swarmpy.kubernetes.decode.pod.downward_api import COMPLETION_INDEX_IN_FILES, read_field
 from swarmpy.kubernetes.decode.pod.resources import AmountResolver, read_amount
 from swarmpy.kubernetes.decode.pod.scope import PodScope, read_reference
 from swarmpy.kubernetes.decode.pod.volume_mount import VolumeMount
+from swarmpy.kubernetes.pod_fields import COMPLETION_INDEX
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference

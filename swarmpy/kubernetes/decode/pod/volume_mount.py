@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from swarmpy.core.container.template import expand_variables
 from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.kubernetes.decode.context import DecodeContext
-from swarmpy.kubernetes.decode.pod.downward_api import escape_template
+from swarmpy.kubernetes.pod_fields import escape_template
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec
 

@@ -1,0 +1,90 @@
+"""Tables that fit a terminal. This is the only module that uses rich, which is slow to import."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+
+from rich.console import Console
+from rich.live import Live
+from rich.padding import Padding
+from rich.segment import Segment, Segments
+from rich.table import Table
+from rich.text import Text
+
+from swarmpy.cli.output.messages import escape_controls
+from swarmpy.cli.output.table import align_rows
+
+GAP = "  "
+COLOURS = {
+    "running": "green",
+    "ready": "green",
+    "complete": "green",
+    "completed": "green",
+    "active": "green",
+    "yes": "green",
+    "failed": "red",
+    "rejected": "red",
+    "orphaned": "red",
+    "down": "red",
+    "no": "red",
+    "warning": "yellow",
+    "pending": "yellow",
+    "drain": "yellow",
+    "pause": "yellow",
+}
+"""Colors of the cells that consist of exactly one of these words."""
+
+
+UNTRUNCATED_COLUMNS = frozenset({"MESSAGE"})
+"""Headers of last columns that must never be truncated."""
+
+
+def console() -> Console:
+    """Return a console for the current stdout. NO_COLOR disables color."""
+    return Console(file=sys.stdout, highlight=False, markup=False, emoji=False)
+
+
+def _table(rows: Iterable[Sequence[str]], headers: Sequence[str]) -> Table:
+    """Return a borderless table. On a narrow terminal, its widest columns are truncated."""
+    result = Table(box=None, pad_edge=False, padding=(0, len(GAP), 0, 0), header_style="bold")
+    for header in headers:
+        result.add_column(_cell(header), no_wrap=header == "ID")
+    for row in rows:
+        result.add_row(*map(_cell, row))
+    return result
+
+
+def _cell(text: str) -> Text:
+    return Text(escape_controls(text), COLOURS.get(text, ""), no_wrap=True, overflow="ellipsis")
+
+
+def print_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> None:
+    """Print a table. If the messages do not fit, each is printed in full below its row."""
+    out = console()
+    widths = align_rows([headers, *rows], gap=GAP)[1]
+    if headers[-1] not in UNTRUNCATED_COLUMNS or sum(widths) + len(GAP) * len(widths) <= out.width:
+        out.print(_table(rows, headers))
+        return
+    narrow = _table([row[:-1] for row in rows], headers[:-1])
+    head, *lines = out.render_lines(narrow, pad=False)
+    out.print(Segments([*head, Segment.line()]), end="")
+    for line, row in zip(lines, rows, strict=True):
+        out.print(Segments([*line, Segment.line()]), end="")
+        if row[-1]:
+            out.print(Padding(Text(row[-1]), (0, 0, 0, 4), expand=False))
+
+
+@contextmanager
+def live_table(headers: Sequence[str]) -> Iterator[Callable[[Sequence[Sequence[str]], str], None]]:
+    """Yield a function that redraws the table's rows and a footer line."""
+    with Live(console=console(), auto_refresh=False, transient=True) as live:
+
+        def update(rows: Sequence[Sequence[str]], footer: str) -> None:
+            grid = Table.grid()
+            grid.add_row(_table(rows, headers))
+            grid.add_row(Text(footer, "dim"))
+            live.update(grid, refresh=True)
+
+        yield update
