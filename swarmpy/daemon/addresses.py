@@ -17,7 +17,6 @@ import structlog
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.roles.backends import needs_overlays
 from swarmpy.daemon.settings import Settings, default_address, save
-from swarmpy.dataplane.overlay.lan import read_interface_networks
 from swarmpy.errors import InvalidInput
 from swarmpy.interfaces import Clock, Disk
 from swarmpy.pb.local_pb2 import NodeCondition
@@ -92,6 +91,8 @@ def _configured(settings: Settings) -> list[str]:
 def _seen_before(settings: Settings) -> list[str]:
     if settings.local_addresses is not None:
         return settings.local_addresses
+    from swarmpy.dataplane.overlay.lan import read_interface_networks  # noqa: PLC0415
+
     # Older versions kept no record. The outer address of a NAT is not in a directly attached
     # subnet, so an address that is in one was most likely the host's own.
     networks = read_interface_networks()

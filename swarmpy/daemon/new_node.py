@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from swarmpy.daemon.keys.data_key_file import KeyFiles
 from swarmpy.daemon.keys.key_source import AnySource
 from swarmpy.daemon.roles.backends import check_engine
-from swarmpy.daemon.roles.data_plane import select_data_plane
 from swarmpy.daemon.settings import Settings, is_member
 from swarmpy.daemon.state_volumes import holds_only_volumes, remove_state
 from swarmpy.errors import StorageFull, WrongState
@@ -67,6 +66,8 @@ def check_preconditions(settings: Settings, disk: Disk) -> None:
                 ) from None
     check_engine(settings)
     if settings.data_plane != "auto":
+        from swarmpy.daemon.roles.data_plane import select_data_plane  # noqa: PLC0415
+
         select_data_plane(settings)
 
 

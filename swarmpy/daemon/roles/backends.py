@@ -1,4 +1,7 @@
-"""Selects and creates a node's container runtime, ingress router and overlay backend."""
+"""Selects and creates a node's container runtime, ingress router and overlay backend.
+
+They are imported on demand, because the CLI also uses this module and needs none of them.
+"""
 
 from __future__ import annotations
 
@@ -6,20 +9,21 @@ import ipaddress
 import os
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from swarmpy.daemon.settings import Settings
-from swarmpy.dataplane.overlay.engine_bridges import EngineBridges
-from swarmpy.ingress.http_router import HttpRouter
-from swarmpy.ingress.ports import Port
 from swarmpy.interfaces import Clock, Ingress, NameServer, Overlay
-from swarmpy.runtime.docker.client import engine_version
-from swarmpy.runtime.docker.runtime import DockerRuntime
-from swarmpy.runtime.process.runtime import ProcessRuntime
+
+if TYPE_CHECKING:
+    from swarmpy.runtime.docker.runtime import DockerRuntime
+    from swarmpy.runtime.process.runtime import ProcessRuntime
 
 
 def check_engine(settings: Settings) -> None:
     """Raise EngineUnavailable if this node needs a Docker Engine and none is reachable."""
     if settings.runtime != "process":
+        from swarmpy.runtime.docker.client import engine_version  # noqa: PLC0415
+
         engine_version(settings.docker_host)
 
 
@@ -30,12 +34,19 @@ def create_runtime(
     directory = settings.state_dir / "runtime"
     address = settings.advertise_address
     if settings.runtime == "process":
+        from swarmpy.runtime.process.runtime import ProcessRuntime  # noqa: PLC0415
+
         return ProcessRuntime(node_id, address, directory, clock)
+    from swarmpy.runtime.docker.runtime import DockerRuntime  # noqa: PLC0415
+
     return DockerRuntime(node_id, address, settings.docker_host, directory, clock, dns_server)
 
 
 def create_ingress(settings: Settings, clock: Clock) -> Ingress | None:
     """Return an ingress router that is not yet started, or None if both ports are disabled."""
+    from swarmpy.ingress.http_router import HttpRouter  # noqa: PLC0415
+    from swarmpy.ingress.ports import Port  # noqa: PLC0415
+
     host = settings.published_on
     ports = [
         Port(number, is_tls=is_tls, host=host, proxies=tuple(settings.proxy_protocol_from))
@@ -58,6 +69,8 @@ def create_overlay(settings: Settings, node_id: str, clock: Clock) -> Overlay:
     Nodes on loopback addresses share one host and engine, so their containers can use the engine's
     bridges. Plain processes have no networks of their own.
     """
+    from swarmpy.dataplane.overlay.engine_bridges import EngineBridges  # noqa: PLC0415
+
     if not needs_overlays(settings):
         return EngineBridges()
     reason = overlay_unsupported_reason(settings)
