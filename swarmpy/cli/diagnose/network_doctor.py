@@ -9,8 +9,6 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.diagnose.problems import (
-    NetworkProblem,
-    closed_port_problems,
     group_by_remedy,
     hostname_of,
     is_local,
@@ -22,6 +20,7 @@ from swarmpy.cli.diagnose.problems import (
 from swarmpy.cli.flags.base import Format, FormatOption
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import plain
+from swarmpy.core.network.node_problems import NetworkProblem, closed_port_problems
 from swarmpy.pb.control_pb2 import ExplainNetworkResponse
 from swarmpy.pb.dispatcher_pb2 import NodeProbe
 from swarmpy.pb.objects_pb2 import Node

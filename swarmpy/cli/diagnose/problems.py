@@ -7,11 +7,10 @@ ports as its containers and clients see them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
 from swarmpy.client.address import API_PORT
-from swarmpy.core.model.events import port_name
 from swarmpy.core.network.connectivity import NAMES, PUBLISHED, VIRTUAL
+from swarmpy.core.network.node_problems import NetworkProblem, address_problems
 from swarmpy.core.network.ports import CLIENTS, NO_ANSWER, REFUSED, TUNNEL
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe
 from swarmpy.pb.objects_pb2 import Node
@@ -27,17 +26,8 @@ _PORT_REMEDIES = {
     ),
 }
 _TUNNEL_TRAFFIC = {TUNNEL: "encrypted network traffic", CLIENTS: "published-port traffic"}
-DNS_PORT = 53
 MIN_MTU_BYTES = 1280
 """The minimum MTU of every path. Source: RFC 8200, section 5."""
-
-
-@dataclass(frozen=True, slots=True)
-class NetworkProblem:
-    """A connectivity problem and its remedy."""
-
-    description: str
-    remedy: str
 
 
 def hostname_of(node_id: str, nodes: Mapping[str, Node]) -> str:
@@ -63,27 +53,6 @@ def path_problems(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[Netwo
         yield NetworkProblem(
             f"{path}: path MTU is only {probe.mtu_bytes} bytes",
             f"raise the MTU of this path to at least {MIN_MTU_BYTES} bytes",
-        )
-
-
-def address_problems(node: Node) -> Iterator[NetworkProblem]:
-    """Yield a problem for each address that a node's host has lost; these explain all others."""
-    for address in node.description.missing_addresses:
-        yield NetworkProblem(
-            f"{node.description.hostname or node.id}: its host no longer has the address {address}",
-            "restore the address, or on that node: swarmpy start --advertise-addr NEW_ADDRESS",
-        )
-
-
-def closed_port_problems(node: Node) -> Iterator[NetworkProblem]:
-    """Yield a problem for each port that a node reports it cannot listen on."""
-    name = node.description.hostname or node.id
-    for closed in node.status.closed_ports:
-        port = port_name(closed.protocol, closed.port)
-        subject = "DNS" if closed.port == DNS_PORT else f"published port {port}"
-        yield NetworkProblem(
-            f"{name}: {subject}: {closed.reason}",
-            "run swarmpy doctor on that node for details" if closed.port == DNS_PORT else "",
         )
 
 

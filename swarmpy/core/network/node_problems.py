@@ -1,0 +1,40 @@
+"""Describes the network problems that a node reports about itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from swarmpy.core.model.events import port_name
+from swarmpy.pb.objects_pb2 import Node
+
+DNS_PORT = 53
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkProblem:
+    """A connectivity problem and its remedy."""
+
+    description: str
+    remedy: str
+
+
+def address_problems(node: Node) -> Iterator[NetworkProblem]:
+    """Yield a problem for each address that a node's host has lost; these explain all others."""
+    for address in node.description.missing_addresses:
+        yield NetworkProblem(
+            f"{node.description.hostname or node.id}: its host no longer has the address {address}",
+            "restore the address, or on that node: swarmpy start --advertise-addr NEW_ADDRESS",
+        )
+
+
+def closed_port_problems(node: Node) -> Iterator[NetworkProblem]:
+    """Yield a problem for each port that a node reports it cannot listen on."""
+    name = node.description.hostname or node.id
+    for closed in node.status.closed_ports:
+        port = port_name(closed.protocol, closed.port)
+        subject = "DNS" if closed.port == DNS_PORT else f"published port {port}"
+        yield NetworkProblem(
+            f"{name}: {subject}: {closed.reason}",
+            "run swarmpy doctor on that node for details" if closed.port == DNS_PORT else "",
+        )
