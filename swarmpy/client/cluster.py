@@ -1,4 +1,4 @@
-"""Client methods for swarm-wide settings, the unlock key, CA rotation and backups."""
+"""Client methods for swarm-wide settings, the unlock key, CA rotation, backups and health."""
 
 from __future__ import annotations
 
@@ -11,11 +11,20 @@ from swarmpy.pb.control_pb2 import (
     UpdateClusterRequest,
 )
 from swarmpy.pb.keys_pb2 import BackupContent
+from swarmpy.pb.monitoring_pb2 import GetHealthRequest, Health
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.pb.specs_pb2 import ClusterSpec
 
 
 class ClusterCalls(Calls):
+    async def health(self) -> Health:
+        """Return the problems of the objects that the caller may read, and totals.
+
+        Raises:
+            NoLeader: the managers have lost quorum.
+        """
+        return await self._connection.read(lambda c: c.GetHealth, GetHealthRequest())
+
     async def update_cluster(
         self,
         settings: ClusterSpec | None = None,

@@ -152,6 +152,7 @@ class SyncClient:
     update_cluster = _blocking(Client.update_cluster)
     unlock_key = _blocking(Client.unlock_key)
     rotate_unlock_key = _blocking(Client.rotate_unlock_key)
+    health = _blocking(Client.health)
     rotate_ca = _blocking(Client.rotate_ca)
     backup = _blocking(Client.backup)
     nodes = _blocking(Client.nodes)

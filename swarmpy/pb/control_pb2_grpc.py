@@ -6,6 +6,7 @@ import warnings
 from swarmpy.pb import audit_pb2 as swarmpy_dot_pb_dot_audit__pb2
 from swarmpy.pb import control_pb2 as swarmpy_dot_pb_dot_control__pb2
 from swarmpy.pb import dispatcher_pb2 as swarmpy_dot_pb_dot_dispatcher__pb2
+from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
@@ -61,6 +62,11 @@ class ControlStub:
                 '/swarmpy.v1.Control/GetBackup',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.GetBackupRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.BackupChunk.FromString,
+                _registered_method=True)
+        self.GetHealth = channel.unary_unary(
+                '/swarmpy.v1.Control/GetHealth',
+                request_serializer=swarmpy_dot_pb_dot_monitoring__pb2.GetHealthRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_monitoring__pb2.Health.FromString,
                 _registered_method=True)
         self.CreateToken = channel.unary_unary(
                 '/swarmpy.v1.Control/CreateToken',
@@ -513,6 +519,13 @@ class ControlServicer:
 
     def GetBackup(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetHealth(self, request, context):
+        """Returns the problems of the objects that the caller may read, and totals.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -1070,6 +1083,11 @@ def add_ControlServicer_to_server(servicer, server):
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.GetBackupRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.BackupChunk.SerializeToString,
             ),
+            'GetHealth': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetHealth,
+                    request_deserializer=swarmpy_dot_pb_dot_monitoring__pb2.GetHealthRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_monitoring__pb2.Health.SerializeToString,
+            ),
             'CreateToken': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateToken,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.CreateTokenRequest.FromString,
@@ -1626,6 +1644,33 @@ class Control:
             '/swarmpy.v1.Control/GetBackup',
             swarmpy_dot_pb_dot_control__pb2.GetBackupRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.BackupChunk.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetHealth(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/GetHealth',
+            swarmpy_dot_pb_dot_monitoring__pb2.GetHealthRequest.SerializeToString,
+            swarmpy_dot_pb_dot_monitoring__pb2.Health.FromString,
             options,
             channel_credentials,
             insecure,

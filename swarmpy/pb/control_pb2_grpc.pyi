@@ -10,6 +10,7 @@ from grpc import aio as _aio
 from swarmpy.pb import audit_pb2 as _audit_pb2
 from swarmpy.pb import control_pb2 as _control_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
+from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 import abc as _abc_1
 import grpc as _grpc
@@ -41,6 +42,8 @@ class ControlStub:
     GetUnlockKey: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetUnlockKeyRequest, _control_pb2.UnlockKey]
     RotateUnlockKey: _grpc.UnaryUnaryMultiCallable[_control_pb2.RotateUnlockKeyRequest, _control_pb2.UnlockKey]
     GetBackup: _grpc.UnaryStreamMultiCallable[_control_pb2.GetBackupRequest, _control_pb2.BackupChunk]
+    GetHealth: _grpc.UnaryUnaryMultiCallable[_monitoring_pb2.GetHealthRequest, _monitoring_pb2.Health]
+    """Returns the problems of the objects that the caller may read, and totals."""
     CreateToken: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateTokenRequest, _control_pb2.CreateTokenResponse]
     ListTokens: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListTokensRequest, _control_pb2.ListTokensResponse]
     RevokeToken: _grpc.UnaryUnaryMultiCallable[_control_pb2.RevokeTokenRequest, _control_pb2.RevokeTokenResponse]
@@ -156,6 +159,8 @@ class ControlAsyncStub(ControlStub):
     GetUnlockKey: _aio.UnaryUnaryMultiCallable[_control_pb2.GetUnlockKeyRequest, _control_pb2.UnlockKey]  # type: ignore[assignment]
     RotateUnlockKey: _aio.UnaryUnaryMultiCallable[_control_pb2.RotateUnlockKeyRequest, _control_pb2.UnlockKey]  # type: ignore[assignment]
     GetBackup: _aio.UnaryStreamMultiCallable[_control_pb2.GetBackupRequest, _control_pb2.BackupChunk]  # type: ignore[assignment]
+    GetHealth: _aio.UnaryUnaryMultiCallable[_monitoring_pb2.GetHealthRequest, _monitoring_pb2.Health]  # type: ignore[assignment]
+    """Returns the problems of the objects that the caller may read, and totals."""
     CreateToken: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateTokenRequest, _control_pb2.CreateTokenResponse]  # type: ignore[assignment]
     ListTokens: _aio.UnaryUnaryMultiCallable[_control_pb2.ListTokensRequest, _control_pb2.ListTokensResponse]  # type: ignore[assignment]
     RevokeToken: _aio.UnaryUnaryMultiCallable[_control_pb2.RevokeTokenRequest, _control_pb2.RevokeTokenResponse]  # type: ignore[assignment]
@@ -298,6 +303,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.GetBackupRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_control_pb2.BackupChunk], _abc.AsyncIterator[_control_pb2.BackupChunk]]: ...
+
+    @_abc_1.abstractmethod
+    def GetHealth(
+        self,
+        request: _monitoring_pb2.GetHealthRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_monitoring_pb2.Health, _abc.Awaitable[_monitoring_pb2.Health]]:
+        """Returns the problems of the objects that the caller may read, and totals."""
 
     @_abc_1.abstractmethod
     def CreateToken(

@@ -345,6 +345,7 @@ class NodeDescription(_message.Message):
     SUBNETS_FIELD_NUMBER: _builtins.int
     PROTOCOLS_FIELD_NUMBER: _builtins.int
     MISSING_ADDRESSES_FIELD_NUMBER: _builtins.int
+    METRICS_ADDRESS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine: _builtins.str
     """"docker 20.10.24" or "process" """
@@ -355,6 +356,8 @@ class NodeDescription(_message.Message):
     """it serves HTTP once routes exist"""
     encryption: _builtins.str
     """overlay encryption backend: "WireGuard in the kernel"; empty: none"""
+    metrics_address: _builtins.str
+    """host:port of its TLS metrics listener; empty if that is disabled"""
     @_builtins.property
     def platform(self) -> _types_pb2.Platform: ...
     @_builtins.property
@@ -393,10 +396,11 @@ class NodeDescription(_message.Message):
         subnets: _abc.Iterable[Global___NodeSubnet] | None = ...,
         protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
         missing_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        metrics_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

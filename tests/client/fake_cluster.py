@@ -10,6 +10,7 @@ from swarmpy.core.cluster.settings import merge_settings
 from swarmpy.errors import WrongState
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.keys_pb2 import BackupContent
+from swarmpy.pb.monitoring_pb2 import Health
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.pb.transaction_pb2 import Changes, StoreSnapshot
 from tests.client.fake_swarm import FakeSwarm
@@ -43,6 +44,10 @@ class FakeCluster(FakeSwarm):
             raise WrongState("autolock is off")
         self.key = request.key or "SWMKEY-1-ours"
         return api.UnlockKey(key=self.key)
+
+    async def GetHealth(self, request: Any, context: Any) -> Health:
+        self.called("GetHealth")
+        return Health(totals={"nodes": 1})
 
     async def RotateCa(self, request: Any, context: Any) -> Cluster:
         self.called("RotateCa")

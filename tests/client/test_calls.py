@@ -30,6 +30,7 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert await client.unlock_key() == "SWMKEY-1-mine"
     assert await client.rotate_unlock_key() == "SWMKEY-1-ours"
     assert (await client.rotate_ca(pause=True)).ca_rotation.paused
+    assert (await client.health()).totals.nodes == 1
     assert (await client.backup()).index == 7
     token = await client.create_token(NODE_ROLE_MANAGER, ttl_s=60, uses=3)
     assert [item.uses_left for item in await client.tokens()] == [3]

@@ -10,6 +10,7 @@ from swarmpy.manager.api.auth import Accounts, Tokens
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.api.cron_jobs import CronJobs
 from swarmpy.manager.api.files import Configs, Secrets
+from swarmpy.manager.api.health import HealthSummary
 from swarmpy.manager.api.images import Images
 from swarmpy.manager.api.load_balancers import LoadBalancers
 from swarmpy.manager.api.networks import Networks, Routes
@@ -37,7 +38,7 @@ def control_handlers(
         *(handler(ctx) for handler in (Configs, Secrets, Registries, Networks, LoadBalancers)),
         *(handler(ctx) for handler in (Volumes, Stacks, Images)),
         *(handler(ctx) for handler in (Objects, KubernetesObjects, Accounts, PortForward)),
-        *(handler(ctx) for handler in (Explain, Rebalance, Watch, Events)),
+        *(handler(ctx) for handler in (Explain, Rebalance, Watch, Events, HealthSummary)),
         *(handler(ctx, leader_state) for handler in (Nodes, Logs, Exec, Usage, Routes)),
         Audit(ctx, transport),
     ]

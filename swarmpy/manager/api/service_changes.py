@@ -32,6 +32,9 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PortConfig
 
+MANUAL_ROLLBACK = "rollback requested"
+"""The rollout message of a rollback that no failure caused."""
+
 
 def reject_taken_ports(
     spec: ServiceSpec, services: Iterable[Service], ignored_ids: Collection[str]
@@ -173,7 +176,7 @@ def _apply_rollback(
     _replace(service, spec, pins, changes_tasks=changes_tasks)
     if changes_tasks:
         service.rollout.state = ROLLOUT_STATE_ROLLING_BACK
-        service.rollout.message = "rollback requested"
+        service.rollout.message = MANUAL_ROLLBACK
         service.rollout.started_at_ms = now_ms
         service.rollout.spec_version = service.spec_version
 

@@ -234,6 +234,7 @@ def _for_resolve_images(view: View, request: ResolveImagesRequest) -> Iterable[A
 
 REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "CheckAccess": lambda _view, _request: (),
+    "GetHealth": lambda _view, _request: (),  # the handler omits what the caller may not read
     "CreateAccountToken": lambda _view, request: [
         AccessQuestion(
             verb="create",

@@ -1,0 +1,228 @@
+"""Which states are problems, how severe they are, and who sees them."""
+
+import pytest
+
+from swarmpy.manager.api.service_changes import MANUAL_ROLLBACK
+from swarmpy.manager.health.summary import health_of
+from swarmpy.pb import objects_pb2 as o
+from swarmpy.pb import types_pb2 as t
+from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL as CRITICAL
+from swarmpy.pb.monitoring_pb2 import SEVERITY_OK, HealthTotals
+from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING as WARNING
+from swarmpy.testing import builders as b
+from tests.manager.health.states import (
+    DAY,
+    MINUTE,
+    NOW,
+    changed,
+    cron_job,
+    run,
+    snapshot,
+    task,
+    web,
+)
+from tests.manager.one_manager import AUTHORITY, put
+from tests.manager.tenants import tenants
+
+CRASHED = {"task_id": "t0", "restarts": 5, "exit_code": 1, "started_at_ms": 1, "ended_at_ms": 900}
+NO_IMAGE = {"task_id": "t0", "state": t.TASK_STATE_REJECTED, "error": "no image demo:1"}
+FAILED, COMPLETE = o.JOB_STATE_FAILED, o.JOB_STATE_COMPLETE
+
+
+def service(*tasks, replicas=None, **fields):
+    return {"services": [web(replicas or len(tasks), **fields)], "tasks": tasks}
+
+
+def node(**fields):
+    return {"nodes": [changed(b.node("n1"), **fields)]}
+
+
+def pending(slot):
+    return task(slot, t.TASK_STATE_PENDING, age=0, on="", pending_reason="not enough memory")
+
+
+def route(**tls):
+    spec = {"name": "r", "matches": [{"hosts": ["a.test"]}], "filters": [{"redirect": {}}]}
+    return o.Route(id="r", spec={**spec, "tls": tls})
+
+
+def acme(left, **fields):
+    row = o.Certificate(
+        id="c", host="a.test", acme=True, chain_pem=b"x", expires_at_ms=NOW + left, **fields
+    )
+    return {"routes": [route(acme=True)], "certificates": [row]}
+
+
+def in_secret(left):
+    chain, key = AUTHORITY.sign_host("a.test", ttl_s=left / 1000, now_s=NOW / 1000)
+    secret = o.Secret(id="k", spec={"name": "tls", "entries": {"tls.crt": chain, "tls.key": key}})
+    return {"routes": [route(secret="tls")], "secrets": [secret]}
+
+
+def waiting(age):
+    row = o.KubernetesObject(
+        id="k", group="apps", kind="Deployment", resource="deployments", namespace="a", name="web"
+    )
+    return {"kubernetes_objects": [changed(row, waiting="no secret", updated_at_ms=NOW - age)]}
+
+
+HEALTHY = {
+    "running": service(task(1), task(2)),
+    "scaled to zero": {"services": [web(0)]},
+    "starting": service(task(1, t.TASK_STATE_STARTING, age=MINUTE)),
+    "not yet ready": service(task(1, age=MINUTE, status={"unready": True})),
+    "being removed": service(pending(1), removing=True),
+    "restarted once": service(task(1, age=0, previous={**CRASHED, "restarts": 1})),
+    "stable after a crash loop": service(task(1, previous=CRASHED)),
+    "completed as allowed": service(
+        task(
+            1,
+            t.TASK_STATE_COMPLETE,
+            desired_state=t.TASK_STATE_COMPLETE,
+            spec={"restart": {"condition": t.RESTART_CONDITION_ON_FAILURE}},
+        )
+    ),
+    "manual rollback": service(
+        task(1), rollout={"state": o.ROLLOUT_STATE_ROLLED_BACK, "message": MANUAL_ROLLBACK}
+    ),
+    "drained node is down": node(status={"state": t.NODE_STATE_DOWN}, in_maintenance=True),
+    "cron job recovered": {
+        "cron_jobs": [cron_job()],
+        "services": [run(1, FAILED), run(2, COMPLETE)],
+    },
+    "later run was pruned": {
+        "cron_jobs": [cron_job(last_scheduled_at_ms=NOW)],
+        "services": [run(1, FAILED)],
+    },
+    "short-lived certificate": acme(4 * DAY, renew_at_ms=NOW + DAY),
+    "unused certificate": {**acme(-DAY), "routes": []},
+    "certificate in a secret": in_secret(30 * DAY),
+    "just applied": waiting(0),
+}
+
+
+@pytest.mark.parametrize("state", HEALTHY.values(), ids=HEALTHY)
+def test_healthy_states_have_no_problem(state):
+    health = health_of(snapshot(**state))
+    assert (health.severity, list(health.problems)) == (SEVERITY_OK, [])
+
+
+GAVE_UP = task(1, t.TASK_STATE_FAILED, desired_state=t.TASK_STATE_COMPLETE, status={"error": "oom"})
+PROBLEMS = [
+    ("TasksPending", CRITICAL, "2 tasks are pending: not enough", service(pending(1), pending(2))),
+    ("TasksPending", WARNING, "1 task is pending", service(task(1), pending(2))),
+    ("TasksFailing", CRITICAL, "web.1 is not restarted: oom", service(GAVE_UP)),
+    ("TasksFailing", CRITICAL, "0 of 1", {"services": [web(None)], "tasks": [GAVE_UP]}),
+    ("TasksFailing", WARNING, "restarted 5 times", service(task(1, age=0, previous=CRASHED))),
+    (
+        "TasksFailing",
+        CRITICAL,
+        "failed to start: no image",
+        service(task(1, t.TASK_STATE_PREPARING, age=0, previous=NO_IMAGE)),
+    ),
+    ("TasksNotReady", CRITICAL, "web.1 is not ready", service(task(1, t.TASK_STATE_STARTING))),
+    (
+        "TasksNotReady",
+        WARNING,
+        "1 of 2 replicas are ready; web.2 is not ready",
+        service(
+            task(1), task(2, updated_at_ms=NOW, status={"unready": True, "readiness_since_ms": NOW})
+        ),
+    ),
+    (
+        "TasksNotReady",
+        CRITICAL,
+        "waiting for db",
+        service(replicas=1, spec={"depends_on": [{"service": "db"}]}),
+    ),
+    ("AllocationFailed", CRITICAL, "in use", service(replicas=1, allocation_error="80 is in use")),
+    (
+        "RolloutPaused",
+        WARNING,
+        "1 failed",
+        service(task(1), rollout={"state": o.ROLLOUT_STATE_PAUSED, "message": "1 failed"}),
+    ),
+    (
+        "RolledBack",
+        WARNING,
+        "1 failed",
+        service(task(1), rollout={"state": o.ROLLOUT_STATE_ROLLED_BACK, "message": "1 failed"}),
+    ),
+    ("JobFailed", WARNING, "exit code 1", {"services": [run(1, FAILED, cron_job_id="")]}),
+    (
+        "CronJobFailed",
+        WARNING,
+        "nightly-2 failed",
+        {
+            "cron_jobs": [cron_job()],
+            "services": [run(1, COMPLETE), run(2, FAILED), run(3, o.JOB_STATE_RUNNING)],
+        },
+    ),
+    ("WorkloadWaiting", WARNING, "no secret", waiting(DAY)),
+    ("NodeDown", CRITICAL, "down since", node(status={"state": t.NODE_STATE_DOWN})),
+    (
+        "NodeIncompatible",
+        CRITICAL,
+        "gossip 9",
+        node(status={"state": t.NODE_STATE_DOWN, "incompatibility": "gossip 9"}),
+    ),
+    ("EngineUnavailable", CRITICAL, "timed out", node(status={"engine_silence": "timed out"})),
+    ("DiskPressure", WARNING, "0.5 GiB", node(status={"disk_pressure": "0.5 GiB are free"})),
+    ("AddressMissing", WARNING, "10.0.0.1", node(description={"missing_addresses": ["10.0.0.1"]})),
+    ("PortUnavailable", WARNING, "80/tcp", node(status={"closed_ports": [{"port": 80}]})),
+    ("QuorumAtRisk", CRITICAL, "unreachable: c", {"managers": "abc", "reachable": "ab"}),
+    ("ManagerUnreachable", WARNING, "4 of 5", {"managers": "abcde", "reachable": "abcd"}),
+    ("CertificateExpiring", WARNING, "expires", acme(10 * DAY, renew_at_ms=NOW - DAY)),
+    ("CertificateExpiring", CRITICAL, "expires", in_secret(2 * DAY)),
+    ("CertificateExpired", CRITICAL, "expired", acme(-1)),
+    ("CertificateExpiring", WARNING, "expires", {"now": NOW + (20 * 365 - 10) * DAY}),
+    ("RouteProblem", WARNING, "secret tls does not exist", {"routes": [route(secret="tls")]}),
+]
+
+
+@pytest.mark.parametrize(("reason", "severity", "cause", "state"), PROBLEMS)
+def test_each_fault_is_one_problem_with_a_cause_and_a_remedy(reason, severity, cause, state):
+    health = health_of(snapshot(**state))
+    [problem] = health.problems
+    assert (problem.reason, problem.severity, health.severity) == (reason, severity, severity)
+    assert cause in problem.cause
+    assert all((problem.kind, problem.id, problem.name, problem.remedy))
+
+
+def test_critical_problems_come_first_and_are_counted():
+    nodes = [changed(b.node("n1"), status={"disk_pressure": "full"})]
+    nodes.append(b.node("n2", state=t.NODE_STATE_DOWN))
+    health = health_of(snapshot(nodes=nodes, **service(task(1), task(2, on="n2"), pending(3))))
+    assert [(item.reason, item.name, item.namespace) for item in health.problems] == [
+        ("NodeDown", "n2", ""),
+        ("DiskPressure", "n1", ""),
+        ("TasksNotReady", "web", "default"),
+        ("TasksPending", "web", "default"),
+    ]
+    assert health.totals == HealthTotals(
+        nodes=2, nodes_ready=1, managers=1, managers_reachable=1, services=1, replicas_desired=3,
+        replicas_ready=1, tasks_pending=1, critical=1, warnings=3,
+    )  # fmt: skip
+
+
+async def test_an_account_sees_only_what_it_may_read():
+    async with tenants() as swarm:
+        [stack] = swarm.store.view.stacks.by("name", "a")
+        [other] = swarm.store.view.stacks.by("name", "b")
+        services = [
+            changed(b.service(name, b.service_spec(name)), stack_id=owner.id, allocation_error="x")
+            for name, owner in (("a_own", stack), ("b_foreign", other))
+        ]
+        down = b.node("gone", state=t.NODE_STATE_DOWN)
+        await put(swarm.store, services=services, nodes=[down])
+
+        everything = await swarm.admin.health()
+        assert {"a_own", "b_foreign", "gone"} <= {item.name for item in everything.problems}
+        own = await swarm.ed.health()
+        assert [(item.namespace, item.name) for item in own.problems] == [("a", "a_own")]
+        assert own.totals == HealthTotals(services=1, replicas_desired=1, critical=1)
+
+        await swarm.bind("view", "b")
+        names = {item.name for item in (await swarm.ed.health()).problems}
+        assert "b_foreign" in names
+        assert "gone" not in names
