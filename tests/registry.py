@@ -94,12 +94,14 @@ def serving(registry: Registry) -> AbstractContextManager[str]:
 class _Handler(BaseHTTPRequestHandler):
     registry: Registry
     protocol_version = "HTTP/1.1"
+    # The engine falls back from TLS to HTTP only if the reply to its handshake has a status line.
+    default_request_version = "HTTP/1.1"
 
     def do_HEAD(self) -> None:
-        self._respond(with_body=False)
+        self._respond()
 
     def do_GET(self) -> None:
-        self._respond(with_body=True)
+        self._respond()
 
     def do_POST(self) -> None:
         """Start a blob upload."""
@@ -140,7 +142,7 @@ class _Handler(BaseHTTPRequestHandler):
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
         """Suppress the access log."""
 
-    def _respond(self, *, with_body: bool) -> None:
+    def _respond(self) -> None:
         if not self._is_authorized():
             self.registry.refused += 1
             self._send(401, b'{"errors":[{"code":"UNAUTHORIZED"}]}', "application/json")
@@ -161,7 +163,7 @@ class _Handler(BaseHTTPRequestHandler):
             self._send(404, b'{"errors":[{"code":"MANIFEST_UNKNOWN"}]}', "application/json")
             return
         media = MANIFEST if kind == "manifests" else "application/octet-stream"
-        self._send(200, data, media, with_body=with_body)
+        self._send(200, data, media)
 
     def _is_authorized(self) -> bool:
         expected = "Basic " + base64.b64encode(self.registry.login.encode()).decode()
@@ -173,7 +175,6 @@ class _Handler(BaseHTTPRequestHandler):
         data: bytes,
         media: str,
         *,
-        with_body: bool = True,
         location: str = "",
         digest: str = "",
     ) -> None:
@@ -189,7 +190,7 @@ class _Handler(BaseHTTPRequestHandler):
         if status == 401:
             self.send_header("WWW-Authenticate", 'Basic realm="test"')
         self.end_headers()
-        if not with_body:
+        if self.command == "HEAD":
             return
         with contextlib.suppress(ConnectionError):
             for start in range(0, len(data), CHUNK_BYTES):

@@ -1,4 +1,4 @@
-"""The interface through which a manager looks up image tags at their registries."""
+"""The interface through which a manager queries image registries."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from swarmpy.pb.objects_pb2 import RegistryCredential
 
 
 class ImageResolver(Protocol):
-    async def is_local_only(self, image: str) -> bool:
-        """Return whether this node has the image and it was never pulled or pushed.
+    async def is_local_only(self, image: str, credential: RegistryCredential | None) -> bool:
+        """Return whether this node has the image and it is not known to be at its registry.
 
-        Contacts no registry.
+        Contacts the registry only if the engine does not record pulls and pushes.
 
         Raises:
             EngineUnavailable: the engine does not answer.
@@ -23,4 +23,12 @@ class ImageResolver(Protocol):
         Raises:
             ImageMissing: the registry is unreachable, refuses the login, or has no such tag.
             EngineUnavailable: the engine does not answer.
+        """
+
+    async def verify_login(self, credential: RegistryCredential) -> None:
+        """Log in at the registry, without storing anything.
+
+        Raises:
+            InvalidInput: the registry refuses the credentials.
+            Unavailable: the registry or the engine gave no verdict.
         """

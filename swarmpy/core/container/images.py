@@ -1,7 +1,7 @@
 """Image references, image builds, and the digests that a service's images are pinned to.
 
 A digest comes from a registry lookup at deployment, from the service's previous version, or else
-from the first node that has the image.
+from the first node that pulled the image.
 
 Source for the reference syntax: https://pkg.go.dev/github.com/distribution/reference
 """
@@ -93,6 +93,14 @@ def repository_of(image: str) -> str:
     name = image.partition("@")[0]
     path, colon, tag = name.rpartition(":")
     return path if colon and "/" not in tag else name
+
+
+def canonical_repository(image: str) -> str:
+    """Return an image's repository in one spelling: "nginx:1" gives "docker.io/library/nginx"."""
+    name, registry = repository_of(image), registry_of(image)
+    path = name.partition("/")[2] if has_registry(name) else name
+    is_official = registry == DOCKER_HUB and "/" not in path
+    return f"{registry}/library/{path}" if is_official else f"{registry}/{path}"
 
 
 def pinned_reference(image: str, digests: Mapping[str, str]) -> str:

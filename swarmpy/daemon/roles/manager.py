@@ -45,7 +45,7 @@ from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.streams import on_streams
-from swarmpy.runtime.docker.images import DockerImageResolver
+from swarmpy.runtime.docker.images.registry import DockerImageResolver
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
 from swarmpy.store.store import Store

@@ -56,7 +56,7 @@ class Images:
             if any(node.description.engine.startswith("docker") for node in view.nodes):
                 raise EngineUnavailable("the leader runs without a container engine")
             return ""
-        if not is_pinned and await resolver.is_local_only(image):
+        credential = next(iter(view.registry_credentials.by("registry", registry_of(image))), None)
+        if not is_pinned and await resolver.is_local_only(image, credential):
             return ""
-        credentials = view.registry_credentials.by("registry", registry_of(image))
-        return await resolver.digest(image, credentials[0] if credentials else None)
+        return await resolver.digest(image, credential)

@@ -156,7 +156,8 @@ CALL_TIMEOUT_S = 60
 MAX_CONCURRENT_CALLS = 8
 """More concurrent calls do not start containers faster; they only queue inside the engine."""
 MAX_CONCURRENT_REMOVALS = 2
-MAX_CONCURRENT_PULLS = 3
+MAX_CONCURRENT_PULLS = 32
+"""Including stalled ones; images/pull.py limits the active ones."""
 
 
 DEFAULT_SOCKET = "unix:///var/run/docker.sock"
@@ -175,6 +176,7 @@ class Engine:
         self.removals = ThreadPoolExecutor(MAX_CONCURRENT_REMOVALS, "docker-remove")
         self.pulls = ThreadPoolExecutor(MAX_CONCURRENT_PULLS, "docker-pull")
         self._checks = ThreadPoolExecutor(1, "docker-check")
+        self.closed = threading.Event()
         self._client: APIClient | None = None
         self._connecting = threading.Lock()
 
@@ -260,6 +262,7 @@ class Engine:
 
     def close(self) -> None:
         """Shut down the thread pools. Running calls finish, and queued calls are cancelled."""
+        self.closed.set()
         for pool in (self.calls, self.removals, self.pulls, self._checks):
             pool.shutdown(wait=False, cancel_futures=True)
         if self._client is not None:

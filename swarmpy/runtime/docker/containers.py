@@ -33,7 +33,8 @@ from swarmpy.runtime.docker.config import (
     use_image,
 )
 from swarmpy.runtime.docker.gpus import GpuAllocator
-from swarmpy.runtime.docker.images import Images
+from swarmpy.runtime.docker.images.ensure import Images
+from swarmpy.runtime.docker.images.records import PullRecords
 from swarmpy.runtime.docker.networks import Networks, connect, creates_with_all_networks
 from swarmpy.runtime.docker.pod_volumes import PodVolumes
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL, ORDER_LABEL, Pods, files_root
@@ -129,7 +130,8 @@ class Containers:
         self._node_id = node_id
         self._address = address
         self._files = memory_directory(node_id, directory / "files")
-        self._images = Images(engine)
+        self.pull_records = PullRecords(directory / "images.json", clock)
+        self._images = Images(engine, self.pull_records, clock)
         self._gpus = GpuAllocator(engine, node_id)
         self._networks = Networks(engine, node_id, clock, dns_server)
         self._pod_volumes = PodVolumes(self._files.with_name(f"{self._files.name}-subpaths"))

@@ -29,7 +29,7 @@ from swarmpy.runtime.docker.config import (
     container_name,
     plan_container,
 )
-from swarmpy.runtime.docker.images import ensure_pause_image
+from swarmpy.runtime.docker.images.local import ensure_pause_image
 from swarmpy.runtime.docker.networks import Networks
 from swarmpy.runtime.docker.pause_image import PROGRAM, VOLUMES
 from swarmpy.runtime.docker.pod_volumes import SETUP_LABEL, PodVolumes, VolumeSetup

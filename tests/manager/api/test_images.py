@@ -29,7 +29,7 @@ class FakeResolver:
         self.logins = {}
         """Image -> the user name of each lookup."""
 
-    async def is_local_only(self, image):
+    async def is_local_only(self, image, credential):
         return image.startswith("local")
 
     async def digest(self, image, credential):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import io
 import random
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -17,6 +18,7 @@ from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import RegistryCredential, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
+from swarmpy.runtime.docker.images.registry import DockerImageResolver
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
 from tests.registry import Registry, serving
@@ -165,3 +167,86 @@ async def test_pull_progress_is_reported(
         message.startswith("pulling ") and message.endswith(" MB") for message in messages
     ), messages
     assert runtime.progress(wanted.id) == ""
+
+
+@pytest.fixture
+def engine(docker_host):
+    with contextlib.closing(APIClient(docker_host)) as client:
+        yield client
+
+
+@pytest.fixture
+def resolver(docker_host):
+    with contextlib.closing(DockerImageResolver(docker_host)) as created:
+        yield created
+
+
+def build(engine, image, version):
+    """Build an image on the engine, and return its id."""
+    dockerfile = io.BytesIO(f"FROM {IMAGE}\nLABEL build={image}-{version}\n".encode())
+    list(engine.build(fileobj=dockerfile, tag=image, rm=True))
+    return engine.inspect_image(image)["Id"]
+
+
+async def image_id(runtime, engine, wanted):
+    container = await runtime.inspect(wanted.id)
+    return engine.inspect_container(container.container_id)["Image"]
+
+
+async def test_a_local_build_has_no_digest_and_follows_a_rebuild(
+    runtime, engine, registry, host, task
+):
+    image = f"{host}/never-pushed:1"
+    for number in (1, 2):
+        built = build(engine, image, number)
+        await runtime.prepare(task(image, number), NOTHING)
+        assert await digests(runtime, task(image, number).id) == {}
+        assert await image_id(runtime, engine, task(image, number)) == built
+    assert registry.requests == []
+
+
+async def test_a_pulled_digest_is_reported_after_a_restart_but_not_for_a_build_over_it(
+    docker_runtime, node_id, engine, registry, host, saved, task
+):
+    image, digest = f"{host}/app:1", registry.put("app", "1", saved, layer=b"pulled")
+    await docker_runtime(node_id).prepare(task(image, 1), NOTHING)
+    restarted = docker_runtime(node_id)
+    await restarted.prepare(task(image, 2), NOTHING)
+    assert await digests(restarted, task(image, 2).id) == {image: digest}
+    engine.tag(image, f"{host}/other", "1")
+    build(engine, image, 1)
+    for number, local in ((3, image), (4, f"{host}/other:1")):
+        await restarted.prepare(task(local, number), NOTHING)
+        assert await digests(restarted, task(local, number).id) == {}
+
+
+async def test_only_an_image_that_its_registry_lacks_is_local(
+    resolver, engine, registry, host, saved
+):
+    image = f"{host}/app:1"
+    registry.put("app", "1", saved, layer=b"first")
+    assert not await resolver.is_local_only(image, None)
+    engine.pull(image)
+    new = registry.put("app", "1", saved, layer=b"second")
+    assert not await resolver.is_local_only(image, None)
+    assert await resolver.digest(image, None) == new
+    build(engine, image, 1)
+    assert await resolver.is_local_only(image, None)
+    assert await resolver.is_local_only(IMAGE, None)
+
+
+async def test_a_pod_refreshes_a_pulled_latest_image_and_keeps_a_built_one(
+    runtime, engine, registry, host, saved, task
+):
+    image = f"{host}/app:latest"
+    pods = [task(image, n, name="app", pull_policy=PULL_POLICY_ALWAYS) for n in (1, 2)]
+    for pod in pods:
+        pod.spec.pod.SetInParent()
+    registry.put("app", "latest", saved, layer=b"first")
+    engine.pull(image)
+    new = registry.put("app", "latest", saved, layer=b"second")
+    await runtime.prepare(pods[0], NOTHING)
+    assert await digests(runtime, pods[0].id) == {image: new}
+    built = build(engine, image, 1)
+    await runtime.prepare(pods[1], NOTHING)
+    assert await image_id(runtime, engine, pods[1]) == built

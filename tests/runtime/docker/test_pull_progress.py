@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from swarmpy.runtime.docker.images import PullProgress
+from swarmpy.runtime.docker.images.pull import PullProgress
 
 
 def layer(name: str, status: str, current: int = 0, total: int = 0) -> dict[str, Any]:

@@ -1,0 +1,1 @@
+"""Images on the Docker Engine: pulls, registry lookups, and the record of what was pulled."""

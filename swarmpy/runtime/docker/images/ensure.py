@@ -1,0 +1,255 @@
+"""Provides the image of a container, pulling it if necessary.
+
+A task does not contact a registry for an image that is present, unless its pull policy requires it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import dataclass
+from math import ceil
+
+import structlog
+from docker import APIClient
+
+from swarmpy.core.container.images import (
+    canonical_repository,
+    is_latest,
+    pinned_reference,
+    registry_of,
+)
+from swarmpy.core.container.pull_secrets import pull_credentials
+from swarmpy.core.model.pod import PAUSE_IMAGE
+from swarmpy.errors import EngineUnavailable, ImageMissing
+from swarmpy.interfaces import Clock, Dependencies
+from swarmpy.pb.objects_pb2 import RegistryCredential, Task
+from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
+from swarmpy.runtime.docker.client import Engine
+from swarmpy.runtime.docker.images.local import LocalImage, ensure_pause_image, find_image
+from swarmpy.runtime.docker.images.pull import Puller, PullProgress, RateLimited
+from swarmpy.runtime.docker.images.records import PullRecords
+from swarmpy.runtime.docker.images.registry import is_at_registry
+
+log = structlog.get_logger()
+
+BACKOFF_FIRST_S = 10.0
+BACKOFF_MAX_S = 300.0
+RATE_LIMIT_ATTEMPTS = 5
+"""Rate-limited pulls after which a task is rejected, so that another node can try."""
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    """An image that is present on the engine."""
+
+    reference: str
+    """The reference to create containers from."""
+    digest: str
+    """The digest ("sha256:..."); empty unless a registry is known to have it."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Pull:
+    done: Future[None]
+    progress: PullProgress
+
+
+@dataclass(frozen=True, slots=True)
+class _Backoff:
+    delay_s: float
+    until_s: float
+
+
+class Images:
+    """Pulls images, sharing one pull among all tasks that need the same image."""
+
+    def __init__(self, engine: Engine, records: PullRecords, clock: Clock) -> None:
+        self._engine = engine
+        self._records = records
+        self._clock = clock
+        self._puller = Puller(clock, engine.closed)
+        self._pulls: dict[tuple[str, bytes], _Pull] = {}
+        """The pulls in progress, by image and credential. Used only on the event loop's thread."""
+        self._waiting: dict[str, _Pull | str] = {}
+        """By task id, the pull that it is waiting for, or why it cannot pull yet."""
+        self._backoffs: dict[tuple[str, str], _Backoff] = {}
+        """By registry and username, because each account has its own rate limit."""
+
+    async def ensure(
+        self,
+        task_id: str,
+        spec: ContainerSpec,
+        digests: Mapping[str, str],
+        registries: Mapping[str, RegistryCredential],
+        pull_secrets: Sequence[RegistryCredential] = (),
+        *,
+        may_wait: bool = True,
+    ) -> Image:
+        """Return a container's image, pulling it if necessary. `digests` pins tags to digests.
+
+        The pod's `pull_secrets` are tried in order, before the swarm's login for the registry.
+        With `may_wait`, the last of them is retried while the registry limits the pull rate.
+        Cancelling the caller does not cancel the pull.
+
+        Raises:
+            ImageMissing: the pull failed, or the pull policy forbids it.
+            EngineUnavailable: the engine does not respond.
+        """
+        if spec.image == PAUSE_IMAGE:
+            await self._engine.change("create the pause image", ensure_pause_image)
+        reference = pinned_reference(spec.image, digests)
+        if spec.pull_policy != PULL_POLICY_ALWAYS:
+            found = await self._find(reference)
+            if found is not None:
+                return found
+            if spec.pull_policy == PULL_POLICY_NEVER:
+                raise ImageMissing(
+                    f"no image {reference} on this node, and its pull policy is never",
+                    remedy=f"run `docker pull {reference}` on this node, or change the policy",
+                )
+        *others, last = _logins(reference, registries, pull_secrets)
+        for credential in others:
+            with suppress(ImageMissing):
+                await self._pull_with_backoff(task_id, reference, credential, may_wait=False)
+                break
+        else:
+            await self._pull_with_backoff(task_id, reference, last, may_wait=may_wait)
+        found = await self._find(reference)
+        if found is None:
+            raise EngineUnavailable(f"image {reference} was removed right after it was pulled")
+        return found
+
+    async def ensure_for_pod(
+        self, task: Task, spec: ContainerSpec, dependencies: Dependencies
+    ) -> Image:
+        """Like `ensure`, with the pod's pull secrets.
+
+        Kubernetes defaults the pull policy of `latest` to Always. Such an image is taken from the
+        node if it was built there, or if the pull fails.
+        """
+        secrets = (dependencies.find("secret", entry) for entry in task.spec.pod.pull_secrets)
+        credentials = pull_credentials(spec.image, (one for one in secrets if one is not None))
+        registries, local = dependencies.registries, None
+        if spec.pull_policy == PULL_POLICY_ALWAYS and is_latest(spec.image):
+            local = await self._find(pinned_reference(spec.image, task.image_digests))
+        if local is not None and not local.digest:
+            logins = _logins(local.reference, registries, credentials)
+            if not await self._is_at_registry(local.reference, logins):
+                return local
+        try:
+            return await self.ensure(
+                task.id, spec, task.image_digests, registries, credentials, may_wait=local is None
+            )
+        except ImageMissing as error:
+            if local is None:
+                raise
+            log.warning("image_not_refreshed", image=spec.image, error=error.message)
+            return local
+
+    def progress(self, task_id: str) -> str:
+        """Return the progress of the pull that a task is waiting for, or ""."""
+        waiting = self._waiting.get(task_id, "")
+        return waiting if isinstance(waiting, str) else waiting.progress.message()
+
+    async def _find(self, reference: str) -> Image | None:
+        def find(client: APIClient) -> Image | None:
+            found = find_image(client, reference)
+            if found is None:
+                return None
+            self._records.mark_used([found.id])
+            is_confirmed = found.is_from_registry or self._was_pulled(reference, found)
+            return Image(reference, found.digest if is_confirmed else "")
+
+        return await self._engine.call("inspect an image", find)
+
+    def _was_pulled(self, reference: str, image: LocalImage) -> bool:
+        record = self._records.all().get(image.id)
+        pulled_from = map(canonical_repository, record.references if record else ())
+        return canonical_repository(reference) in pulled_from
+
+    async def _is_at_registry(
+        self, reference: str, logins: Sequence[RegistryCredential | None]
+    ) -> bool:
+        def check(client: APIClient) -> bool:
+            found = find_image(client, reference)
+            return found is None or any(
+                is_at_registry(client, reference, found, login) for login in logins
+            )
+
+        checked = self._engine.submit(self._engine.pulls, f"look up {reference}", check)
+        return await asyncio.wrap_future(checked)
+
+    async def _pull_with_backoff(
+        self, task_id: str, reference: str, credential: RegistryCredential | None, *, may_wait: bool
+    ) -> None:
+        """Pull an image. After a rate limit, all pulls of that account wait, increasingly long."""
+        account = (registry_of(reference), credential.username if credential else "")
+        for attempts_left in reversed(range(RATE_LIMIT_ATTEMPTS if may_wait else 1)):
+            try:
+                if may_wait and (backoff := self._backoffs.get(account)):
+                    await self._wait_for_backoff(task_id, account[0], backoff)
+                await self._wait_for_pull(task_id, reference, credential)
+            except RateLimited:
+                self._extend_backoff(account)
+                if not attempts_left:
+                    raise
+            else:
+                self._backoffs.pop(account, None)
+                return
+            finally:
+                self._waiting.pop(task_id, None)
+
+    async def _wait_for_backoff(self, task_id: str, registry: str, backoff: _Backoff) -> None:
+        if (left_s := backoff.until_s - self._clock.monotonic()) > 0:
+            self._waiting[task_id] = f"rate limited by {registry}; retrying after {ceil(left_s)} s"
+            await self._clock.sleep(left_s)
+
+    def _extend_backoff(self, account: tuple[str, str]) -> None:
+        before, now_s = self._backoffs.get(account), self._clock.monotonic()
+        if before is None or now_s >= before.until_s:  # concurrent failures count once
+            delay_s = min(2 * before.delay_s, BACKOFF_MAX_S) if before else BACKOFF_FIRST_S
+            self._backoffs[account] = _Backoff(delay_s, now_s + delay_s)
+            log.warning("image_pull_rate_limited", registry=account[0], retry_s=delay_s)
+
+    async def _wait_for_pull(
+        self, task_id: str, reference: str, credential: RegistryCredential | None
+    ) -> None:
+        self._pulls = {key: pull for key, pull in self._pulls.items() if not pull.done.done()}
+        key = (reference, b"" if credential is None else credential.SerializeToString())
+        if key not in self._pulls:
+            log.info("image_pull", image=reference, login=credential is not None)
+            progress = PullProgress()
+            done = self._engine.submit(
+                self._engine.pulls,
+                f"pull {reference}",
+                lambda client: self._pull(client, reference, credential, progress),
+            )
+            self._pulls[key] = _Pull(done, progress)
+        pull = self._waiting[task_id] = self._pulls[key]
+        await asyncio.shield(asyncio.wrap_future(pull.done))
+
+    def _pull(
+        self,
+        client: APIClient,
+        reference: str,
+        credential: RegistryCredential | None,
+        progress: PullProgress,
+    ) -> None:
+        present = set(client.images(quiet=True))
+        self._puller.pull(client, reference, credential, progress)
+        if (pulled := find_image(client, reference)) is not None:
+            self._records.add(pulled.id, reference, is_new=pulled.id not in present)
+
+
+def _logins(
+    reference: str,
+    registries: Mapping[str, RegistryCredential],
+    pull_secrets: Sequence[RegistryCredential],
+) -> list[RegistryCredential | None]:
+    """Return the credentials to try in order; [None] if there are none."""
+    login = registries.get(registry_of(reference))
+    return [*pull_secrets] if pull_secrets and login is None else [*pull_secrets, login]

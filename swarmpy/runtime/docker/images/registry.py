@@ -1,0 +1,105 @@
+"""Queries registries through the engine, so that its proxy, certificate and insecure-registry
+settings apply.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+
+from docker import APIClient
+from requests.exceptions import Timeout
+
+from swarmpy.core.container.images import registry_of, repository_of
+from swarmpy.errors import ImageMissing, InvalidInput, Unavailable
+from swarmpy.pb.objects_pb2 import RegistryCredential
+from swarmpy.runtime.docker.client import Engine
+from swarmpy.runtime.docker.images.local import LocalImage, find_image
+from swarmpy.runtime.docker.images.pull import auth_config, auth_headers, engine_url, error_text
+
+LOOKUP_TIMEOUT_S = 5
+"""Limit for one registry request; an engine waits much longer for an unresponsive registry."""
+_REFUSAL = re.compile(r"status: 40[13]\b|\bunauthorized:|(?<!permission )\bdenied:")
+"""Engines pass some of a registry's refusals on as an internal error with such a text."""
+
+
+def look_up_digest(client: APIClient, image: str, credential: RegistryCredential | None) -> str:
+    """Return the digest that a tag or digest has at its registry. Raises ImageMissing."""
+    try:
+        response = client.get(
+            engine_url(client, f"/distribution/{image}/json"),
+            headers=auth_headers(client, image, credential),
+            timeout=LOOKUP_TIMEOUT_S,
+        )
+    except Timeout:
+        raise ImageMissing(
+            f"{registry_of(image)} did not answer within {LOOKUP_TIMEOUT_S} s"
+        ) from None
+    if not response.ok:
+        raise ImageMissing(error_text(response))
+    return str(response.json()["Descriptor"]["digest"])
+
+
+def is_at_registry(
+    client: APIClient, reference: str, image: LocalImage, credential: RegistryCredential | None
+) -> bool:
+    """Return whether a local image is known to be in the repository that `reference` names.
+
+    The registry is queried only if the engine cannot tell, and counts only if it confirms.
+    """
+    if image.is_from_registry or not image.digest:
+        return image.is_from_registry
+    try:
+        look_up_digest(client, f"{repository_of(reference)}@{image.digest}", credential)
+    except ImageMissing:
+        return False
+    return True
+
+
+class DockerImageResolver:
+    """Implements `ImageResolver`.
+
+    It has its own connection and threads: a slow registry does not delay container operations.
+    """
+
+    def __init__(self, docker_host: str | None) -> None:
+        self._engine = Engine(docker_host)
+
+    async def is_local_only(self, image: str, credential: RegistryCredential | None) -> bool:
+        def check(client: APIClient) -> bool:
+            found = find_image(client, image)
+            return found is not None and not is_at_registry(client, image, found, credential)
+
+        # Not in the pool of the tag lookups, which an unresponsive registry can fill.
+        checked = self._engine.submit(self._engine.pulls, "inspect an image", check)
+        return await asyncio.wrap_future(checked)
+
+    async def digest(self, image: str, credential: RegistryCredential | None) -> str:
+        return await self._engine.call(
+            f"look up {image}", lambda client: look_up_digest(client, image, credential)
+        )
+
+    async def verify_login(self, credential: RegistryCredential) -> None:
+        await self._engine.call("verify a login", lambda client: _verify(client, credential))
+
+    def close(self) -> None:
+        self._engine.close()
+
+
+def _verify(client: APIClient, credential: RegistryCredential) -> None:
+    # Not `client.login`, which would keep the credentials for later requests.
+    try:
+        response = client.post(
+            engine_url(client, "/auth"), json=auth_config(credential), timeout=LOOKUP_TIMEOUT_S
+        )
+    except Timeout:
+        raise Unavailable(f"no response within {LOOKUP_TIMEOUT_S} s") from None
+    if response.ok:
+        return
+    reason = error_text(response)
+    if response.status_code == 401 or _REFUSAL.search(reason):
+        raise InvalidInput(
+            f"{credential.registry} refused the login of {credential.username}: {reason}",
+            remedy="check the username and password; nothing was stored",
+        )
+    raise Unavailable(reason)
