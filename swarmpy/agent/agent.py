@@ -53,7 +53,7 @@ from swarmpy.interfaces import (
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
-from swarmpy.pb.objects_pb2 import ManagerStatus, Network
+from swarmpy.pb.objects_pb2 import ManagerStatus, Network, Task
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup
@@ -120,8 +120,15 @@ class Agent:
     """Returns the configured addresses that the host has lost."""
     session_state: SessionState = field(default_factory=SessionState)
     """Kept up to date by `run`."""
-    networks: Callable[[], list[Network]] = field(init=False, default=list)
-    """Returns the networks of the local tasks."""
+    _worker: Worker | None = field(init=False, default=None)
+
+    def tasks(self) -> list[Task]:
+        """Return the local tasks, each with its last reported status."""
+        return [] if self._worker is None else self._worker.tasks()
+
+    def networks(self) -> list[Network]:
+        """Return the networks of the local tasks."""
+        return [] if self._worker is None else self._worker.networks()
 
     def apply_address_change(self) -> None:
         """Have the tasks replaced that depend on the node's previous address. Call before `run`.
@@ -134,11 +141,8 @@ class Agent:
 
     async def run(self) -> None:
         """Run tasks, maintain routes, and keep a session with the leader."""
-        reporter, time, dependencies = (
-            Reporter(),
-            SwarmTime(self.clock),
-            DependencyCache(self.address),
-        )
+        reporter, time = Reporter(), SwarmTime(self.clock)
+        dependencies = DependencyCache(self.address)
         data_address = self.data_address or self.address
         overlays = OverlaySync(
             self.overlay, dependencies.networks, self.node_id, data_address, self.clock, self._hosts
@@ -172,8 +176,7 @@ class Agent:
         )
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock)
-        worker = Worker(context, routes, volumes)
-        self.networks = lambda: list(dependencies.networks.values())
+        self._worker = worker = Worker(context, routes, volumes)
         components = SessionComponents(
             worker=worker,
             reporter=reporter,

@@ -19,7 +19,7 @@ from swarmpy.agent.volumes import VolumeSync
 from swarmpy.core.container.state import Container
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, AssignmentRemoval, AssignmentSet
-from swarmpy.pb.objects_pb2 import Task, TaskStatus
+from swarmpy.pb.objects_pb2 import Network, Task, TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_READY
 from swarmpy.task_group import TaskGroup
 
@@ -72,6 +72,9 @@ class Worker:
     def tasks(self) -> list[Task]:
         """Return all local tasks, each with its last reported status."""
         return [runner.task for runner in self._runners.values()]
+
+    def networks(self) -> list[Network]:
+        return list(self._context.dependencies.networks.values())
 
     def statuses(self) -> list[tuple[str, TaskStatus]]:
         """Return the id and last reported status of every local task."""

@@ -13,6 +13,8 @@ from typing import Any
 from tests.e2e.kubernetes.real_clients import tool
 
 IMAGE = "swarmpy/hello:1"
+SYSTEM_CLI = "/usr/bin/docker"
+"""From the docker.io package, which is version 20.10 in Debian 12."""
 CLI_VERSIONS = ("29", "20.10")
 
 
@@ -54,4 +56,5 @@ def docker_cli(state_dir: Path, version: str = "29") -> DockerCli:
         "HOME": str(state_dir.parent),
         "DOCKER_HOST": f"unix://{state_dir}/docker.sock",
     }
-    return DockerCli(tool("SWARMPY_TEST_DOCKER_CLI") if version == "29" else "docker", environment)
+    program = tool("SWARMPY_TEST_DOCKER_CLI") if version == "29" else SYSTEM_CLI
+    return DockerCli(program, environment)
