@@ -36,7 +36,7 @@ _PIDFD_OPEN: Final = 434
 
 NOBODY: Final = 65534
 """User and group id of processes that have dropped their privileges."""
-_PR_SET_DUMPABLE, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 4, 24, 38
+_PR_SET_PDEATHSIG, _PR_SET_DUMPABLE, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 1, 4, 24, 38
 _CAPABILITY_VERSION_3: Final = 0x20080522
 _CAPABILITY_BITS: Final = 64
 _LAZY_MODULES: Final = (
@@ -119,6 +119,11 @@ def drop_privileges() -> None:
     libc("capset", (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0), (ctypes.c_uint32 * 6)())
     _prctl(_PR_SET_NO_NEW_PRIVS, 1)
     _prctl(_PR_SET_DUMPABLE, 0)  # other processes of this user must not read keys from our memory
+
+
+def set_parent_death_signal(signum: int) -> None:
+    """Receive this signal when the parent process exits; 0 cancels that. Set per thread."""
+    _prctl(_PR_SET_PDEATHSIG, signum)
 
 
 def _prctl(option: int, value: int) -> None:

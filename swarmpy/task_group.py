@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from collections.abc import Iterable
 from types import TracebackType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 _RECANCELS = sys.version_info >= (3, 13)
 
@@ -38,3 +39,9 @@ else:
                         await asyncio.sleep(0)  # take the cancellation here, not in later cleanup
                     raise asyncio.CancelledError from failures
                 raise
+
+
+async def cancel_and_wait(tasks: Iterable[asyncio.Task[Any]]) -> None:
+    """Cancel tasks of a TaskGroup and wait until they have ended. The group gets their errors."""
+    if pending := [task for task in tasks if task.cancel()]:
+        await asyncio.wait(pending)

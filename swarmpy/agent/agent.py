@@ -5,6 +5,7 @@ Tasks and routes keep working while no manager is reachable. Stopping the agent 
 
 from __future__ import annotations
 
+import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -23,6 +24,7 @@ from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.agent.reporter import Reporter
+from swarmpy.agent.restart import announce_restart
 from swarmpy.agent.session import Session, SessionComponents, SessionState
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.address_change import fail_tasks_on_old_address
@@ -56,7 +58,7 @@ from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.objects_pb2 import ManagerStatus, Network, Task
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.security.sealed import FileCipher
-from swarmpy.task_group import TaskGroup
+from swarmpy.task_group import TaskGroup, cancel_and_wait
 
 log = structlog.get_logger()
 
@@ -120,6 +122,11 @@ class Agent:
     """Returns the configured addresses that the host has lost."""
     session_state: SessionState = field(default_factory=SessionState)
     """Kept up to date by `run`."""
+    serving: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set once the data plane, the ingress and DNS serve the first full assignment set."""
+    _hello: Hello | None = field(default=None, init=False)
+    _detach_requested: asyncio.Event = field(default_factory=asyncio.Event, init=False)
+    _detached: asyncio.Event = field(default_factory=asyncio.Event, init=False)
     _worker: Worker | None = field(init=False, default=None)
 
     def tasks(self) -> list[Task]:
@@ -205,7 +212,6 @@ class Agent:
             path_prober=self.path_prober,
             connectivity_checker=self._create_connectivity_checker(routes, dns, dependencies),
         )
-        live_files, pull_reports = LiveFiles(context, worker), PullReports(context, worker)
         await task_ports.start()
         await self.data_plane.start()
         if dns is not None:
@@ -214,26 +220,64 @@ class Agent:
             dns.supports_overlays = not self.overlay.unable
         try:
             async with TaskGroup() as group:
-                group.create_task(worker.run(), name="worker")
-                group.create_task(overlays.run(), name="overlays")
-                group.create_task(live_files.run(), name="live files")
-                group.create_task(pull_reports.run(), name="pull reports")
-                group.create_task(routes.run(), name="routes")
-                group.create_task(task_ports.run(), name="task ports")
                 group.create_task(http.run(), name="http routes")
-                group.create_task(self.data_plane.keep(), name="data plane")
-                group.create_task(volumes.run(), name="volumes")
-                gossip_sync = GossipSync(
-                    self.membership, worker, routes, overlays, dns, self._node_endpoints()
-                )
-                group.create_task(gossip_sync.run(), name="gossip sync")
-                if dns is not None:
-                    group.create_task(dns.run(), name="dns")
-                group.create_task(self._maintain_session(components, dependencies), name="session")
+                reconciling = group.create_task(self._reconcile(context, components, dns))
+                await self._detach_requested.wait()
+                await cancel_and_wait([reconciling])
+                self._detached.set()
+                await asyncio.Event().wait()
         finally:
             if self.api_relay is not None:
                 self.api_relay.close()
             await self.data_plane.close()
+
+    async def _reconcile(
+        self, context: RunnerContext, components: SessionComponents, dns: DnsSync | None
+    ) -> None:
+        """Run everything that changes the node or talks to managers. `detach` cancels it."""
+        worker, routes, overlays = components.worker, components.routes, components.overlays
+        assert routes.task_ports is not None
+        async with TaskGroup() as group:
+            group.create_task(worker.run(), name="worker")
+            group.create_task(overlays.run(), name="overlays")
+            group.create_task(LiveFiles(context, worker).run(), name="live files")
+            group.create_task(PullReports(context, worker).run(), name="pull reports")
+            group.create_task(routes.run(), name="routes")
+            group.create_task(routes.task_ports.run(), name="task ports")
+            group.create_task(self.data_plane.keep(), name="data plane")
+            group.create_task(components.volumes.run(), name="volumes")
+            gossip_sync = GossipSync(
+                self.membership, worker, routes, overlays, dns, self._node_endpoints()
+            )
+            group.create_task(gossip_sync.run(), name="gossip sync")
+            if dns is not None:
+                group.create_task(dns.run(), name="dns")
+            session = self._maintain_session(components, context.dependencies)
+            group.create_task(session, name="session")
+            group.create_task(self._report_serving(routes), name="serving")
+
+    async def detach(self) -> None:
+        """End the session and stop changing anything. Traffic is served while `run` lasts."""
+        self._detach_requested.set()
+        await self._detached.wait()
+
+    async def announce_restart(self) -> None:
+        """Ask the leader to keep this node's tasks while its daemon restarts. Call `detach` first.
+
+        It can take as long as the grace period, and may be cancelled once the next daemon runs.
+        """
+        own = self.manager_status()
+        managers = [item for item in self.managers() if own is None or item != own.api_address]
+        if self._hello is None or not managers:
+            return
+        if await announce_restart(self.transport, managers, self._hello, self.clock):
+            log.info("restart_announced")
+        else:
+            log.warning("restart_not_announced", managers=managers)
+
+    async def _report_serving(self, routes: RouteSync) -> None:
+        await routes.wait_until_serving()
+        self.serving.set()
 
     def _hosts(self) -> list[str]:
         """Return the addresses of this node and of the managers, which must stay reachable."""
@@ -274,7 +318,7 @@ class Agent:
         leader, address, turn, failures = "", "", 0, 0
         while True:
             dependencies.node = await components.description.first()
-            hello = Hello(
+            self._hello = hello = Hello(
                 description=dependencies.node,
                 address=self.address,
                 manager=self.manager_status(),

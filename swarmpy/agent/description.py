@@ -53,7 +53,7 @@ class NodeDescriber:
         last_error = ""
         while self._current is None:
             try:
-                return await self._query()
+                return await self.query()
             except EngineUnavailable as error:
                 if error.message != last_error:
                     last_error = error.message
@@ -67,13 +67,14 @@ class NodeDescriber:
             await self._clock.sleep(REFRESH_S)
             before = self._current
             try:
-                now = await self._query()
+                now = await self.query()
             except EngineUnavailable:
                 continue
             if now != before:
                 return now
 
-    async def _query(self) -> NodeDescription:
+    async def query(self) -> NodeDescription:
+        """Return the current description. Raises EngineUnavailable."""
         description = NodeDescription()
         description.CopyFrom(await self._runtime.describe())
         if self._hostname:

@@ -20,6 +20,8 @@ COMMANDS = {
     "init": "Initialize a swarm.",
     "join": "Join a swarm as a worker or manager.",
     "start": "Start the local node, optionally at a new address.",
+    "stop": "Stop the local node's daemon.",
+    "restart": "Restart the local node's daemon without touching its tasks.",
     "rejoin": "Restore the local node after its certificate has expired.",
     "leave": "Leave the swarm.",
     "unlock": "Unlock the local node.",

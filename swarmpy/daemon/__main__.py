@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import resource
 import signal
@@ -10,9 +11,13 @@ import sys
 from pathlib import Path
 
 from swarmpy.daemon.gc_tuning import tune_gc
+from swarmpy.daemon.lifecycle.overlap import Overlap
+from swarmpy.daemon.lifecycle.processes import stop_previous
+from swarmpy.daemon.lifecycle.supervisor_link import SupervisorLink
 from swarmpy.daemon.node import Node
 from swarmpy.daemon.settings import load
 from swarmpy.daemon.state_lock import lock_state_dir
+from swarmpy.daemon.supervise import RESTART_SIGNAL
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.observe.logging import configure
 from swarmpy.raft.storage.disk import LocalDisk
@@ -23,10 +28,24 @@ EXIT_INVALID_SETTINGS = 2
 
 
 async def run(state_dir: Path) -> None:
-    """Run the node until SIGTERM or SIGINT."""
+    """Run the node until SIGTERM or SIGINT, or until it has handed over to the next daemon."""
+    supervisor = SupervisorLink(os.environ)
     settings = load(state_dir, LocalDisk())
-    with lock_state_dir(settings.state_dir):
-        await _run(Node(settings))
+    with contextlib.ExitStack() as lock:
+        lock.enter_context(lock_state_dir(settings.state_dir))
+
+        def release() -> None:
+            lock.close()
+            supervisor.release()
+
+        overlap = Overlap(settings.state_dir, release)
+        if supervisor.supports_handover:
+            loop = asyncio.get_running_loop()
+            loop.add_signal_handler(RESTART_SIGNAL, overlap.restart_requested.set)
+        with overlap.running():
+            await _run(Node(settings, overlap, supervisor.notify_ready))
+        if not overlap.restart_requested.is_set():
+            await asyncio.to_thread(stop_previous, settings.state_dir)
 
 
 async def _run(node: Node) -> None:

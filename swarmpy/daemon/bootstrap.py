@@ -13,6 +13,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -26,11 +27,13 @@ from swarmpy.daemon.keys.key_choice import DEFAULT_KEY_OPTIONS, KeyOptions, sele
 from swarmpy.daemon.keys.key_source import AnySource
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.leave_marker import LeaveMarker
+from swarmpy.daemon.lifecycle import processes
+from swarmpy.daemon.lifecycle.startup_log import StartupLog, log_location
 from swarmpy.daemon.new_node import check_preconditions, create_state_dir, first_identity, new_keys
 from swarmpy.daemon.settings import Settings, load, save
 from swarmpy.daemon.state_volumes import remove_state
 from swarmpy.daemon.supervise import log_file, pid_file
-from swarmpy.errors import SwarmPyError, TimedOut
+from swarmpy.errors import SwarmPyError, TimedOut, WrongState
 from swarmpy.ids import IdSource
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.raft.storage.disk import LocalDisk
@@ -41,7 +44,6 @@ from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.operator_keys import UNLOCK_KEY
 
 START_TIMEOUT_S = 30.0
-STOP_TIMEOUT_S = 20.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,10 +122,25 @@ def prepare_joining(
     return PreparedNode(settings, keys.to_keep)
 
 
-def start(settings: Settings) -> None:
-    """Start the daemon of a prepared node and wait until it responds. Raises TimedOut."""
+def start(
+    settings: Settings, environment: Mapping[str, str] = os.environ, *, restart: bool = False
+) -> None:
+    """Start the daemon of a prepared node and wait until it responds.
+
+    With `restart`, a running systemd unit is restarted.
+
+    Raises:
+        TimedOut: the daemon exited or does not respond; the message gives the reason.
+        WrongState: the unit cannot be installed.
+    """
+    startup_log = StartupLog(settings.state_dir)
     if systemd.is_available():
-        systemd.install(settings)
+        systemd.install(settings, environment)
+        try:
+            systemd.start(settings.state_dir, restart=restart)
+        except WrongState:
+            startup_log.raise_if_exited()
+            raise
     else:
         with log_file(settings.state_dir).open("ab") as log:
             subprocess.Popen(
@@ -131,9 +148,10 @@ def start(settings: Settings) -> None:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
+                env=environment,
                 start_new_session=True,
             )
-    _wait_for_socket(settings)
+    _wait_for_socket(settings, startup_log)
 
 
 def run_foreground(settings: Settings) -> None:
@@ -157,6 +175,8 @@ def leave(settings: Settings) -> None:
     with contextlib.suppress(OSError):  # if the disk is full, peers detect a failure instead
         LeaveMarker(LocalDisk(), settings.state_dir).create()
     stop(settings)
+    stop_foreground(settings)
+    systemd.remove(settings.state_dir)
     wipe = [sys.executable, "-m", "swarmpy.daemon.wipe", str(settings.state_dir)]
     subprocess.run(wipe, check=False)
     _delete_node_key(settings)
@@ -164,21 +184,25 @@ def leave(settings: Settings) -> None:
 
 
 def stop(settings: Settings) -> None:
-    """Stop the daemon, and keep its tasks and state. Raises TimedOut."""
-    if systemd.is_available():
-        systemd.remove()
-        return
-    pid = running_pid(settings.state_dir)
-    if pid is None:
-        return
-    os.kill(pid, signal.SIGTERM)
-    deadline = time.monotonic() + STOP_TIMEOUT_S
-    while _alive(pid):
-        if time.monotonic() > deadline:
-            raise TimedOut(
-                f"the daemon (process {pid}) did not stop", remedy=f"kill -9 {pid}, then try again"
-            )
-        time.sleep(0.05)
+    """Stop a daemon that systemd or the supervisor runs. Its tasks, state and unit stay.
+
+    Raises:
+        TimedOut, WrongState: it does not stop.
+    """
+    systemd.stop(settings.state_dir)
+    _terminate(running_pid(settings.state_dir))
+    processes.stop_previous(settings.state_dir)
+
+
+def stop_foreground(settings: Settings) -> None:
+    """Stop a daemon that runs without a supervisor. Raises TimedOut."""
+    _terminate(processes.listening_pid(settings.socket_path))
+
+
+def _terminate(pid: int | None) -> None:
+    if pid is not None:
+        processes.send_signal(pid, signal.SIGTERM)
+        processes.wait_for_exit(pid)
 
 
 def running_pid(state_dir: Path) -> int | None:
@@ -187,15 +211,7 @@ def running_pid(state_dir: Path) -> int | None:
         pid = int(pid_file(state_dir).read_text())
     except (FileNotFoundError, ValueError):
         return None
-    return pid if _alive(pid) else None
-
-
-def _alive(pid: int) -> bool:
-    try:
-        status = Path(f"/proc/{pid}/stat").read_text()
-    except OSError:
-        return False
-    return status.rpartition(")")[2].split()[0] != "Z"
+    return pid if processes.is_daemon(pid) else None
 
 
 def _key_source(settings: Settings, key_options: KeyOptions, node_id: str) -> AnySource:
@@ -219,15 +235,14 @@ def _delete_node_key(settings: Settings) -> None:
         sys.stderr.write(f"warning: cannot remove the node key: {error}\n")
 
 
-def _wait_for_socket(settings: Settings) -> None:
+def _wait_for_socket(settings: Settings, startup_log: StartupLog) -> None:
     deadline = time.monotonic() + START_TIMEOUT_S
     while time.monotonic() < deadline:
         if is_listening(settings.socket_path):
             return
+        startup_log.raise_if_exited()
         time.sleep(0.05)
-    log = log_file(settings.state_dir)
-    last = log.read_text(errors="replace").splitlines()[-5:] if log.exists() else []
     raise TimedOut(
-        "the daemon is not responding: " + " | ".join(last),
-        remedy=f"check {log} or run swarmpy doctor; to start over, run swarmpy leave",
+        "the daemon is not responding: " + " | ".join(startup_log.lines()[-5:]),
+        remedy=f"check {log_location(settings.state_dir)} or run swarmpy doctor",
     )

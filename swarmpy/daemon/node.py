@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 import shutil
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import grpc
 import structlog
@@ -13,10 +13,12 @@ import structlog
 from swarmpy.agent.agent import Agent
 from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
+from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, unlocker
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.lifecycle.overlap import Overlap
 from swarmpy.daemon.roles.backends import create_ingress, create_overlay, create_runtime
 from swarmpy.daemon.roles.data_plane import open_data_plane
 from swarmpy.daemon.roles.docker_socket import DockerApi, DockerSocket
@@ -29,28 +31,42 @@ from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.api_relay import TcpApiRelay
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.dns import DnsServer
+from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.errors import PermissionDenied, StorageCorrupt, WrongState
-from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY
+from swarmpy.ingress.http_router import HttpRouter
+from swarmpy.interfaces import DataPlane
+from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY, NodeCondition
 from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NodeRole
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
+from swarmpy.rpc.grpc_transport import GrpcTransport, is_listening, serve_local
 from swarmpy.rpc.path_probe import SocketPathProber
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.sealed import FileCipher
-from swarmpy.task_group import TaskGroup
+from swarmpy.task_group import TaskGroup, cancel_and_wait
 
 log = structlog.get_logger()
 
 ADDRESS_WAIT_S = 1.0
+LISTENING_POLL_S = 0.05
 STOP_GRACE_S = 0.5
 
 
 class Node:
-    """Built from a state directory that `bootstrap` prepared. `run` lasts until cancelled."""
+    """Built from a state directory that `bootstrap` prepared. See `run`."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(
+        self, settings: Settings, overlap: Overlap, on_listening: Callable[[], None]
+    ) -> None:
+        """`on_listening` is called when the local socket first accepts connections."""
         self._settings = settings
+        self._overlap = overlap
+        self._on_listening = on_listening
+        self._agent: Agent | None = None
+        self._data_plane: DataPlane | None = None
+        self._ingress: HttpRouter | None = None
+        self._control_tasks: list[asyncio.Task[None]] = []
+        """The tasks that stop at a planned restart, before the next daemon starts."""
         self._disk = LocalDisk()
         self._clock = SystemClock()
         identity = self._stored_identity()
@@ -75,11 +91,22 @@ class Node:
         return self._renewal.identity
 
     async def run(self) -> None:
+        """Run until cancelled, or until a requested restart no longer needs this daemon."""
+        async with TaskGroup() as group:
+            running = group.create_task(self._run(), name="node")
+            await self._overlap.restart_requested.wait()
+            await self._hand_over()
+            running.cancel()
+
+    async def _run(self) -> None:
         addresses = await asyncio.to_thread(AddressWatch, self._settings, self._disk, self._clock)
         with self._status.including(addresses.conditions):
             async with TaskGroup() as group:
-                group.create_task(addresses.run(), name="addresses")
-                group.create_task(self._status.run(), name="status")
+                self._control_tasks += [
+                    group.create_task(addresses.run(), name="addresses"),
+                    group.create_task(self._status.run(), name="status"),
+                    group.create_task(self._report_listening(), name="listening"),
+                ]
                 self._settings.socket_path.parent.mkdir(parents=True, exist_ok=True)
                 node_key, seal = await self._open_node()
                 self._renewal = Renewal(
@@ -93,7 +120,8 @@ class Node:
                     self._on_new_certificate,
                 )
                 with self._status.including(self._renewal.conditions):
-                    group.create_task(self._renewal.run(), name="renewal")
+                    renewal = group.create_task(self._renewal.run(), name="renewal")
+                    self._control_tasks.append(renewal)
                     await self._run_components(addresses, node_key, seal)
 
     async def _run_components(
@@ -104,14 +132,16 @@ class Node:
         docker_socket = DockerSocket(settings, self._clock)
         runtime = create_runtime(settings, node_id, self._clock, dns_server)
         data_plane, choice = await asyncio.to_thread(
-            open_data_plane, settings, self._disk, self._clock, rng
+            open_data_plane, settings, self._disk, self._clock, rng, self._overlap.sockets
         )
         log.info("data_plane_selected", data_plane=choice.name, reason=choice.reason)
         overlay = await asyncio.to_thread(create_overlay, settings, node_id, self._clock)
         self._gossip = gossip = GossipComponent(
             settings, lambda: self._identity, self._disk, self._clock, self._known, seal
         )
-        ingress = create_ingress(settings, self._clock)
+        if self._overlap.is_taking_over:
+            gossip.before_binding(self._overlap.take_gossip_port)
+        ingress = create_ingress(settings, self._clock, self._overlap.sockets)
         agent = Agent(
             node_id=node_id,
             runtime=runtime,
@@ -156,18 +186,66 @@ class Node:
                     group.create_task(dns_server.run(), name="names")
                 group.create_task(agent.run(), name="agent")
                 group.create_task(gossip.run(), name="gossip")
-                group.create_task(docker_socket.run(docker_api), name="docker socket")
-                group.create_task(serve_metrics(settings.metrics_port, ingress), name="metrics")
-                group.create_task(self._run_roles(node_key, seal, gossip), name="role")
+                self._control_tasks += [
+                    group.create_task(self._finish_takeover(agent), name="takeover"),
+                    group.create_task(docker_socket.run(docker_api), name="docker socket"),
+                    group.create_task(
+                        serve_metrics(settings.metrics_port, ingress), name="metrics"
+                    ),
+                    group.create_task(self._run_roles(node_key, seal, gossip), name="role"),
+                ]
+                self._agent, self._data_plane, self._ingress = agent, data_plane, ingress
         finally:
             self._status.forget_agent()
             await runtime.close()
+
+    async def _report_listening(self) -> None:
+        while not is_listening(self._settings.socket_path):
+            await self._clock.sleep(LISTENING_POLL_S)
+        self._on_listening()
 
     def _dns_server(self) -> DnsThread | None:
         """Return the DNS server for containers. Plain processes use the host's resolver instead."""
         if self._settings.runtime == "process":
             return None
-        return DnsThread(DnsServer(self._identity.cluster_id, self._clock, random.SystemRandom()))
+        cluster_id, rng = self._identity.cluster_id, random.SystemRandom()
+        return DnsThread(DnsServer(cluster_id, self._clock, rng, sockets=self._overlap.sockets))
+
+    # Planned restarts
+
+    async def _finish_takeover(self, agent: Agent) -> None:
+        """Let the previous daemon exit once this one serves all ports."""
+
+        def conditions() -> Iterator[NodeCondition]:
+            if self._overlap.is_taking_over and agent.session_state.is_connected:
+                yield condition(Reason.STARTING, "taking over from the previous daemon")
+
+        with self._status.including(conditions):
+            await agent.serving.wait()
+            self._overlap.finish_takeover()
+
+    async def _hand_over(self) -> None:
+        """Stop everything but traffic and gossip, and serve until the next daemon takes over."""
+        agent, gossip = self._agent, self._gossip
+        if agent is None or gossip is None:
+            return
+        if agent.session_state.is_connected:
+            await self._overlap.wait_for_takeover()
+        if self._overlap.is_taking_over:
+            return  # the previous daemon still serves, and the next one takes over from it
+        log.info("restarting")
+        # A leader transfers its leadership here, so the announcement reaches the next leader.
+        await cancel_and_wait(self._control_tasks)
+        await agent.detach()
+        gossip.detach()
+        async with TaskGroup() as group:
+            announcing = group.create_task(agent.announce_restart(), name="announcement")
+            if isinstance(self._data_plane, NftablesRouter):
+                await self._data_plane.release_kernel()
+            await self._overlap.hand_over(gossip)
+            announcing.cancel()
+        if self._ingress is not None:
+            self._ingress.has_successor = True
 
     # Callbacks for the agent
 

@@ -12,7 +12,7 @@ import random
 import time
 from collections.abc import Iterator, Sequence
 
-from swarmpy.daemon import bootstrap, systemd
+from swarmpy.daemon import bootstrap
 from swarmpy.daemon.keys.data_key_file import KeyFiles, KeyPrompt
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, save
@@ -30,18 +30,6 @@ def is_running(settings: Settings) -> bool:
     return (
         is_listening(settings.socket_path) or bootstrap.running_pid(settings.state_dir) is not None
     )
-
-
-def stop_daemon(settings: Settings) -> None:
-    """Stop a daemon that systemd or the supervisor runs, for a restart. Containers keep running.
-
-    Raises:
-        TimedOut, WrongState: it does not stop.
-    """
-    if systemd.is_available():
-        systemd.stop()
-    else:
-        bootstrap.stop(settings)
 
 
 def with_port(address: str, default_port: int) -> str:

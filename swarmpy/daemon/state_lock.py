@@ -25,7 +25,7 @@ def lock_state_dir(state_dir: Path) -> Iterator[None]:
         except BlockingIOError as error:
             raise WrongState(
                 f"the daemon for {state_dir} is running",
-                remedy="stop it first: systemctl stop swarmpy, or kill the process in daemon.pid",
+                remedy="stop it first: swarmpy stop",
             ) from error
         yield
     finally:

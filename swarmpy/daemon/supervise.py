@@ -3,10 +3,14 @@
 It is a separate program that never imports gRPC: `python -m swarmpy.daemon.supervise STATE_DIR`. It
 writes its pid to STATE_DIR/daemon.pid. It exits when the daemon exits with code 0 or 2 (invalid
 settings), and on SIGTERM, which it forwards.
+
+It also forwards SIGUSR2, which makes the daemon hand over to the next one. The daemon answers with
+SIGUSR1, and the supervisor exits without waiting for it. lifecycle/unit_main.sh does the same.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import subprocess
@@ -20,6 +24,11 @@ BACKOFF_MAX_S = 10.0
 BACKOFF_RESET_S = 60.0
 """After the daemon has run this long, the restart backoff is reset."""
 FINAL_CODES = (0, 2)
+RESTART_SIGNAL = signal.SIGUSR2
+RELEASE_SIGNAL = signal.SIGUSR1
+SUPERVISOR_PID = "SWARMPY_SUPERVISOR_PID"
+"""The environment variable that tells the daemon that its parent handles these signals."""
+EXIT_MESSAGE = "the daemon exited with code"
 
 
 def pid_file(state_dir: Path) -> Path:
@@ -40,13 +49,18 @@ class Supervisor:
 
     def run(self) -> int:
         """Return the child's last exit code."""
-        for signum in (signal.SIGTERM, signal.SIGINT):
+        for signum in (signal.SIGTERM, signal.SIGINT, RESTART_SIGNAL):
             signal.signal(signum, self._stop)
+        signal.signal(RELEASE_SIGNAL, lambda *_: sys.exit(0))
+        environment = {**os.environ, SUPERVISOR_PID: str(os.getpid())}
         delay_s = BACKOFF_MIN_S
         while True:
             started = time.monotonic()
-            self._child = subprocess.Popen(self._argv)
+            self._child = subprocess.Popen(self._argv, env=environment)
             code = self._child.wait()
+            if code and not self._stopping:
+                with contextlib.suppress(OSError):  # the disk may be full
+                    os.write(2, f"{EXIT_MESSAGE} {code}\n".encode())
             if self._stopping or code in FINAL_CODES:
                 return code
             if time.monotonic() - started > BACKOFF_RESET_S:

@@ -49,7 +49,11 @@ async def run(sock: socket.socket, on_bound: Callable[[], None] = lambda: None) 
     """
     reader, writer = await asyncio.open_connection(sock=sock)
     try:
-        start = (await pipe.read_order(reader)).start
+        order = await pipe.read_order(reader)
+        if order.HasField("hello"):
+            pipe.put(writer, GossipReport(hello=order.hello))
+            order = await pipe.read_order(reader)
+        start = order.start
         try:
             process = GossipProcess(start, writer)
         except SwarmPyError as error:
@@ -144,7 +148,7 @@ class GossipProcess:
                 core.leave(now)
             case "probe":
                 tasks.create_task(self._probe(order.probe))
-            case "start" | None:
+            case "hello" | "start" | None:
                 return
             case _:
                 assert_never(which)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import random
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -25,6 +25,7 @@ from swarmpy.gossip.wire import validate_key_ring
 from swarmpy.interfaces import Clock, GossipSnapshot, ProbeResult
 from swarmpy.pb.gossip_local_pb2 import (
     GossipDescription,
+    GossipHello,
     GossipLeave,
     GossipOrder,
     GossipPapers,
@@ -75,6 +76,8 @@ class GossipSupervisor:
         """`credentials` is called at each process start. Call `reload_credentials` if
         they change.
         """
+        self.before_binding: Callable[[], Awaitable[None]] | None = None
+        """Awaited when a process has started and is about to bind, to make the port free."""
         self._config = config
         self._credentials = credentials
         self._epochs = epochs
@@ -209,6 +212,10 @@ class GossipSupervisor:
     async def _run_process(self) -> None:
         """Start a process and read its reports until it exits."""
         async with spawn_gossip_process() as process:
+            if self.before_binding is not None:
+                process.send(GossipOrder(hello=GossipHello()))
+                await process.read()
+                await self.before_binding()
             process.send(GossipOrder(start=self._start_message()))
             started = await process.read()
             if started.HasField("refusal"):

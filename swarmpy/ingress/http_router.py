@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import socket
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
@@ -16,6 +17,7 @@ from swarmpy.ingress.health import HealthChecker
 from swarmpy.ingress.ports import Port, describe_bind_error, open_listeners
 from swarmpy.ingress.supervisor import WorkerSupervisor
 from swarmpy.interfaces import Clock
+from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.pb.http_pb2 import IngressReport
 from swarmpy.task_group import TaskGroup
 
@@ -24,6 +26,11 @@ log = structlog.get_logger()
 UPDATE_TIMEOUT_S: Final = 2.0
 """How long to wait for a worker to apply a table. Bounded because stopping tasks wait for it."""
 DRAIN_TIMEOUT_S: Final = 10.0
+HANDOVER_DRAIN_TIMEOUT_S: Final = 30.0
+HANDOVER_IDLE_GRACE_S: Final = 2.0
+"""Closing an idle connection fails a request that is just being sent, so busy clients get this
+long to send one more and be told to reconnect.
+"""
 LOG_EVERY: Final = 100
 
 
@@ -31,9 +38,18 @@ class HttpRouter:
     """Implements the `Ingress` interface. Call `start` and `close` from the same asyncio task."""
 
     def __init__(
-        self, ports: Sequence[Port], clock: Clock, *, workers: int = 1, log_every: int = LOG_EVERY
+        self,
+        ports: Sequence[Port],
+        clock: Clock,
+        *,
+        workers: int = 1,
+        log_every: int = LOG_EVERY,
+        sockets: ListeningSockets | None = None,
     ) -> None:
         """One in `log_every` successful requests is written to the access log."""
+        self.has_successor = False
+        """The next daemon accepts on the same sockets, so `close` can take more time."""
+        self._registry = sockets
         self._ports = ports
         self._clock = clock
         self._workers = workers
@@ -88,12 +104,12 @@ class HttpRouter:
             if port in self._sockets:
                 continue
             try:
-                sockets = open_listeners(port, len(self._supervisors))
+                sockets = open_listeners(port, len(self._supervisors), self._registry)
             except OSError as error:
                 self._closed[port.address] = describe_bind_error(port, error)
                 continue
             self._sockets[port] = sockets
-            for supervisor, sock in zip(self._supervisors, sockets, strict=True):
+            for supervisor, sock in zip(itertools.cycle(self._supervisors), sockets):
                 await supervisor.listen(port, sock)
 
     async def _set_unhealthy(self, ids: frozenset[str]) -> None:
@@ -112,11 +128,13 @@ class HttpRouter:
             for sock in sockets:
                 sock.close()  # new clients are now refused and try another node
         self._sockets.clear()
+        timeout_s = HANDOVER_DRAIN_TIMEOUT_S if self.has_successor else DRAIN_TIMEOUT_S
+        idle_grace_s = HANDOVER_IDLE_GRACE_S if self.has_successor else 0.0
         try:
-            async with asyncio.timeout(DRAIN_TIMEOUT_S), TaskGroup() as tasks:
+            async with asyncio.timeout(timeout_s), TaskGroup() as tasks:
                 for supervisor in self._supervisors:
-                    tasks.create_task(supervisor.drain())
+                    tasks.create_task(supervisor.drain(idle_grace_s))
         except TimeoutError:
-            log.warning("ingress_drain_timed_out", after_s=DRAIN_TIMEOUT_S)
+            log.warning("ingress_drain_timed_out", after_s=timeout_s)
         self._supervisors = []
         await self._running.aclose()

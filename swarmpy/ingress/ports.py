@@ -11,6 +11,7 @@ import socket
 from dataclasses import dataclass
 from typing import Final
 
+from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.observe.port_holder import port_holder
 
 BACKLOG: Final = 4096
@@ -35,14 +36,21 @@ class Port:
         return f"{self.host or '0.0.0.0'}:{self.number}"  # noqa: S104  only for display
 
 
-def open_listeners(port: Port, copies: int) -> list[socket.socket]:
-    """Return listening sockets that share a port. Raises OSError if the port is unavailable."""
+def open_listeners(
+    port: Port, copies: int, registry: ListeningSockets | None = None
+) -> list[socket.socket]:
+    """Return at least `copies` listening sockets that share a port, including all inherited ones.
+
+    Raises OSError if the port is unavailable.
+    """
+    registry = registry or ListeningSockets()
     host = port.host or ("::" if socket.has_dualstack_ipv6() else "0.0.0.0")  # noqa: S104
-    _check_free(host, port.number)
-    sockets: list[socket.socket] = []
+    sockets = list(iter(lambda: registry.take(socket.SOCK_STREAM, host, port.number), None))
+    if not sockets:
+        _check_free(host, port.number)
     try:
-        for _ in range(copies):
-            sockets.append(_socket(host, port.number, is_shared=True))
+        while len(sockets) < copies:
+            sockets.append(registry.track(_socket(host, port.number, is_shared=True)))
             sockets[-1].listen(BACKLOG)
     except OSError:
         for sock in sockets:

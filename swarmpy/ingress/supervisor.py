@@ -103,10 +103,10 @@ class WorkerSupervisor:
                     )
         return merge_reports([self._earlier_reports, self._last_report])
 
-    async def drain(self) -> None:
+    async def drain(self, idle_grace_s: float = 0.0) -> None:
         """Wait for requests in flight to finish. The worker is not restarted afterwards."""
         self._is_draining = True
-        await self._send(IngressOrder(drain=IngressDrain()))
+        await self._send(IngressOrder(drain=IngressDrain(idle_grace_s=idle_grace_s)))
         async with self._changed:
             await self._changed.wait_for(lambda: self._worker is None)
 

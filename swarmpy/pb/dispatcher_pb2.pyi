@@ -1599,6 +1599,36 @@ class ReportCaResponse(_message.Message):
 Global___ReportCaResponse: _TypeAlias = ReportCaResponse  # noqa: Y015
 
 @_typing.final
+class AnnounceRestartRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AnnounceRestartRequest: _TypeAlias = AnnounceRestartRequest  # noqa: Y015
+
+@_typing.final
+class AnnounceRestartResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AnnounceRestartResponse: _TypeAlias = AnnounceRestartResponse  # noqa: Y015
+
+@_typing.final
 class JoinQuorumRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

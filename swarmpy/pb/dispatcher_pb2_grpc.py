@@ -60,6 +60,11 @@ class DispatcherStub:
                 request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaResponse.FromString,
                 _registered_method=True)
+        self.AnnounceRestart = channel.unary_unary(
+                '/swarmpy.v1.Dispatcher/AnnounceRestart',
+                request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.AnnounceRestartRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.AnnounceRestartResponse.FromString,
+                _registered_method=True)
         self.JoinQuorum = channel.unary_unary(
                 '/swarmpy.v1.Dispatcher/JoinQuorum',
                 request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.JoinQuorumRequest.SerializeToString,
@@ -111,6 +116,13 @@ class DispatcherServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AnnounceRestart(self, request, context):
+        """Keeps the calling node ready while its daemon restarts, for a limited time.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def JoinQuorum(self, request, context):
         """Adds a new manager, whose Raft server is already listening, as a member.
         """
@@ -152,6 +164,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.ReportCa,
                     request_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaResponse.SerializeToString,
+            ),
+            'AnnounceRestart': grpc.unary_unary_rpc_method_handler(
+                    servicer.AnnounceRestart,
+                    request_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.AnnounceRestartRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.AnnounceRestartResponse.SerializeToString,
             ),
             'JoinQuorum': grpc.unary_unary_rpc_method_handler(
                     servicer.JoinQuorum,
@@ -299,6 +316,33 @@ class Dispatcher:
             '/swarmpy.v1.Dispatcher/ReportCa',
             swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaRequest.SerializeToString,
             swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AnnounceRestart(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Dispatcher/AnnounceRestart',
+            swarmpy_dot_pb_dot_dispatcher__pb2.AnnounceRestartRequest.SerializeToString,
+            swarmpy_dot_pb_dot_dispatcher__pb2.AnnounceRestartResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -44,6 +44,8 @@ class DispatcherStub:
     """Issues a new certificate for the calling node, with the role in its spec."""
     ReportCa: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.ReportCaRequest, _dispatcher_pb2.ReportCaResponse]
     """Confirms that the calling node has stored a CaUpdate."""
+    AnnounceRestart: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.AnnounceRestartRequest, _dispatcher_pb2.AnnounceRestartResponse]
+    """Keeps the calling node ready while its daemon restarts, for a limited time."""
     JoinQuorum: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.JoinQuorumRequest, _dispatcher_pb2.JoinQuorumResponse]
     """Adds a new manager, whose Raft server is already listening, as a member."""
     Join: _grpc.UnaryUnaryMultiCallable[_join_pb2.JoinRequest, _join_pb2.JoinResponse]
@@ -64,6 +66,8 @@ class DispatcherAsyncStub(DispatcherStub):
     """Issues a new certificate for the calling node, with the role in its spec."""
     ReportCa: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.ReportCaRequest, _dispatcher_pb2.ReportCaResponse]  # type: ignore[assignment]
     """Confirms that the calling node has stored a CaUpdate."""
+    AnnounceRestart: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.AnnounceRestartRequest, _dispatcher_pb2.AnnounceRestartResponse]  # type: ignore[assignment]
+    """Keeps the calling node ready while its daemon restarts, for a limited time."""
     JoinQuorum: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.JoinQuorumRequest, _dispatcher_pb2.JoinQuorumResponse]  # type: ignore[assignment]
     """Adds a new manager, whose Raft server is already listening, as a member."""
     Join: _aio.UnaryUnaryMultiCallable[_join_pb2.JoinRequest, _join_pb2.JoinResponse]  # type: ignore[assignment]
@@ -111,6 +115,14 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_dispatcher_pb2.ReportCaResponse, _abc.Awaitable[_dispatcher_pb2.ReportCaResponse]]:
         """Confirms that the calling node has stored a CaUpdate."""
+
+    @_abc_1.abstractmethod
+    def AnnounceRestart(
+        self,
+        request: _dispatcher_pb2.AnnounceRestartRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dispatcher_pb2.AnnounceRestartResponse, _abc.Awaitable[_dispatcher_pb2.AnnounceRestartResponse]]:
+        """Keeps the calling node ready while its daemon restarts, for a limited time."""
 
     @_abc_1.abstractmethod
     def JoinQuorum(

@@ -26,7 +26,7 @@ from swarmpy.pb import gossip_pb2 as swarmpy_dot_pb_dot_gossip__pb2
 from swarmpy.pb import types_pb2 as swarmpy_dot_pb_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dswarmpy/pb/gossip_local.proto\x12\nswarmpy.v1\x1a\x17swarmpy/pb/gossip.proto\x1a\x16swarmpy/pb/types.proto\"\x89\x03\n\x0bGossipOrder\x12(\n\x05start\x18\x01 \x01(\x0b\x32\x17.swarmpy.v1.GossipStartH\x00\x12*\n\x06papers\x18\x02 \x01(\x0b\x32\x18.swarmpy.v1.GossipPapersH\x00\x12)\n\x04keys\x18\x03 \x01(\x0b\x32\x19.swarmpy.v1.GossipKeyRingH\x00\x12&\n\x04join\x18\x04 \x01(\x0b\x32\x16.swarmpy.v1.GossipJoinH\x00\x12,\n\x07\x63hanges\x18\x05 \x01(\x0b\x32\x19.swarmpy.v1.GossipChangesH\x00\x12\x34\n\x0b\x64\x65scription\x18\x06 \x01(\x0b\x32\x1d.swarmpy.v1.GossipDescriptionH\x00\x12\x10\n\x06\x66orget\x18\x07 \x01(\tH\x00\x12(\n\x05leave\x18\x08 \x01(\x0b\x32\x17.swarmpy.v1.GossipLeaveH\x00\x12(\n\x05probe\x18\t \x01(\x0b\x32\x17.swarmpy.v1.GossipProbeH\x00\x42\x07\n\x05order\"\xc3\x01\n\x0bGossipStart\x12$\n\x02me\x18\x01 \x01(\x0b\x32\x18.swarmpy.v1.GossipMember\x12\x16\n\x0elisten_address\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x0f\n\x07profile\x18\x04 \x01(\t\x12(\n\x06papers\x18\x05 \x01(\x0b\x32\x18.swarmpy.v1.GossipPapers\x12\'\n\x04keys\x18\x06 \x01(\x0b\x32\x19.swarmpy.v1.GossipKeyRing\"T\n\x0cGossipPapers\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x01 \x01(\x0c\x12\x0f\n\x07key_pem\x18\x02 \x01(\x0c\x12\x1a\n\x12\x63\x61_certificate_pem\x18\x03 \x01(\x0c\"7\n\nGossipJoin\x12)\n\x07members\x18\x01 \x03(\x0b\x32\x18.swarmpy.v1.GossipMember\"8\n\x11GossipEndpointKey\x12\x12\n\nnetwork_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\"t\n\rGossipChanges\x12\'\n\x03put\x18\x01 \x03(\x0b\x32\x1a.swarmpy.v1.GossipEndpoint\x12+\n\x04gone\x18\x02 \x03(\x0b\x32\x1d.swarmpy.v1.GossipEndpointKey\x12\r\n\x05whole\x18\x03 \x01(\x08\"I\n\x11GossipDescription\x12\x13\n\x0b\x61pi_address\x18\x01 \x01(\t\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x11\n\tleader_id\x18\x03 \x01(\t\"\r\n\x0bGossipLeave\".\n\x0bGossipProbe\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0f\n\x07node_id\x18\x02 \x01(\t\"\xd0\x02\n\x0cGossipReport\x12,\n\x07started\x18\x01 \x01(\x0b\x32\x19.swarmpy.v1.GossipStartedH\x00\x12.\n\x08sighting\x18\x02 \x01(\x0b\x32\x1a.swarmpy.v1.GossipSightingH\x00\x12,\n\x07\x63hanges\x18\x03 \x01(\x0b\x32\x19.swarmpy.v1.GossipChangesH\x00\x12(\n\x05pulse\x18\x04 \x01(\x0b\x32\x17.swarmpy.v1.GossipPulseH\x00\x12*\n\x06probed\x18\x05 \x01(\x0b\x32\x18.swarmpy.v1.GossipProbedH\x00\x12&\n\x04left\x18\x06 \x01(\x0b\x32\x16.swarmpy.v1.GossipLeftH\x00\x12,\n\x07refusal\x18\x07 \x01(\x0b\x32\x19.swarmpy.v1.GossipRefusalH\x00\x42\x08\n\x06report\" \n\rGossipStarted\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\"\x83\x01\n\x0fGossipNeighbour\x12(\n\x06member\x18\x01 \x01(\x0b\x32\x18.swarmpy.v1.GossipMember\x12&\n\x05state\x18\x02 \x01(\x0e\x32\x17.swarmpy.v1.GossipState\x12\r\n\x05\x61ge_s\x18\x03 \x01(\x01\x12\x0f\n\x07\x63\x65rtain\x18\x04 \x01(\x08\"Q\n\x0eGossipSighting\x12,\n\x07members\x18\x01 \x03(\x0b\x32\x1b.swarmpy.v1.GossipNeighbour\x12\x11\n\tforgotten\x18\x02 \x03(\t\"\xab\x01\n\x0bGossipPulse\x12\x12\n\ntable_hash\x18\x01 \x01(\x06\x12\x0e\n\x06health\x18\x02 \x01(\r\x12\x11\n\tmalformed\x18\x03 \x01(\x04\x12\x35\n\x07\x64ropped\x18\x04 \x03(\x0b\x32$.swarmpy.v1.GossipPulse.DroppedEntry\x1a.\n\x0c\x44roppedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"j\n\x0cGossipProbed\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x17\n\ndatagram_s\x18\x02 \x01(\x01H\x00\x88\x01\x01\x12\x15\n\x08stream_s\x18\x03 \x01(\x01H\x01\x88\x01\x01\x42\r\n\x0b_datagram_sB\x0b\n\t_stream_s\"\x0c\n\nGossipLeft\"0\n\rGossipRefusal\x12\x0f\n\x07message\x18\x01 \x01(\t\x12\x0e\n\x06remedy\x18\x02 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dswarmpy/pb/gossip_local.proto\x12\nswarmpy.v1\x1a\x17swarmpy/pb/gossip.proto\x1a\x16swarmpy/pb/types.proto\"\xb3\x03\n\x0bGossipOrder\x12(\n\x05start\x18\x01 \x01(\x0b\x32\x17.swarmpy.v1.GossipStartH\x00\x12*\n\x06papers\x18\x02 \x01(\x0b\x32\x18.swarmpy.v1.GossipPapersH\x00\x12)\n\x04keys\x18\x03 \x01(\x0b\x32\x19.swarmpy.v1.GossipKeyRingH\x00\x12&\n\x04join\x18\x04 \x01(\x0b\x32\x16.swarmpy.v1.GossipJoinH\x00\x12,\n\x07\x63hanges\x18\x05 \x01(\x0b\x32\x19.swarmpy.v1.GossipChangesH\x00\x12\x34\n\x0b\x64\x65scription\x18\x06 \x01(\x0b\x32\x1d.swarmpy.v1.GossipDescriptionH\x00\x12\x10\n\x06\x66orget\x18\x07 \x01(\tH\x00\x12(\n\x05leave\x18\x08 \x01(\x0b\x32\x17.swarmpy.v1.GossipLeaveH\x00\x12(\n\x05probe\x18\t \x01(\x0b\x32\x17.swarmpy.v1.GossipProbeH\x00\x12(\n\x05hello\x18? \x01(\x0b\x32\x17.swarmpy.v1.GossipHelloH\x00\x42\x07\n\x05order\"\r\n\x0bGossipHello\"\xc3\x01\n\x0bGossipStart\x12$\n\x02me\x18\x01 \x01(\x0b\x32\x18.swarmpy.v1.GossipMember\x12\x16\n\x0elisten_address\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x0f\n\x07profile\x18\x04 \x01(\t\x12(\n\x06papers\x18\x05 \x01(\x0b\x32\x18.swarmpy.v1.GossipPapers\x12\'\n\x04keys\x18\x06 \x01(\x0b\x32\x19.swarmpy.v1.GossipKeyRing\"T\n\x0cGossipPapers\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x01 \x01(\x0c\x12\x0f\n\x07key_pem\x18\x02 \x01(\x0c\x12\x1a\n\x12\x63\x61_certificate_pem\x18\x03 \x01(\x0c\"7\n\nGossipJoin\x12)\n\x07members\x18\x01 \x03(\x0b\x32\x18.swarmpy.v1.GossipMember\"8\n\x11GossipEndpointKey\x12\x12\n\nnetwork_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\"t\n\rGossipChanges\x12\'\n\x03put\x18\x01 \x03(\x0b\x32\x1a.swarmpy.v1.GossipEndpoint\x12+\n\x04gone\x18\x02 \x03(\x0b\x32\x1d.swarmpy.v1.GossipEndpointKey\x12\r\n\x05whole\x18\x03 \x01(\x08\"I\n\x11GossipDescription\x12\x13\n\x0b\x61pi_address\x18\x01 \x01(\t\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x11\n\tleader_id\x18\x03 \x01(\t\"\r\n\x0bGossipLeave\".\n\x0bGossipProbe\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0f\n\x07node_id\x18\x02 \x01(\t\"\xfa\x02\n\x0cGossipReport\x12,\n\x07started\x18\x01 \x01(\x0b\x32\x19.swarmpy.v1.GossipStartedH\x00\x12.\n\x08sighting\x18\x02 \x01(\x0b\x32\x1a.swarmpy.v1.GossipSightingH\x00\x12,\n\x07\x63hanges\x18\x03 \x01(\x0b\x32\x19.swarmpy.v1.GossipChangesH\x00\x12(\n\x05pulse\x18\x04 \x01(\x0b\x32\x17.swarmpy.v1.GossipPulseH\x00\x12*\n\x06probed\x18\x05 \x01(\x0b\x32\x18.swarmpy.v1.GossipProbedH\x00\x12&\n\x04left\x18\x06 \x01(\x0b\x32\x16.swarmpy.v1.GossipLeftH\x00\x12,\n\x07refusal\x18\x07 \x01(\x0b\x32\x19.swarmpy.v1.GossipRefusalH\x00\x12(\n\x05hello\x18? \x01(\x0b\x32\x17.swarmpy.v1.GossipHelloH\x00\x42\x08\n\x06report\" \n\rGossipStarted\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\"\x83\x01\n\x0fGossipNeighbour\x12(\n\x06member\x18\x01 \x01(\x0b\x32\x18.swarmpy.v1.GossipMember\x12&\n\x05state\x18\x02 \x01(\x0e\x32\x17.swarmpy.v1.GossipState\x12\r\n\x05\x61ge_s\x18\x03 \x01(\x01\x12\x0f\n\x07\x63\x65rtain\x18\x04 \x01(\x08\"Q\n\x0eGossipSighting\x12,\n\x07members\x18\x01 \x03(\x0b\x32\x1b.swarmpy.v1.GossipNeighbour\x12\x11\n\tforgotten\x18\x02 \x03(\t\"\xab\x01\n\x0bGossipPulse\x12\x12\n\ntable_hash\x18\x01 \x01(\x06\x12\x0e\n\x06health\x18\x02 \x01(\r\x12\x11\n\tmalformed\x18\x03 \x01(\x04\x12\x35\n\x07\x64ropped\x18\x04 \x03(\x0b\x32$.swarmpy.v1.GossipPulse.DroppedEntry\x1a.\n\x0c\x44roppedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"j\n\x0cGossipProbed\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x17\n\ndatagram_s\x18\x02 \x01(\x01H\x00\x88\x01\x01\x12\x15\n\x08stream_s\x18\x03 \x01(\x01H\x01\x88\x01\x01\x42\r\n\x0b_datagram_sB\x0b\n\t_stream_s\"\x0c\n\nGossipLeft\"0\n\rGossipRefusal\x12\x0f\n\x07message\x18\x01 \x01(\t\x12\x0e\n\x06remedy\x18\x02 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,39 +36,41 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GOSSIPPULSE_DROPPEDENTRY']._loaded_options = None
   _globals['_GOSSIPPULSE_DROPPEDENTRY']._serialized_options = b'8\001'
   _globals['_GOSSIPORDER']._serialized_start=95
-  _globals['_GOSSIPORDER']._serialized_end=488
-  _globals['_GOSSIPSTART']._serialized_start=491
-  _globals['_GOSSIPSTART']._serialized_end=686
-  _globals['_GOSSIPPAPERS']._serialized_start=688
-  _globals['_GOSSIPPAPERS']._serialized_end=772
-  _globals['_GOSSIPJOIN']._serialized_start=774
-  _globals['_GOSSIPJOIN']._serialized_end=829
-  _globals['_GOSSIPENDPOINTKEY']._serialized_start=831
-  _globals['_GOSSIPENDPOINTKEY']._serialized_end=887
-  _globals['_GOSSIPCHANGES']._serialized_start=889
-  _globals['_GOSSIPCHANGES']._serialized_end=1005
-  _globals['_GOSSIPDESCRIPTION']._serialized_start=1007
-  _globals['_GOSSIPDESCRIPTION']._serialized_end=1080
-  _globals['_GOSSIPLEAVE']._serialized_start=1082
-  _globals['_GOSSIPLEAVE']._serialized_end=1095
-  _globals['_GOSSIPPROBE']._serialized_start=1097
-  _globals['_GOSSIPPROBE']._serialized_end=1143
-  _globals['_GOSSIPREPORT']._serialized_start=1146
-  _globals['_GOSSIPREPORT']._serialized_end=1482
-  _globals['_GOSSIPSTARTED']._serialized_start=1484
-  _globals['_GOSSIPSTARTED']._serialized_end=1516
-  _globals['_GOSSIPNEIGHBOUR']._serialized_start=1519
-  _globals['_GOSSIPNEIGHBOUR']._serialized_end=1650
-  _globals['_GOSSIPSIGHTING']._serialized_start=1652
-  _globals['_GOSSIPSIGHTING']._serialized_end=1733
-  _globals['_GOSSIPPULSE']._serialized_start=1736
-  _globals['_GOSSIPPULSE']._serialized_end=1907
-  _globals['_GOSSIPPULSE_DROPPEDENTRY']._serialized_start=1861
-  _globals['_GOSSIPPULSE_DROPPEDENTRY']._serialized_end=1907
-  _globals['_GOSSIPPROBED']._serialized_start=1909
-  _globals['_GOSSIPPROBED']._serialized_end=2015
-  _globals['_GOSSIPLEFT']._serialized_start=2017
-  _globals['_GOSSIPLEFT']._serialized_end=2029
-  _globals['_GOSSIPREFUSAL']._serialized_start=2031
-  _globals['_GOSSIPREFUSAL']._serialized_end=2079
+  _globals['_GOSSIPORDER']._serialized_end=530
+  _globals['_GOSSIPHELLO']._serialized_start=532
+  _globals['_GOSSIPHELLO']._serialized_end=545
+  _globals['_GOSSIPSTART']._serialized_start=548
+  _globals['_GOSSIPSTART']._serialized_end=743
+  _globals['_GOSSIPPAPERS']._serialized_start=745
+  _globals['_GOSSIPPAPERS']._serialized_end=829
+  _globals['_GOSSIPJOIN']._serialized_start=831
+  _globals['_GOSSIPJOIN']._serialized_end=886
+  _globals['_GOSSIPENDPOINTKEY']._serialized_start=888
+  _globals['_GOSSIPENDPOINTKEY']._serialized_end=944
+  _globals['_GOSSIPCHANGES']._serialized_start=946
+  _globals['_GOSSIPCHANGES']._serialized_end=1062
+  _globals['_GOSSIPDESCRIPTION']._serialized_start=1064
+  _globals['_GOSSIPDESCRIPTION']._serialized_end=1137
+  _globals['_GOSSIPLEAVE']._serialized_start=1139
+  _globals['_GOSSIPLEAVE']._serialized_end=1152
+  _globals['_GOSSIPPROBE']._serialized_start=1154
+  _globals['_GOSSIPPROBE']._serialized_end=1200
+  _globals['_GOSSIPREPORT']._serialized_start=1203
+  _globals['_GOSSIPREPORT']._serialized_end=1581
+  _globals['_GOSSIPSTARTED']._serialized_start=1583
+  _globals['_GOSSIPSTARTED']._serialized_end=1615
+  _globals['_GOSSIPNEIGHBOUR']._serialized_start=1618
+  _globals['_GOSSIPNEIGHBOUR']._serialized_end=1749
+  _globals['_GOSSIPSIGHTING']._serialized_start=1751
+  _globals['_GOSSIPSIGHTING']._serialized_end=1832
+  _globals['_GOSSIPPULSE']._serialized_start=1835
+  _globals['_GOSSIPPULSE']._serialized_end=2006
+  _globals['_GOSSIPPULSE_DROPPEDENTRY']._serialized_start=1960
+  _globals['_GOSSIPPULSE_DROPPEDENTRY']._serialized_end=2006
+  _globals['_GOSSIPPROBED']._serialized_start=2008
+  _globals['_GOSSIPPROBED']._serialized_end=2114
+  _globals['_GOSSIPLEFT']._serialized_start=2116
+  _globals['_GOSSIPLEFT']._serialized_end=2128
+  _globals['_GOSSIPREFUSAL']._serialized_start=2130
+  _globals['_GOSSIPREFUSAL']._serialized_end=2178
 # @@protoc_insertion_point(module_scope)

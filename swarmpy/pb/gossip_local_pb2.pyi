@@ -40,6 +40,7 @@ class GossipOrder(_message.Message):
     FORGET_FIELD_NUMBER: _builtins.int
     LEAVE_FIELD_NUMBER: _builtins.int
     PROBE_FIELD_NUMBER: _builtins.int
+    HELLO_FIELD_NUMBER: _builtins.int
     forget: _builtins.str
     """node id"""
     @_builtins.property
@@ -60,6 +61,10 @@ class GossipOrder(_message.Message):
     def leave(self) -> Global___GossipLeave: ...
     @_builtins.property
     def probe(self) -> Global___GossipProbe: ...
+    @_builtins.property
+    def hello(self) -> Global___GossipHello:
+        """optional, before `start`"""
+
     def __init__(
         self,
         *,
@@ -72,16 +77,34 @@ class GossipOrder(_message.Message):
         forget: _builtins.str = ...,
         leave: Global___GossipLeave | None = ...,
         probe: Global___GossipProbe | None = ...,
+        hello: Global___GossipHello | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "description", b"description", "forget", b"forget", "join", b"join", "keys", b"keys", "leave", b"leave", "order", b"order", "papers", b"papers", "probe", b"probe", "start", b"start"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "description", b"description", "forget", b"forget", "hello", b"hello", "join", b"join", "keys", b"keys", "leave", b"leave", "order", b"order", "papers", b"papers", "probe", b"probe", "start", b"start"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "description", b"description", "forget", b"forget", "join", b"join", "keys", b"keys", "leave", b"leave", "order", b"order", "papers", b"papers", "probe", b"probe", "start", b"start"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "description", b"description", "forget", b"forget", "hello", b"hello", "join", b"join", "keys", b"keys", "leave", b"leave", "order", b"order", "papers", b"papers", "probe", b"probe", "start", b"start"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_order: _TypeAlias = _typing.Literal["start", "papers", "keys", "join", "changes", "description", "forget", "leave", "probe"]  # noqa: Y015
+    _WhichOneofReturnType_order: _TypeAlias = _typing.Literal["start", "papers", "keys", "join", "changes", "description", "forget", "leave", "probe", "hello"]  # noqa: Y015
     _WhichOneofArgType_order: _TypeAlias = _typing.Literal["order", b"order"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_order) -> _WhichOneofReturnType_order | None: ...
 
 Global___GossipOrder: _TypeAlias = GossipOrder  # noqa: Y015
+
+@_typing.final
+class GossipHello(_message.Message):
+    """The process sends it back as soon as it is ready to bind its ports."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GossipHello: _TypeAlias = GossipHello  # noqa: Y015
 
 @_typing.final
 class GossipStart(_message.Message):
@@ -298,6 +321,7 @@ class GossipReport(_message.Message):
     PROBED_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
     REFUSAL_FIELD_NUMBER: _builtins.int
+    HELLO_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def started(self) -> Global___GossipStarted:
         """first, once"""
@@ -322,6 +346,8 @@ class GossipReport(_message.Message):
     def refusal(self) -> Global___GossipRefusal:
         """last message: the process cannot start"""
 
+    @_builtins.property
+    def hello(self) -> Global___GossipHello: ...
     def __init__(
         self,
         *,
@@ -332,12 +358,13 @@ class GossipReport(_message.Message):
         probed: Global___GossipProbed | None = ...,
         left: Global___GossipLeft | None = ...,
         refusal: Global___GossipRefusal | None = ...,
+        hello: Global___GossipHello | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "left", b"left", "probed", b"probed", "pulse", b"pulse", "refusal", b"refusal", "report", b"report", "sighting", b"sighting", "started", b"started"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "hello", b"hello", "left", b"left", "probed", b"probed", "pulse", b"pulse", "refusal", b"refusal", "report", b"report", "sighting", b"sighting", "started", b"started"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "left", b"left", "probed", b"probed", "pulse", b"pulse", "refusal", b"refusal", "report", b"report", "sighting", b"sighting", "started", b"started"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "hello", b"hello", "left", b"left", "probed", b"probed", "pulse", b"pulse", "refusal", b"refusal", "report", b"report", "sighting", b"sighting", "started", b"started"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_report: _TypeAlias = _typing.Literal["started", "sighting", "changes", "pulse", "probed", "left", "refusal"]  # noqa: Y015
+    _WhichOneofReturnType_report: _TypeAlias = _typing.Literal["started", "sighting", "changes", "pulse", "probed", "left", "refusal", "hello"]  # noqa: Y015
     _WhichOneofArgType_report: _TypeAlias = _typing.Literal["report", b"report"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_report) -> _WhichOneofReturnType_report | None: ...
 

@@ -226,12 +226,17 @@ class IngressDrain(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    IDLE_GRACE_S_FIELD_NUMBER: _builtins.int
+    idle_grace_s: _builtins.float
+    """How long idle connections stay open. A request on one is answered with "Connection: close"."""
     def __init__(
         self,
+        *,
+        idle_grace_s: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["idle_grace_s", b"idle_grace_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -449,6 +449,7 @@ class NodeStatus(_message.Message):
     ENGINE_SILENT_SINCE_MS_FIELD_NUMBER: _builtins.int
     INCOMPATIBILITY_FIELD_NUMBER: _builtins.int
     CA_FIELD_NUMBER: _builtins.int
+    RESTART_ANNOUNCED_MS_FIELD_NUMBER: _builtins.int
     state: _types_pb2.NodeState.ValueType
     message: _builtins.str
     address: _builtins.str
@@ -463,6 +464,8 @@ class NodeStatus(_message.Message):
     engine_silent_since_ms: _builtins.int
     incompatibility: _builtins.str
     """why its protocol versions were refused; empty: they were accepted"""
+    restart_announced_ms: _builtins.int
+    """when it announced a restart of its daemon; 0: none is under way"""
     @_builtins.property
     def closed_ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClosedPort]: ...
     @_builtins.property
@@ -483,10 +486,11 @@ class NodeStatus(_message.Message):
         engine_silent_since_ms: _builtins.int = ...,
         incompatibility: _builtins.str = ...,
         ca: Global___NodeCa | None = ...,
+        restart_announced_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ca", b"ca"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "message", b"message", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "message", b"message", "restart_announced_ms", b"restart_announced_ms", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -142,6 +142,11 @@ class WrappedKeyRing:
             raise PermissionDenied(f"wrong key for {self.path}") from error
 
 
+def source_name(path: Path) -> str:
+    """Return the name of the key source in a key file. Raises OSError or StorageCorrupt."""
+    return _parse_ring(path, path.read_bytes()).source
+
+
 def _parse_ring(path: Path, data: bytes) -> KeyRing:
     try:
         file = KeyFile.FromString(data)

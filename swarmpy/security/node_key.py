@@ -7,9 +7,9 @@ import random
 from pathlib import Path
 from typing import Final
 
-from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError, WrongState
 from swarmpy.security import kernel_keyring, systemd_credential
-from swarmpy.security.key_file import KeyFileHeader, WrappedKeyRing
+from swarmpy.security.key_file import KeyFileHeader, WrappedKeyRing, source_name
 from swarmpy.security.operator_keys import NODE_KEY
 from swarmpy.security.passphrase import derive_key
 from swarmpy.security.sealed import FileCipher
@@ -33,6 +33,14 @@ def find_seal(state_dir: Path, node_id: str) -> FileCipher | None:
     ring = WrappedKeyRing.parse(path, data, node_id=node_id, purpose="node")
     key = _find_key(ring.label)
     return None if key is None else FileCipher(ring.open(key), node_id, random.SystemRandom())
+
+
+def key_source_name(state_dir: Path) -> str | None:
+    """Return the name of a node's key source, or None if its key file cannot be read."""
+    try:
+        return source_name(state_dir / NODE_RING_FILE)
+    except (OSError, SwarmPyError):
+        return None
 
 
 def _find_key(label: KeyFileHeader) -> bytes | None:

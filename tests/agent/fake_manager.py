@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
-from swarmpy.errors import SwarmPyError
+from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
@@ -210,6 +210,10 @@ class FakeManager(DispatcherServicer):
             await context.write(frame)
         async for output in request_iterator:
             self.output.append(output)
+
+    async def AnnounceRestart(self, request: Any, context: Any) -> Any:  # noqa: N802
+        """Refuse it, as a manager of the first release does."""
+        raise WrongState("the node does not support this call")
 
     async def RenewCertificate(self, request: Any, context: Any) -> Any:  # noqa: N802
         raise AssertionError("an agent does not request certificates")

@@ -52,6 +52,8 @@ class DnsSync:
         """The zone being served; None until the managers have sent assignments."""
         self.tasks: list[Task] = []
         """The local tasks that can send queries."""
+        self.serving = asyncio.Event()
+        """Set once the first services are served on all gateways that could be opened."""
         self._server = server
         self._node_id = node_id
         self._address = address
@@ -84,7 +86,7 @@ class DnsSync:
             if self._changed.is_set():
                 self._changed.clear()
                 self._install()
-            gateways = self._gateways()
+            has_services, gateways = self._services is not None, self._gateways()
             await self._server.keep(gateways.keys())
             errors = {
                 network_id: reason
@@ -92,6 +94,8 @@ class DnsSync:
                 if (reason := await self._server.serve(network_id, gateway))
             }
             self._set_errors(errors)
+            if has_services:
+                self.serving.set()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_S if gateways else None):
                     await self._changed.wait()

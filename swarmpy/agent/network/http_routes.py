@@ -35,6 +35,10 @@ class HttpRoutes:
         self.closed: Closed = {}
         self.on_closed: Callable[[], None] = lambda: None
         """Called when `closed` has changed."""
+        self.serving = asyncio.Event()
+        """Set once the first table is installed, or at once without a router."""
+        if ingress is None:
+            self.serving.set()
         self._services: Collection[ServiceEndpoints] = ()
         self._assigned_index = 0
         self._index = 0
@@ -80,6 +84,7 @@ class HttpRoutes:
                 self._changed.clear()
                 index = self._assigned_index
                 self._set_closed(await self._install(self._ingress))
+                self.serving.set()
                 async with self._index_changed:
                     self._index = index
                     self._index_changed.notify_all()

@@ -112,6 +112,14 @@ class RouteSync:
         assert now is not None
         return now
 
+    async def wait_until_serving(self) -> None:
+        """Wait until the first table has reached the data plane, the ingress and the DNS server."""
+        async with self._installed:
+            await self._installed.wait_for(lambda: self._closed_ports is not None)
+        await self.http.serving.wait()
+        if self._dns is not None:
+            await self._dns.serving.wait()
+
     async def installed_index(self, last_sent: int) -> int:
         """Return the store index of the installed routes, once it exceeds `last_sent`.
 

@@ -109,6 +109,8 @@ def _state(node: Node) -> str:
     state = enum_value_name(NodeState.DESCRIPTOR, node.status.state)
     if is_incompatible(node):
         return f"{state} (incompatible version)"
+    if node.status.restart_announced_ms:
+        return f"{state} (restarting)"
     if node.status.engine_silence:
         return f"{state} (engine unresponsive)"
     return f"{state} (disk full)" if node.status.disk_pressure else state

@@ -10,9 +10,11 @@ from swarmpy.daemon import bootstrap, recovery
 from swarmpy.daemon.addresses import address_conditions
 from swarmpy.daemon.diagnostics.conditions import Reason
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
+from swarmpy.daemon.lifecycle.startup_log import StartupLog
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import TimedOut, WrongState
 from swarmpy.pb.local_pb2 import GetStatusResponse, NodeCondition
+from swarmpy.rpc.grpc_transport import is_listening
 
 DEFAULT_TIMEOUT_S = 30.0
 QUIET_S = 3.0
@@ -33,11 +35,16 @@ def start_and_wait(settings: Settings, timeout_s: float | None, *, renewed: bool
     """
     if not recovery.is_running(settings):
         bootstrap.start(settings)
+    wait_and_report(settings, timeout_s, renewed=renewed)
+
+
+def wait_and_report(settings: Settings, timeout_s: float | None, *, renewed: bool = False) -> None:
+    """Like `start_and_wait`, for a daemon that has been started."""
     wait_s = DEFAULT_TIMEOUT_S if timeout_s is None else timeout_s
-    status = wait_until_ready(settings, wait_s, _Progress())
+    status = wait_until_ready(settings, wait_s, _Progress(settings))
     if status is None and (renewed or not recovery.has_valid_certificate(settings)):
         _replace_old_daemon(settings)
-        status = wait_until_ready(settings, wait_s, _Progress())
+        status = wait_until_ready(settings, wait_s, _Progress(settings))
     if status is None:
         _raise_for_operator(list(address_conditions(settings)))
         render.echo(
@@ -70,7 +77,7 @@ def _is_next_step(conditions: Sequence[NodeCondition]) -> bool:
 def _replace_old_daemon(settings: Settings) -> None:
     """Restart a daemon of an older version, which never recovers from an expired certificate."""
     render.echo("restarting the daemon, which runs an older version")
-    recovery.stop_daemon(settings)
+    bootstrap.stop(settings)
     if recovery.is_running(settings):
         raise WrongState(
             "the daemon runs in the foreground, in an older version that cannot recover from an "
@@ -93,13 +100,17 @@ def _first_remedy(conditions: Sequence[NodeCondition]) -> str:
 
 
 class _Progress:
-    """Prints each reason for waiting once."""
+    """Prints each reason for waiting once. Raises TimedOut if the daemon exits."""
 
-    def __init__(self) -> None:
+    def __init__(self, settings: Settings) -> None:
+        self._socket_path = settings.socket_path
+        self._startup_log = StartupLog(settings.state_dir)
         self._quiet_until_s = time.monotonic() + QUIET_S
         self._printed: set[str] = set()
 
     def __call__(self, status: GetStatusResponse) -> None:
+        if not is_listening(self._socket_path):
+            self._startup_log.raise_if_exited()
         for condition in status.conditions:
             if time.monotonic() >= self._quiet_until_s and condition.reason not in self._printed:
                 self._printed.add(condition.reason)

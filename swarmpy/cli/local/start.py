@@ -130,7 +130,7 @@ def _reconfigure(settings: Settings, flags: StartFlags) -> Settings:
     if changed == settings and not managers:
         return settings
     if not flags.foreground:
-        recovery.stop_daemon(settings)
+        bootstrap.stop(settings)
     recovery.reconfigure(settings, changed, managers)
     old, new = settings.advertise_address, changed.advertise_address
     if new != old:

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 
 from swarmpy.client.local import LocalClient
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
-from swarmpy.daemon import systemd
 from swarmpy.daemon.addresses import address_conditions, is_on_host
 from swarmpy.daemon.bootstrap import running_pid
 from swarmpy.daemon.diagnostics.cluster_checks import incompatibilities, pod_security_warnings
 from swarmpy.daemon.diagnostics.conditions import Reason
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
 from swarmpy.daemon.keys.renewal import validity_problem
+from swarmpy.daemon.lifecycle.startup_log import log_location
 from swarmpy.daemon.roles.backends import (
     encryption_backend,
     needs_overlays,
@@ -221,11 +221,7 @@ def _daemon(settings: Settings) -> Finding:
             return Finding("daemon", ok=False, what="is locked", remedy="swarmpy unlock")
         return Finding("daemon", ok=True, what=f"listening on {settings.socket_path}")
     pid = running_pid(settings.state_dir)
-    remedy = "check " + (
-        "journalctl -u swarmpy"
-        if systemd.is_available()
-        else str(settings.state_dir / "daemon.log")
-    )
+    remedy = f"check {log_location(settings.state_dir)}"
     what = f"process {pid} is not responding" if pid else "is not running"
     return Finding("daemon", ok=False, what=what, remedy=remedy)
 

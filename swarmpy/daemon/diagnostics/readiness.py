@@ -6,10 +6,9 @@ import time
 from collections.abc import Callable
 
 from swarmpy.client.local import LocalClient
-from swarmpy.daemon import systemd
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.lifecycle.startup_log import log_location
 from swarmpy.daemon.settings import Settings
-from swarmpy.daemon.supervise import log_file
 from swarmpy.errors import TimedOut, Unavailable
 from swarmpy.pb.local_pb2 import GetStatusResponse
 
@@ -40,6 +39,6 @@ def _status(settings: Settings) -> GetStatusResponse | None:
     try:
         return LocalClient(settings.socket_path).status()
     except (Unavailable, TimedOut):  # also for a moment after an unlock or a change of role
-        where = "journalctl -u swarmpy" if systemd.is_available() else log_file(settings.state_dir)
+        where = log_location(settings.state_dir)
         starting = condition(Reason.STARTING, "the daemon is not responding", f"check {where}")
         return GetStatusResponse(conditions=[starting])

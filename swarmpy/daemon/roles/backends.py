@@ -12,9 +12,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from swarmpy.daemon.settings import Settings
-from swarmpy.interfaces import Clock, Ingress, NameServer, Overlay
+from swarmpy.interfaces import Clock, NameServer, Overlay
+from swarmpy.listening_sockets import ListeningSockets
 
 if TYPE_CHECKING:
+    from swarmpy.ingress.http_router import HttpRouter
     from swarmpy.runtime.docker.runtime import DockerRuntime
     from swarmpy.runtime.process.runtime import ProcessRuntime
 
@@ -42,7 +44,9 @@ def create_runtime(
     return DockerRuntime(node_id, address, settings.docker_host, directory, clock, dns_server)
 
 
-def create_ingress(settings: Settings, clock: Clock) -> Ingress | None:
+def create_ingress(
+    settings: Settings, clock: Clock, sockets: ListeningSockets | None = None
+) -> HttpRouter | None:
     """Return an ingress router that is not yet started, or None if both ports are disabled."""
     from swarmpy.ingress.http_router import HttpRouter  # noqa: PLC0415
     from swarmpy.ingress.ports import Port  # noqa: PLC0415
@@ -56,7 +60,7 @@ def create_ingress(settings: Settings, clock: Clock) -> Ingress | None:
     if not ports:
         return None
     # Leave half of the cores to the tasks.
-    return HttpRouter(ports, clock, workers=max(1, (os.cpu_count() or 1) // 2))
+    return HttpRouter(ports, clock, workers=max(1, (os.cpu_count() or 1) // 2), sockets=sockets)
 
 
 CAP_NET_ADMIN = 12

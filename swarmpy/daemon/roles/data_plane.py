@@ -27,6 +27,7 @@ from swarmpy.dataplane.nftables.kernel import NftablesKernel, check_nftables
 from swarmpy.dataplane.nftables.router import KernelBackend
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, DataPlane, Disk
+from swarmpy.listening_sockets import ListeningSockets
 
 DRAIN_S: Final = 5.0
 """How long a stopping daemon drains the open connections of published ports."""
@@ -95,7 +96,11 @@ def select_data_plane(settings: Settings) -> DataPlaneChoice:
 
 
 def open_data_plane(
-    settings: Settings, disk: Disk, clock: Clock, rng: random.Random
+    settings: Settings,
+    disk: Disk,
+    clock: Clock,
+    rng: random.Random,
+    sockets: ListeningSockets | None = None,
 ) -> tuple[DataPlane, DataPlaneChoice]:
     """Return the node's data plane, not yet started, and remove the rules of a previous one.
 
@@ -118,7 +123,7 @@ def open_data_plane(
             if installed_data_plane(settings.state_dir) not in {"", choice.name}:
                 _delete_rules(settings.state_dir)
             disk.replace(_marker_path(settings.state_dir), choice.name.encode())
-            mesh = MeshRouter(host, clock, rng, drain_s=DRAIN_S)
+            mesh = MeshRouter(host, clock, rng, drain_s=DRAIN_S, sockets=sockets)
             parts = mesh, clock, settings.published_on, claim.close
             if choice.name == "ipvs":
                 return IpvsRouter(*parts, scheduler=settings.ipvs_scheduler), choice
@@ -128,7 +133,7 @@ def open_data_plane(
         needs_overlays(settings) and overlay_unsupported_reason(settings)
     )
     router = VipMeshRouter if has_bridges and can_create_vip_namespace() else MeshRouter
-    return router(host, clock, rng, drain_s=DRAIN_S), choice
+    return router(host, clock, rng, drain_s=DRAIN_S, sockets=sockets), choice
 
 
 def _ipv4(address: str) -> str:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -26,7 +26,7 @@ from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE
 from swarmpy.rpc.address import join_address
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
-from swarmpy.task_group import TaskGroup
+from swarmpy.task_group import TaskGroup, cancel_and_wait
 
 log = structlog.get_logger()
 
@@ -107,6 +107,9 @@ class GossipComponent:
         epochs = EpochFile(disk, settings.state_dir / "gossip-epoch", clock)
         self._neighbours = GossipSupervisor(config, identity, epochs, clock, random.SystemRandom())
         self._apply(self._stored.access)
+        self._group: TaskGroup | None = None
+        self._process: asyncio.Task[None] | None = None
+        self._is_detached = False
 
     @property
     def neighbours(self) -> GossipMembership:
@@ -130,13 +133,33 @@ class GossipComponent:
         """Run gossip until cancelled. Then broadcast a leave message if the node is leaving."""
         self._leave_marker.clear()
         async with TaskGroup() as group:
-            group.create_task(self._neighbours.run())
+            self._group = group
+            self.resume()
             group.create_task(self._track_members())
             try:
                 await asyncio.Event().wait()
             finally:
                 if self._leave_marker.is_set:
                     await self._neighbours.leave()
+
+    def before_binding(self, free_port: Callable[[], Awaitable[None]]) -> None:
+        """Await `free_port` whenever the gossip process is about to bind its port."""
+        self._neighbours.before_binding = free_port
+
+    def detach(self) -> None:
+        """Keep answering other nodes, but leave the stored state to the next daemon."""
+        self._is_detached = True
+
+    async def suspend(self) -> None:
+        """Stop the gossip process without a leave message, and wait until its port is free."""
+        process, self._process = self._process, None
+        if process is not None:
+            await cancel_and_wait([process])
+
+    def resume(self) -> None:
+        """Start the gossip process unless it runs."""
+        if self._process is None and self._group is not None:
+            self._process = self._group.create_task(self._neighbours.run())
 
     def _apply(self, access: GossipAccess) -> None:
         try:
@@ -153,7 +176,8 @@ class GossipComponent:
         """Track the manager addresses and the peers to contact after a restart."""
         async for snapshot in self._neighbours.watch():
             self._managers.update_from_gossip(snapshot)
-            self._stored.update_peers(self._peer_addresses(snapshot))
+            if not self._is_detached:
+                self._stored.update_peers(self._peer_addresses(snapshot))
 
     def _peer_addresses(self, snapshot: GossipSnapshot) -> list[str]:
         alive = [

@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable
 from typing import Final, Protocol, TypeAlias, cast
 
+from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.task_group import TaskGroup
 
 CONNECTIONS_MAX: Final = 64
@@ -35,11 +36,16 @@ class Listener:
         self._accepting: asyncio.Task[None] | None = None
 
     @staticmethod
-    async def open(address: Address, handler: QueryHandler, group: TaskGroup) -> Listener:
+    async def open(
+        address: Address, handler: QueryHandler, group: TaskGroup, sockets: ListeningSockets
+    ) -> Listener:
         """Return a listener whose tasks run in `group`. Raises OSError."""
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         loop = asyncio.get_running_loop()
-        datagrams, stream = _bind(family, address)
+        datagrams = sockets.take(socket.SOCK_DGRAM, *address)
+        stream = sockets.take(socket.SOCK_STREAM, *address)
+        if datagrams is None or stream is None:
+            datagrams, stream = map(sockets.track, _bind(family, address))
         transport, _ = await loop.create_datagram_endpoint(
             lambda: _UdpProtocol(handler), sock=datagrams
         )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import random
+import socket
 from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Final
@@ -22,6 +23,7 @@ from swarmpy.dataplane.dns.resolvers import RESOLV_CONF, Resolvers
 from swarmpy.dataplane.dns.responder import Responder
 from swarmpy.dataplane.dns.wire import SIZE_TCP_BYTES, Question, encode_error, encode_forwarded
 from swarmpy.interfaces import Clock
+from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.observe.port_holder import port_holder
 from swarmpy.task_group import TaskGroup
 
@@ -33,7 +35,7 @@ STOPPED_ERROR: Final = "the DNS server has stopped"
 class DnsServer:
     """Runs on one event loop. Other threads may only call `install` and the `serves` methods."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  its dependencies are injected
         self,
         swarm: str,
         clock: Clock,
@@ -42,10 +44,12 @@ class DnsServer:
         resolv_conf: Path = RESOLV_CONF,
         port: int = DNS_PORT,
         upstream_port: int = DNS_PORT,
+        sockets: ListeningSockets | None = None,
     ) -> None:
         """`swarm` distinguishes it from other swarms' servers. `rng` must be unpredictable."""
         self._swarm = swarm
         self._port = port
+        self._sockets = sockets or ListeningSockets()
         self._responder = Responder(swarm)
         self._forwarder = Forwarder(
             Resolvers(clock, resolv_conf),
@@ -81,12 +85,15 @@ class DnsServer:
             return ""
         if self._group is None:
             return STOPPED_ERROR
+        is_inherited = self._sockets.is_inherited(socket.SOCK_DGRAM, address, self._port)
+        if is_inherited and self._responder.zone is None:
+            return ""  # the previous daemon answers until this one knows the names
         self._close_network(network_id)
         handler = _NetworkHandler(
             network_id, address, self._responder, self._forwarder, self._group
         )
         try:
-            await handler.open(self._port)
+            await handler.open(self._port, self._sockets)
         except OSError as error:
             if (
                 error.errno == errno.EADDRINUSE
@@ -135,9 +142,9 @@ class _NetworkHandler:
         self._group = group
         self._listener: Listener | None = None
 
-    async def open(self, port: int) -> None:
+    async def open(self, port: int, sockets: ListeningSockets) -> None:
         """Start listening. Raises OSError."""
-        self._listener = await Listener.open((self.address, port), self, self._group)
+        self._listener = await Listener.open((self.address, port), self, self._group, sockets)
 
     def close(self) -> None:
         if self._listener is not None:

@@ -17,6 +17,7 @@ from swarmpy.dataplane.mesh.reactor import Reactor
 from swarmpy.dataplane.mesh.socket_factory import SocketFactory
 from swarmpy.dataplane.resolve import EndpointResolver
 from swarmpy.interfaces import Clock
+from swarmpy.listening_sockets import ListeningSockets
 
 log = structlog.get_logger()
 
@@ -44,11 +45,12 @@ class MeshRouter:
         *,
         drain_s: float = DRAIN_S,
         factory_for: Callable[[Listener], SocketFactory] | None = None,
+        sockets: ListeningSockets | None = None,
     ) -> None:
         """Publish ports on `listen_host`: "0.0.0.0", "::" (which includes IPv4) or one address.
 
         `drain_s` is how long open connections may continue after `close`. `factory_for` returns the
-        socket factory for a listener; the default uses `listen_host`.
+        socket factory for a listener; the default uses `listen_host` and `sockets`.
         """
         self._unenforced: set[str] = set()
         """Ids of the network policies that are not enforced, because that requires kernel rules."""
@@ -57,7 +59,10 @@ class MeshRouter:
         self._resolver = EndpointResolver()
         self._reactor = Reactor(clock)
         self._listeners = ListenerManager(
-            self._reactor, listen_host, rng, factory_for or (lambda _: SocketFactory(listen_host))
+            self._reactor,
+            listen_host,
+            rng,
+            factory_for or (lambda _: SocketFactory(listen_host, sockets)),
         )
         self._thread = threading.Thread(target=self._reactor.run, name="mesh", daemon=True)
 

@@ -6,7 +6,8 @@ import socket
 from typing import Final
 
 from swarmpy.core.network.routing import Listener
-from swarmpy.dataplane.mesh.ports import open_port
+from swarmpy.dataplane.mesh.ports import SOCKETS, open_port
+from swarmpy.listening_sockets import ListeningSockets
 
 EVERY_PORT: Final = 0
 """As a listener's port: all ports of its address. As an endpoint's: the requested port."""
@@ -15,12 +16,15 @@ EVERY_PORT: Final = 0
 class SocketFactory:
     """Creates non-blocking sockets in the host's namespace. Every method may raise OSError."""
 
-    def __init__(self, host: str) -> None:
+    def __init__(self, host: str, sockets: ListeningSockets | None = None) -> None:
         self.host = host
+        self._sockets = sockets or ListeningSockets()
 
     def open(self, listener: Listener) -> socket.socket:
-        """Return a bound socket."""
-        return open_port(self.host, listener)
+        """Return a bound socket. One that the previous daemon passed on may be listening."""
+        kind, host = SOCKETS[listener.protocol][0], listener.address or self.host
+        inherited = self._sockets.take(kind, host, listener.port)
+        return inherited or self._sockets.track(open_port(self.host, listener))
 
     def steer_to(self, sock: socket.socket, listener: Listener) -> None:
         """Steer a listener's traffic to its socket. On the host, binding is sufficient."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import socket
 from typing import Final
 
 from swarmpy.core.network.routing import Listener
@@ -43,6 +44,8 @@ class TcpListener:
     def refresh(self) -> None:
         """Listen while there are endpoints. Raises OSError if another process took the port."""
         should_listen = len(self.balancer) > 0
+        if not (should_listen or self._listening) and self._is_accepting():
+            self._sock.shutdown(socket.SHUT_RD)  # inherited while it had endpoints; it stays bound
         if should_listen and not self._listening:
             self._sock.listen(BACKLOG)
             self._factory.steer_to(self._sock, self._listener)
@@ -58,6 +61,9 @@ class TcpListener:
         self._listening = False
         self._reactor.unwatch(self._sock.fileno())
         self._sock.close()
+
+    def _is_accepting(self) -> bool:
+        return bool(self._sock.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN))
 
     def _accept(self, _events: int) -> None:
         for _ in range(ACCEPTS_PER_TURN):

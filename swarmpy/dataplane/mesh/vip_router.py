@@ -26,6 +26,7 @@ from swarmpy.dataplane.mesh.router import MeshRouter
 from swarmpy.dataplane.mesh.socket_factory import EVERY_PORT
 from swarmpy.dataplane.mesh.vip_namespace import VipNamespace
 from swarmpy.interfaces import Clock
+from swarmpy.listening_sockets import ListeningSockets
 
 log = structlog.get_logger()
 
@@ -43,9 +44,15 @@ class VipMeshRouter(MeshRouter):
     carries_virtual_ports = True
 
     def __init__(
-        self, listen_host: str, clock: Clock, rng: random.Random, *, drain_s: float
+        self,
+        listen_host: str,
+        clock: Clock,
+        rng: random.Random,
+        *,
+        drain_s: float,
+        sockets: ListeningSockets | None = None,
     ) -> None:
-        super().__init__(listen_host, clock, rng, drain_s=drain_s)
+        super().__init__(listen_host, clock, rng, drain_s=drain_s, sockets=sockets)
         self._vip_router = MeshRouter(
             listen_host, clock, rng, drain_s=DRAIN_S, factory_for=self._factory_for
         )

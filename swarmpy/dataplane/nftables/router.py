@@ -182,6 +182,11 @@ class NftablesRouter:
             self._table = None
             await self._in_thread(self._kernel.remove)
 
+    async def release_kernel(self) -> None:
+        """Leave the kernel's rules to the next daemon. The mesh router serves until `close`."""
+        await self._in_thread(self._sctp.close)  # after any write that is still running
+        self._on_close()
+
     async def close(self) -> None:
         """Close the mesh router's ports. The kernel's rules stay."""
         await self._mesh.close()

@@ -12,7 +12,7 @@ from swarmpy.ingress.http1.downstream import Http1Downstream
 from swarmpy.ingress.http2.downstream import Http2Downstream
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.listener import Listener, ProtocolChain
-from swarmpy.ingress.worker.loop import IN
+from swarmpy.ingress.worker.loop import IN, NEVER
 from swarmpy.ingress.worker.report import build_report, has_draining_requests
 from swarmpy.ingress.worker.state import WorkerState
 from swarmpy.ingress.worker.tls import Certificates
@@ -35,6 +35,7 @@ class ControlConnection(Connection):
     __slots__ = (
         "_certificates",
         "_descriptors",
+        "_drain_at",
         "_drained_version",
         "_listeners",
         "_partial",
@@ -51,6 +52,8 @@ class ControlConnection(Connection):
         self._descriptors: list[int] = []
         self._drained_version: int = 0
         """The newest table version that was reported as drained."""
+        self._drain_at: float = NEVER
+        """When to close the idle client connections, during a drain."""
         self._partial: bytes = b""
         """The incomplete command received so far."""
 
@@ -83,7 +86,7 @@ class ControlConnection(Connection):
             case "tell":
                 self._send_message(IngressNews(report=build_report(self._router)))
             case "drain":
-                self._drain()
+                self._drain(order.drain.idle_grace_s)
             case None:
                 return
 
@@ -116,13 +119,19 @@ class ControlConnection(Connection):
             self._drained_version = version
             self._send_message(IngressNews(answered=IngressAnswered(version=version)))
 
-    def _drain(self) -> None:
+    def _drain(self, idle_grace_s: float) -> None:
         self._router.is_draining = True
         for listener in self._listeners:
             listener.on_event(0)  # accept connections that are already in the backlog
             listener.close()
-        for client in self._clients():
-            client.drain()
+        self._drain_at = self.loop.now + idle_grace_s
+        self._drain_clients_if_due()
+
+    def _drain_clients_if_due(self) -> None:
+        if self.loop.now >= self._drain_at:
+            self._drain_at = NEVER
+            for client in self._clients():
+                client.drain()
 
     def _clients(self) -> list[Http1Downstream | Http2Downstream]:
         return [
@@ -140,7 +149,8 @@ class ControlConnection(Connection):
         requests = self._router.log.flush()
         if requests is not None and not self.has_unsent:
             self._send_message(IngressNews(requests=requests))
-        if self._router.is_draining and not self._clients():
+        self._drain_clients_if_due()
+        if self._router.is_draining and self._drain_at == NEVER and not self._clients():
             self.loop.is_stopped = True
 
     def on_drained(self) -> None:

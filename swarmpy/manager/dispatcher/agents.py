@@ -103,6 +103,7 @@ class SessionHandler:
                 node.status.address = hello.address
                 node.status.gossip_address = hello.gossip_address
                 node.status.incompatibility = ""
+                node.status.restart_announced_ms = 0
                 node.role = peer.role
                 if hello.HasField("manager") and peer.node_id in self._ctx.consensus.members():
                     node.manager.CopyFrom(hello.manager)

@@ -8,6 +8,9 @@ After a leader change, nodes first have to find the new leader, so each gets `ta
 managers that Raft cannot reach. If the leader itself was stalled, every node gets three more
 periods, because its messages could not have been received.
 
+A node that has announced a restart stays READY until its next session, for at most the restart
+grace period. The announcement is stored, and a new leader begins the period again.
+
 A node is also DOWN when its engine has been unresponsive for `engine_grace_s`, even if its agent
 still sends heartbeats, because no task can start or stop there. The agent keeps receiving
 assignments and applies them once the engine responds.
@@ -20,6 +23,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import structlog
 
+from swarmpy.core.cluster.restart import RESTART_GRACE_S, Restart, next_restarts
 from swarmpy.errors import Conflict, StorageFull
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
@@ -48,6 +52,7 @@ class LivenessMonitor:
         """Node id -> the hash of its endpoint table, from its last heartbeat."""
         self._checked_at = ctx.clock.monotonic()
         self._receiving_until: dict[str, float] = {}
+        self._restarts: Mapping[str, Restart] = {}
         self._skewed: set[str] = set()
 
     def record_message(self, node_id: str) -> None:
@@ -108,6 +113,7 @@ class LivenessMonitor:
             for node_id, until in self._receiving_until.items()
             if now < until and node_id in self._sessions
         }
+        self._restarts = next_restarts(self._restarts, nodes, now)
         changes = state_changes(
             nodes,
             {node.id: self._idle_s(node, now) for node in nodes},
@@ -116,12 +122,25 @@ class LivenessMonitor:
             connected={node.id for node in nodes if node.id in self._sessions},
             dead=self._dead_by_gossip(nodes),
         )
-        if not changes:
+        returned = self._returned_nodes(period_s)
+        if not changes and not returned:
             return
         async with self._ctx.store.update() as tx:
+            for node_id in returned:
+                with tx.nodes.edit(node_id) as node:
+                    node.status.restart_announced_ms = 0
             for node_id, state in changes.items():
                 if not tx.is_full:  # the rest are stored by the next check
                     set_node_state(self._ctx, tx, node_id, state)
+
+    def _returned_nodes(self, period_s: float) -> list[str]:
+        """Return the nodes whose announcement arrived only after their next session had begun."""
+        return [
+            node_id
+            for node_id, restart in self._restarts.items()
+            if node_id in self._sessions
+            and self._last_seen_at[node_id] > restart.noticed_s + period_s
+        ]
 
     def _idle_s(self, node: Node, now: float) -> float:
         """Return the time since a node's last message, or infinity if its engine has timed out.
@@ -132,6 +151,8 @@ class LivenessMonitor:
             unresponsive_s = (self._ctx.now_ms - node.status.engine_silent_since_ms) / 1000
             if unresponsive_s >= self._ctx.settings.engine_grace_s:
                 return math.inf
+        if node.id in self._restarts and not self._restarts[node.id].is_expired(now):
+            return 0.0
         return 0.0 if node.id in self._receiving_until else now - self._last_seen_at[node.id]
 
     def _dead_by_gossip(self, nodes: Sequence[Node]) -> frozenset[str]:
@@ -192,7 +213,12 @@ def set_node_state(
         node.status.state = state
         node.status.since_ms = ctx.now_ms
         if state == NODE_STATE_DOWN:
-            default_message = "missed three heartbeats"
+            default_message = (
+                f"did not return within {RESTART_GRACE_S:g} s of announcing a restart"
+                if node.status.restart_announced_ms
+                else "missed three heartbeats"
+            )
+            node.status.restart_announced_ms = 0
             node.status.message = node.status.engine_silence or default_message
             record_node_event(ctx, tx, node, "NodeDown", node.status.message, warning=True)
         else:

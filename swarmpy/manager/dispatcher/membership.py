@@ -7,6 +7,7 @@ from collections.abc import Callable
 import structlog
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
+from swarmpy.core.cluster.restart import RESTART_GRACE_S
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.auth.credential_check import require_valid
 from swarmpy.manager.auth.join import Enrollment, sign_node_certificate
@@ -16,6 +17,8 @@ from swarmpy.manager.dispatcher.session import effective_role
 from swarmpy.manager.events import record_node_event
 from swarmpy.manager.leader import LeaderState
 from swarmpy.pb.dispatcher_pb2 import (
+    AnnounceRestartRequest,
+    AnnounceRestartResponse,
     JoinQuorumRequest,
     JoinQuorumResponse,
     RenewCertificateRequest,
@@ -25,6 +28,7 @@ from swarmpy.pb.dispatcher_pb2 import (
 )
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
 from swarmpy.pb.objects_pb2 import NodeCa
+from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.transaction import Transaction
 
@@ -72,6 +76,25 @@ class Membership:
 
         await self._ctx.write(decide)
         return ReportCaResponse()
+
+    async def announce_restart(
+        self, peer: Peer, _request: AnnounceRestartRequest
+    ) -> AnnounceRestartResponse:
+        """Begin the grace period in which the calling node stays ready without a session."""
+        self._leader_state()
+
+        def decide(tx: Transaction) -> None:
+            require_valid(tx.view, peer.certificate)
+            if require_node(tx.view, peer).status.state != NODE_STATE_READY:
+                return
+            with tx.nodes.edit(peer.node_id) as node:
+                if not node.status.restart_announced_ms:
+                    message = f"its daemon is restarting; its tasks stay for {RESTART_GRACE_S:g} s"
+                    record_node_event(self._ctx, tx, node, "NodeRestarting", message)
+                node.status.restart_announced_ms = self._ctx.now_ms
+
+        await self._ctx.write(decide)
+        return AnnounceRestartResponse()
 
     async def join_quorum(self, peer: Peer, request: JoinQuorumRequest) -> JoinQuorumResponse:
         """Add a manager to Raft as a voter. Idempotent."""

@@ -1,0 +1,30 @@
+"""`swarmpy stop`: stops the local node's daemon."""
+
+from __future__ import annotations
+
+from swarmpy.cli.flags.node import StateDirOption, settings_of
+from swarmpy.cli.lazy import command_app
+from swarmpy.cli.output import render
+
+app = command_app()
+
+
+@app.command()
+def stop(state_dir: StateDirOption = None) -> None:
+    """Stop the local node's daemon.
+
+    Its containers keep running, but its ingress and DNS stop. The managers declare the node down
+    within seconds and replace its tasks on other nodes; to avoid that, use swarmpy restart. With
+    systemd, the node starts again at the next boot.
+    """
+    from swarmpy.daemon import bootstrap, recovery  # noqa: PLC0415  # keeps --help fast
+
+    settings = bootstrap.stored_settings(settings_of(state_dir))
+    was_running = recovery.is_running(settings)
+    bootstrap.stop(settings)
+    bootstrap.stop_foreground(settings)
+    render.echo(
+        "✔ the daemon has stopped; its containers keep running"
+        if was_running
+        else "the daemon is not running"
+    )

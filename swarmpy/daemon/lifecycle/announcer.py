@@ -1,0 +1,107 @@
+"""Announces a restart from the command line, for a daemon that is too old to do it itself."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from swarmpy.agent.description import NodeDescriber
+from swarmpy.agent.restart import announce_restart
+from swarmpy.daemon.clock import SystemClock
+from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.lifecycle import processes
+from swarmpy.daemon.roles.backends import create_overlay, create_runtime
+from swarmpy.daemon.settings import Settings
+from swarmpy.errors import SwarmPyError, WrongState
+from swarmpy.pb.dispatcher_pb2 import Hello
+from swarmpy.pb.objects_pb2 import NodeDescription
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.rpc.grpc_transport import GrpcTransport
+from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
+
+REPEAT_S: Final = 0.5
+
+
+@contextlib.contextmanager
+def announcing(
+    settings: Settings, daemon_pid: int, stop: Callable[[], None], warn: Callable[[str], None]
+) -> Iterator[None]:
+    """Call `stop`, and keep the managers from declaring the node down during the block."""
+    try:
+        identity = _identity(settings)
+        hello = Hello(
+            description=asyncio.run(_describe(settings, identity.node_id)),
+            address=settings.advertise_address,
+            gossip_address=settings.gossip_address,
+        )
+    except SwarmPyError as error:
+        warn(f"cannot announce the restart, so this node's tasks may be replaced: {error.message}")
+        stop()
+        yield
+        return
+    stop()
+    is_over = threading.Event()
+    work = _announce_until(is_over, settings, identity, hello, daemon_pid)
+    thread = threading.Thread(target=asyncio.run, args=(work,), name="announcer")
+    thread.start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        thread.join()
+
+
+def _identity(settings: Settings) -> NodeIdentity:
+    stored = StoredIdentity.load(LocalDisk(), settings.state_dir)
+    if stored is None:
+        raise WrongState(f"{settings.state_dir} contains no certificate")
+    return stored.open()
+
+
+async def _describe(settings: Settings, node_id: str) -> NodeDescription:
+    """Return the description that a session must carry, because it replaces the stored one."""
+    clock = SystemClock()
+    overlay = await asyncio.to_thread(create_overlay, settings, node_id, clock)
+    runtime = create_runtime(settings, node_id, clock)
+    has_ingress = bool(settings.http_port or settings.https_port)
+    try:
+        description = await NodeDescriber(
+            runtime,
+            clock,
+            settings.hostname,
+            settings.generic_resources,
+            overlay,
+            has_ingress=has_ingress,
+        ).query()
+    finally:
+        await runtime.close()
+    description.ClearField("protocols")  # the node is not upgraded until its new daemon connects
+    return description
+
+
+async def _announce_until(
+    is_over: threading.Event,
+    settings: Settings,
+    identity: NodeIdentity,
+    hello: Hello,
+    daemon_pid: int,
+) -> None:
+    clock, transport = SystemClock(), GrpcTransport(lambda: identity)
+    managers = KnownManagers(LocalDisk(), settings.state_dir).api_addresses()
+
+    async def announce() -> None:
+        # Until it has exited, the old daemon may open a session, which ends the announcement.
+        while True:
+            await announce_restart(transport, managers, hello, clock)
+            if not processes.is_alive(daemon_pid):
+                return
+            await clock.sleep(REPEAT_S)
+
+    task = asyncio.create_task(announce())
+    await asyncio.to_thread(is_over.wait)
+    task.cancel()
+    with contextlib.suppress(asyncio.CancelledError):
+        await task

@@ -1,0 +1,65 @@
+"""`swarmpy restart`: replaces a node's daemon with one that runs this process's code."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+from collections.abc import Callable, Iterator
+
+from swarmpy.daemon import bootstrap, systemd
+from swarmpy.daemon.lifecycle import processes
+from swarmpy.daemon.settings import Settings
+from swarmpy.daemon.supervise import RESTART_SIGNAL
+from swarmpy.errors import WrongState
+
+KEPT_VARIABLES = ("SWARMPY_PASSPHRASE", "SWARMPY_LOG", "CREDENTIALS_DIRECTORY")
+"""Without systemd, the next daemon inherits these from the previous one unless they are set."""
+
+
+@contextlib.contextmanager
+def restarted(settings: Settings, warn: Callable[[str], None]) -> Iterator[None]:
+    """Restart the daemon, or start it if it is not running. Wait for readiness within the block.
+
+    Raises:
+        WrongState: the daemon runs in the foreground; nothing has changed.
+        TimedOut: the previous daemon did not stop, or the next one did not start.
+    """
+    state_dir = settings.state_dir
+    supervisor = bootstrap.running_pid(state_dir)
+    main_pid = supervisor or systemd.main_pid(state_dir)
+    daemon = processes.listening_pid(settings.socket_path)
+    if main_pid is None and daemon is not None:
+        raise WrongState(
+            f"the daemon (process {daemon}) runs in the foreground",
+            remedy="restart it where it was started, or run swarmpy stop and swarmpy start",
+        )
+    inherited = {} if supervisor is None else processes.environment_of(supervisor)
+    environment = {name: inherited[name] for name in KEPT_VARIABLES if name in inherited}
+    environment |= os.environ
+    if main_pid is not None and processes.handles(main_pid, RESTART_SIGNAL):
+        if supervisor is not None:
+            processes.send_signal(supervisor, RESTART_SIGNAL)
+            processes.wait_for_exit(supervisor)
+        bootstrap.start(settings, environment, restart=True)
+        yield
+        return
+
+    def stop() -> None:
+        if supervisor is not None:
+            processes.send_signal(supervisor, signal.SIGTERM)
+        else:
+            systemd.stop(state_dir, wait=False)
+
+    with contextlib.ExitStack() as stack:
+        if daemon is None:
+            stop()
+        else:
+            from swarmpy.daemon.lifecycle.announcer import announcing  # noqa: PLC0415  slow import
+
+            stack.enter_context(announcing(settings, daemon, stop, warn))
+        if main_pid is not None:
+            processes.wait_for_exit(main_pid)
+        systemd.stop(state_dir)
+        bootstrap.start(settings, environment)
+        yield
