@@ -345,6 +345,7 @@ class NodeDescription(_message.Message):
     SUBNETS_FIELD_NUMBER: _builtins.int
     PROTOCOLS_FIELD_NUMBER: _builtins.int
     MISSING_ADDRESSES_FIELD_NUMBER: _builtins.int
+    METRICS_ADDRESS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine: _builtins.str
     """"docker 20.10.24" or "process" """
@@ -355,6 +356,8 @@ class NodeDescription(_message.Message):
     """it serves HTTP once routes exist"""
     encryption: _builtins.str
     """overlay encryption backend: "WireGuard in the kernel"; empty: none"""
+    metrics_address: _builtins.str
+    """host:port of its TLS metrics listener; empty if that is disabled"""
     @_builtins.property
     def platform(self) -> _types_pb2.Platform: ...
     @_builtins.property
@@ -393,10 +396,11 @@ class NodeDescription(_message.Message):
         subnets: _abc.Iterable[Global___NodeSubnet] | None = ...,
         protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
         missing_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        metrics_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -445,6 +449,7 @@ class NodeStatus(_message.Message):
     ENGINE_SILENT_SINCE_MS_FIELD_NUMBER: _builtins.int
     INCOMPATIBILITY_FIELD_NUMBER: _builtins.int
     CA_FIELD_NUMBER: _builtins.int
+    RESTART_ANNOUNCED_MS_FIELD_NUMBER: _builtins.int
     state: _types_pb2.NodeState.ValueType
     message: _builtins.str
     address: _builtins.str
@@ -459,6 +464,8 @@ class NodeStatus(_message.Message):
     engine_silent_since_ms: _builtins.int
     incompatibility: _builtins.str
     """why its protocol versions were refused; empty: they were accepted"""
+    restart_announced_ms: _builtins.int
+    """when it announced a restart of its daemon; 0: none is under way"""
     @_builtins.property
     def closed_ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClosedPort]: ...
     @_builtins.property
@@ -479,10 +486,11 @@ class NodeStatus(_message.Message):
         engine_silent_since_ms: _builtins.int = ...,
         incompatibility: _builtins.str = ...,
         ca: Global___NodeCa | None = ...,
+        restart_announced_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ca", b"ca"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "message", b"message", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "message", b"message", "restart_announced_ms", b"restart_announced_ms", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -73,6 +73,10 @@ def decode(value: Any, kind: Any, path: str = "") -> Any:
     if kind is dict:
         pairs = sorted(_expect(value, dict, path).items())
         return {decode(key, str): decode(item, str, f"{path}[{key}]") for key, item in pairs}
+    return _decode_scalar(value, kind, path)
+
+
+def _decode_scalar(value: Any, kind: Any, path: str) -> Any:
     if kind is str:
         text = _expect(value, str, path)
         return text if text.isascii() else _SURROGATE.sub("\ufffd", text)

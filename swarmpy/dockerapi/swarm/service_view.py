@@ -12,6 +12,7 @@ from functools import lru_cache
 
 from swarmpy.core.model.service import is_current_version, is_job, mode_of
 from swarmpy.core.model.task import is_live, occupies_slot, since_ms
+from swarmpy.manager.api.service_changes import MANUAL_ROLLBACK
 from swarmpy.dockerapi.swarm.exchange import encode, encoded_meta, timestamp
 from swarmpy.dockerapi.swarm.from_native import PROTOCOLS, ports_of
 from swarmpy.dockerapi.swarm.network_view import attached_network
@@ -67,10 +68,8 @@ class SpecView:
 
 
 def view_of(spec: ServiceSpec, stack: str, snapshot: Snapshot) -> SpecView:
-    networks = []
-    for attachment in spec.task.networks:
-        if network_id := snapshot.network_ids.get(attachment.network):
-            networks.append((snapshot.tables["networks"][network_id].spec.name, network_id))
+    ids = filter(None, (snapshot.network_ids.get(one.network) for one in spec.task.networks))
+    networks = ((snapshot.tables["networks"][row_id].spec.name, row_id) for row_id in ids)
     data = spec.SerializeToString(deterministic=True)
     convert = _cached_view if len(data) <= CACHED_SPEC_MAX_BYTES else _view
     return convert(data, tuple(networks), stack)
@@ -149,7 +148,7 @@ def update_status(service: Service) -> Json:
     if rollout.state not in UPDATE_STATES:
         return {}
     state, message = UPDATE_STATES[rollout.state]
-    if rollout.message == "rollback requested":
+    if rollout.message == MANUAL_ROLLBACK:
         is_started = rollout.state == objects.ROLLOUT_STATE_ROLLING_BACK
         message = "manually requested rollback" if is_started else message
     elif rollout.message:

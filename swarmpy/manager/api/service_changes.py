@@ -32,6 +32,9 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PortConfig
 
+MANUAL_ROLLBACK = "rollback requested"
+"""The rollout message of a rollback that no failure caused."""
+
 
 def reject_taken_ports(
     spec: ServiceSpec, services: Iterable[Service], ignored_ids: Collection[str]
@@ -211,7 +214,7 @@ def _apply_rollback(
 
 def _start_rollback(service: Service, now_ms: int) -> None:
     service.rollout.state = ROLLOUT_STATE_ROLLING_BACK
-    service.rollout.message = "rollback requested"
+    service.rollout.message = MANUAL_ROLLBACK
     service.rollout.started_at_ms = now_ms
     service.rollout.spec_version = service.spec_version
 
