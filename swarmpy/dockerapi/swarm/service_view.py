@@ -12,7 +12,6 @@ from functools import lru_cache
 
 from swarmpy.core.model.service import is_current_version, is_job, mode_of
 from swarmpy.core.model.task import is_live, occupies_slot, since_ms
-from swarmpy.manager.api.service_changes import MANUAL_ROLLBACK
 from swarmpy.dockerapi.swarm.exchange import encode, encoded_meta, timestamp
 from swarmpy.dockerapi.swarm.from_native import PROTOCOLS, ports_of
 from swarmpy.dockerapi.swarm.network_view import attached_network
@@ -20,6 +19,7 @@ from swarmpy.dockerapi.swarm.schema import Json
 from swarmpy.dockerapi.swarm.snapshot import Snapshot
 from swarmpy.dockerapi.swarm.stored import read_spec
 from swarmpy.dockerapi.swarm.to_native import NANOSECONDS
+from swarmpy.manager.api.service_changes import MANUAL_ROLLBACK
 from swarmpy.pb import objects_pb2 as objects
 from swarmpy.pb import types_pb2 as types
 from swarmpy.pb.objects_pb2 import Service, Task
