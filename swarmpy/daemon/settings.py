@@ -9,6 +9,7 @@ import re
 import socket
 from dataclasses import asdict, dataclass, field, fields, replace
 from pathlib import Path
+from typing import Any
 
 from swarmpy.client.address import API_PORT, default_socket
 from swarmpy.core.dns.zone import DOMAIN
@@ -27,6 +28,12 @@ DOMAIN_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
                          r"(\.[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?)*")  # fmt: skip
 DOMAIN_MAX = 128
 """The maximum length, which leaves room for service and task names in front of the domain."""
+STATE_FORMAT = 2
+"""The newest format of a state directory that this version can open.
+
+A version that converts the state so that its predecessor cannot open it raises this number, and
+first writes it to `node.json` as `state_format`. Formats 1 and 2 have no such key.
+"""
 REQUIRED_PORTS = ("cluster_port", "api_port", "gossip_port")
 OPTIONAL_PORTS = ("http_port", "https_port", "metrics_port", "kubernetes_port")
 RUNTIMES = ("auto", "docker", "process")
@@ -63,7 +70,8 @@ def default_address() -> str:
 class Settings:
     """One node's settings. Cluster-wide settings are in the Cluster object.
 
-    The field names are the keys of `node.json` and must not change.
+    The field names are the keys of `node.json` and of the configuration file, and must not change.
+    A new field that the file must not change needs an entry in config.py.
     """
 
     state_dir: Path
@@ -105,6 +113,8 @@ class Settings:
     """Which of the addresses above were seen on this host; None if that was never recorded."""
     address_change_pending: bool = False
     """The advertised address has changed since the agent last ran."""
+    overridden: dict[str, Any] = field(default_factory=dict)
+    """The values from `init` or `join` of the settings that the configuration file has replaced."""
 
     @property
     def published_on(self) -> str:
@@ -124,11 +134,11 @@ class Settings:
 
     @property
     def raft_address(self) -> str:
-        return f"{self.advertise_address}:{self.cluster_port}"
+        return join_address(self.advertise_address, self.cluster_port)
 
     @property
     def api_address(self) -> str:
-        return f"{self.advertise_address}:{self.api_port}"
+        return join_address(self.advertise_address, self.api_port)
 
     @property
     def kubernetes_address(self) -> str:
@@ -242,12 +252,18 @@ def load(state_dir: Path, disk: Disk) -> Settings:
     """Load the settings that `save` wrote.
 
     Raises:
-        WrongState: the directory contains no node.
+        WrongState: the directory contains no node, or a newer version has converted it.
         StorageCorrupt: the file is damaged.
     """
     path = settings_file(state_dir)
     try:
         raw = json.loads(disk.read(path))
+        if raw.get("state_format", STATE_FORMAT) > STATE_FORMAT:
+            raise WrongState(
+                f"a newer SwarmPy has converted {state_dir} to format {raw['state_format']}, "
+                f"and this version reads formats up to {STATE_FORMAT}",
+                remedy="use the newer version; see docs/operations/upgrades.md",
+            )
         known = {field.name for field in fields(Settings)}
         values = {name: value for name, value in raw.items() if name in known}
         for name in ("state_dir", "socket_path"):

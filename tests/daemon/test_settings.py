@@ -84,3 +84,16 @@ def test_generic_resources_are_names_and_counts(
 ) -> None:
     with pytest.raises(InvalidInput, match="expected a name and a count from 1 to 1000000"):
         replace(settings, generic_resources=resources).checked()
+
+
+def test_ipv6_addresses_are_bracketed(settings: Settings) -> None:
+    ipv6 = replace(settings, advertise_address="fd00::1")
+    assert (ipv6.raft_address, ipv6.api_address) == ("[fd00::1]:2377", "[fd00::1]:2378")
+
+
+def test_state_that_a_newer_version_has_converted_is_refused(settings: Settings) -> None:
+    save(settings, LocalDisk())
+    path = settings.state_dir / "node.json"
+    path.write_text(path.read_text().replace("{", '{"state_format": 99,', 1))
+    with pytest.raises(WrongState, match="to format 99"):
+        load(settings.state_dir, LocalDisk())

@@ -1,0 +1,135 @@
+"""The node configuration file, `config.yaml`, which overrides the settings of `init` and `join`.
+
+Every field of `Settings` is a key unless it is listed in `INTERNAL` or `FIXED`. The daemon applies
+the file when it starts and saves the result in `node.json`. Other commands therefore see the
+settings that the daemon runs with, and keep working while the file has errors.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+from collections.abc import Mapping
+from dataclasses import fields, replace
+from pathlib import Path
+from typing import Any
+
+from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.settings import Settings, save
+from swarmpy.errors import InvalidInput, StorageFull, WrongState
+from swarmpy.interfaces import Disk
+from swarmpy.observe.port_holder import port_holder
+
+INTERNAL = frozenset({"state_dir", "local_addresses", "address_change_pending", "overridden"})
+"""Fields that are the node's own records rather than settings."""
+_JOIN_AGAIN = "to change it, run swarmpy leave and join again"
+FIXED = {
+    "advertise_address": "use swarmpy start --advertise-addr",
+    "listen_address": "use swarmpy start --listen-addr",
+    "data_address": "use swarmpy start --data-path-addr",
+    "published_address": "use swarmpy start --published-addr",
+    "runtime": f"the node would lose its running tasks; {_JOIN_AGAIN}",
+    "docker_host": f"the node would lose its running containers; {_JOIN_AGAIN}",
+    "cluster_domain": "all nodes and running containers use it; it is chosen for a new swarm",
+    "socket_path": f"clients find the node by it; {_JOIN_AGAIN}",
+}
+"""Settings that the file cannot change, and what to do instead."""
+
+
+def config_file(state_dir: Path) -> Path:
+    return state_dir / "config.yaml"
+
+
+def setting_names() -> list[str]:
+    """Return the keys of the file, including those whose value is fixed."""
+    return [field.name for field in fields(Settings) if field.name not in INTERNAL]
+
+
+def with_overrides(settings: Settings, values: Mapping[str, Any]) -> Settings:
+    """Return the unchecked settings with `values` in place of the earlier overrides."""
+    known = setting_names()  # a newer version may have recorded other settings
+    restored = {name: value for name, value in settings.overridden.items() if name in known}
+    initial = replace(settings, **restored)
+    overridden = {name: getattr(initial, name) for name in values}
+    return replace(initial, **values, overridden=overridden)
+
+
+def configured(settings: Settings, path: Path | None = None) -> Settings:
+    """Return the settings that the node will have after its next start.
+
+    `path` is read instead of the node's own file.
+
+    Raises:
+        InvalidInput: the file has errors; each is reported with its position.
+    """
+    if path is None:
+        path = config_file(settings.state_dir)
+        if not path.exists() and not path.is_symlink():
+            if (misnamed := path.with_suffix(".yml")).exists():
+                raise InvalidInput(f"{misnamed} is not read", remedy=f"rename it to {path.name}")
+            return _without_file(settings)
+    from swarmpy.daemon.config_reader import read_config  # noqa: PLC0415  most nodes need no YAML
+
+    return read_config(path, settings)
+
+
+def _without_file(settings: Settings) -> Settings:
+    return with_overrides(settings, {}).checked() if settings.overridden else settings
+
+
+def check(settings: Settings, path: Path | None = None) -> Settings:
+    """Return `configured(settings, path)` if the node can start with it. The daemon may be running.
+
+    Raises:
+        InvalidInput: the file has errors.
+        WrongState: a changed port is not available.
+    """
+    changed = configured(settings, path)
+    ports = [name for name in setting_names() if name.endswith("_port")]
+    own = {0, *(getattr(settings, name) for name in ports)}
+    for name in ports:
+        if (port := getattr(changed, name)) not in own:
+            _check_port(name, port, changed)
+    return changed
+
+
+def _check_port(name: str, port: int, settings: Settings) -> None:
+    address = settings.listen_address
+    with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind((address, port))
+        except OSError as error:
+            if error.errno not in {errno.EADDRINUSE, errno.EACCES}:
+                return  # the node itself reports a lost address
+            in_use = error.errno == errno.EADDRINUSE
+            reason = f"it is in use by {port_holder(port, 'tcp')}" if in_use else error.strerror
+            raise WrongState(
+                f"cannot change {name} to {port}: {reason}",
+                remedy=f"choose another port in {config_file(settings.state_dir)}",
+            ) from None
+
+
+def apply(settings: Settings, disk: Disk) -> Settings:
+    """Apply the file to a node that is about to start, and return its new settings.
+
+    The caller holds the lock of the state directory.
+
+    Raises:
+        InvalidInput: the file has errors; nothing has changed.
+        StorageFull: the new settings cannot be saved.
+    """
+    changed = configured(settings)
+    if changed == settings:
+        return settings
+    known = KnownManagers(disk, settings.state_dir)
+    moved = {settings.api_address: changed.api_address}
+    try:
+        known.update_addresses([moved.get(address, address) for address in known.api_addresses()])
+        save(changed, disk)
+    except OSError as error:
+        raise StorageFull(
+            f"cannot save the settings of {config_file(settings.state_dir)}: {error.strerror}",
+            remedy="free some disk space, or undo the change",
+        ) from error
+    return changed
