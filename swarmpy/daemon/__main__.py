@@ -9,6 +9,7 @@ import signal
 import sys
 from pathlib import Path
 
+from swarmpy.daemon import config
 from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.daemon.node import Node
 from swarmpy.daemon.settings import load
@@ -26,7 +27,7 @@ async def run(state_dir: Path) -> None:
     """Run the node until SIGTERM or SIGINT."""
     settings = load(state_dir, LocalDisk())
     with lock_state_dir(settings.state_dir):
-        await _run(Node(settings))
+        await _run(Node(config.apply(settings, LocalDisk())))
 
 
 async def _run(node: Node) -> None:

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.core.validation.stack import validate_cluster_settings
-from swarmpy.daemon import systemd
+from swarmpy.daemon import config, systemd
 from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.bootstrap_state import BootstrapState
 from swarmpy.daemon.clock import SystemClock
@@ -122,6 +122,7 @@ def prepare_joining(
 
 def start(settings: Settings) -> None:
     """Start the daemon of a prepared node and wait until it responds. Raises TimedOut."""
+    config.check(settings)
     if systemd.is_available():
         systemd.install(settings)
     else:

@@ -15,6 +15,8 @@ import time
 from pathlib import Path
 from types import FrameType
 
+from swarmpy.daemon.log_file import rotating
+
 BACKOFF_MIN_S = 0.2
 BACKOFF_MAX_S = 10.0
 BACKOFF_RESET_S = 60.0
@@ -66,7 +68,8 @@ def main() -> int:
     state_dir = Path(sys.argv[1])
     pid_file(state_dir).write_text(str(os.getpid()))
     try:
-        return Supervisor([sys.executable, "-m", "swarmpy.daemon", str(state_dir)]).run()
+        with rotating(log_file(state_dir)):
+            return Supervisor([sys.executable, "-m", "swarmpy.daemon", str(state_dir)]).run()
     finally:
         pid_file(state_dir).unlink(missing_ok=True)
 
