@@ -1,0 +1,1 @@
+swarmpy/daemon/install/install.sh
