@@ -37,7 +37,7 @@ class UpgradeFlags:
             metavar="DURATION",
             help="Maximum time to wait for the node to become ready.",
         ),
-    ] = "60s"  # type: ignore[assignment]  # typer parses defaults as well
+    ] = "45s"  # type: ignore[assignment]  # typer parses defaults as well
     monitor: Annotated[
         float,
         typer.Option(
