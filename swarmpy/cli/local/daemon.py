@@ -57,19 +57,11 @@ def logs(
     since_s = time.past_ms(since_text) / 1000 if since_text else None
     try:
         directory = local_state_dir(state_dir, default_state_dir())
-        if unit := _unit_of(directory):
-            os.execvp("journalctl", journal_command(unit, count, since_s, follow=follow))
+        if systemd.is_available() and (unit := systemd.unit_of(directory)).exists():
+            os.execvp("journalctl", journal_command(unit.name, count, since_s, follow=follow))
         _print_file(directory, count, since_s, follow=follow)
     except PermissionError as error:
         raise _unreadable(error) from None
-
-
-def _unit_of(state_dir: Path) -> str:
-    """Return the name of the systemd unit that runs this node, or ""."""
-    try:
-        return systemd.UNIT.name if f" {state_dir}\n" in systemd.UNIT.read_text() else ""
-    except FileNotFoundError:
-        return ""
 
 
 def journal_command(

@@ -120,7 +120,7 @@ def start(flags: StartFlags) -> None:
 
 def _reconfigure(settings: Settings, flags: StartFlags) -> Settings:
     """Store the addresses that the flags change, with the daemon stopped; return the settings."""
-    from swarmpy.daemon import recovery  # noqa: PLC0415  # keeps --help fast
+    from swarmpy.daemon import config, recovery  # noqa: PLC0415  # keeps --help fast
     from swarmpy.daemon.addresses import AddressChange, is_on_host  # noqa: PLC0415
 
     changed = AddressChange(
@@ -129,6 +129,7 @@ def _reconfigure(settings: Settings, flags: StartFlags) -> Settings:
     managers = [recovery.with_port(address, settings.api_port) for address in flags.manager]
     if changed == settings and not managers:
         return settings
+    config.check(changed)
     if not flags.foreground:
         bootstrap.stop(settings)
     recovery.reconfigure(settings, changed, managers)

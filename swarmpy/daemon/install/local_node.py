@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import socket
-import struct
 import subprocess
 import time
 from dataclasses import dataclass
@@ -16,6 +14,7 @@ from swarmpy.daemon.diagnostics.conditions import Reason
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
 from swarmpy.daemon.install.layout import environment_of_process, own_environment
 from swarmpy.daemon.install.upgrade import Installation, RunningDaemon
+from swarmpy.daemon.lifecycle.processes import is_alive, listening_pid
 from swarmpy.daemon.settings import Settings, settings_file
 from swarmpy.errors import Locked, SwarmPyError, Unhealthy
 from swarmpy.pb.control_pb2 import ListNodesResponse
@@ -28,7 +27,6 @@ FIRST_RELEASE = "0.1.0"
 POLL_S = 0.5
 SETTLE_S = 5.0
 """How long a node may take to get ready before an upgrade, for example after an election."""
-PEER_CREDENTIALS = struct.Struct("3i")
 RUN_CLI = "import sys; sys.argv[0] = 'swarmpy'; from swarmpy.cli.main import main; main()"
 
 
@@ -94,9 +92,9 @@ class LocalNode:
 
     def monitor(self) -> None:
         pid, deadline_s = self._pid(), time.monotonic() + self.monitor_s
-        while time.monotonic() < deadline_s and Path(f"/proc/{pid}").exists():
+        while time.monotonic() < deadline_s and is_alive(pid):
             time.sleep(POLL_S)
-        if Path(f"/proc/{pid}").exists() and (problem := self._not_ready(self.timeout_s)):
+        if is_alive(pid) and (problem := self._not_ready(self.timeout_s)):
             raise Unhealthy(f"the node did not stay ready: {problem}")
         if not pid or self._pid() != pid:
             raise Unhealthy("the daemon exited after it had become ready")
@@ -118,16 +116,7 @@ class LocalNode:
 
     def _pid(self) -> int:
         """Return the ID of the process that listens on the node's socket, or 0."""
-        with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(SETTLE_S)
-            try:
-                connection.connect(str(self.settings.socket_path))
-            except OSError:
-                return 0
-            raw = connection.getsockopt(
-                socket.SOL_SOCKET, socket.SO_PEERCRED, PEER_CREDENTIALS.size
-            )
-        return int(PEER_CREDENTIALS.unpack(raw)[0])
+        return listening_pid(self.settings.socket_path) or 0
 
     def _not_ready(self, timeout_s: float) -> str:
         status = wait_until_ready(self.settings, timeout_s)

@@ -7,7 +7,7 @@ import os
 import signal
 from collections.abc import Callable, Iterator
 
-from swarmpy.daemon import bootstrap, systemd
+from swarmpy.daemon import bootstrap, config, systemd
 from swarmpy.daemon.lifecycle import processes
 from swarmpy.daemon.settings import Settings
 from swarmpy.daemon.supervise import RESTART_SIGNAL
@@ -22,9 +22,11 @@ def restarted(settings: Settings, warn: Callable[[str], None]) -> Iterator[None]
     """Restart the daemon, or start it if it is not running. Wait for readiness within the block.
 
     Raises:
-        WrongState: the daemon runs in the foreground; nothing has changed.
+        InvalidInput: the configuration file has errors; nothing has changed.
+        WrongState: the daemon runs in the foreground, or a new port is in use; nothing has changed.
         TimedOut: the previous daemon did not stop, or the next one did not start.
     """
+    config.check(settings)
     state_dir = settings.state_dir
     supervisor = bootstrap.running_pid(state_dir)
     main_pid = supervisor or systemd.main_pid(state_dir)
