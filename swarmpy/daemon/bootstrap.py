@@ -44,6 +44,8 @@ from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.operator_keys import UNLOCK_KEY
 
 START_TIMEOUT_S = 30.0
+SAFE_PATH = {"PYTHONSAFEPATH": "1"}
+"""Keeps `python -m` from running a checkout in the working directory instead of this version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +151,7 @@ def start(
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env=environment,
+                env={**environment, **SAFE_PATH},
                 start_new_session=True,
             )
     _wait_for_socket(settings, startup_log)
@@ -157,7 +159,8 @@ def start(
 
 def run_foreground(settings: Settings) -> None:
     """Replace this process with the daemon of a prepared node."""
-    os.execv(sys.executable, [sys.executable, "-m", "swarmpy.daemon", str(settings.state_dir)])
+    argv = [sys.executable, "-m", "swarmpy.daemon", str(settings.state_dir)]
+    os.execve(sys.executable, argv, {**os.environ, **SAFE_PATH})
 
 
 def stored_settings(settings: Settings) -> Settings:
@@ -179,7 +182,7 @@ def leave(settings: Settings) -> None:
     stop_foreground(settings)
     systemd.remove(settings.state_dir)
     wipe = [sys.executable, "-m", "swarmpy.daemon.wipe", str(settings.state_dir)]
-    subprocess.run(wipe, check=False)
+    subprocess.run(wipe, check=False, env={**os.environ, **SAFE_PATH})
     _delete_node_key(settings)
     remove_state(settings.state_dir)
 
