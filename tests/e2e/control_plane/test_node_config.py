@@ -1,0 +1,61 @@
+"""The configuration file and the log of real daemons."""
+
+import socket
+import subprocess
+import urllib.request
+
+import pytest
+
+from swarmpy.daemon.log_file import MAX_BYTES
+from tests.e2e.cluster import until
+from tests.e2e.command_line import SWARMPY
+
+
+@pytest.mark.long
+def test_the_only_manager_changes_its_ports_and_its_worker_follows(swarm):
+    state_dir = ("--state-dir", str(swarm.dir(1)))
+    swarm.swarmpy(1, "init", *swarm.flags(1))
+    swarm.join(2, "worker")
+    swarm.until_ready(1, managers=1, nodes=2)
+    swarm.deploy(1, "canary", replicas=2)
+    tasks = swarm.task_pids(1) | swarm.task_pids(2)
+    file, supervisor = swarm.dir(1) / "config.yaml", (swarm.dir(1) / "daemon.pid").read_text()
+
+    file.write_text("api_prot: 3378\n")
+    result = swarm.swarmpy(1, "restart", *state_dir, code=2)
+    assert "config.yaml:1:1 top level: unknown key 'api_prot'" in result.stderr
+    assert (swarm.dir(1) / "daemon.pid").read_text() == supervisor
+
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        port = unused.getsockname()[1]
+    file.write_text(
+        f"api_port: 3378\ncluster_port: 3377\ngossip_port: 3947\nmetrics_port: {port}\n"
+    )
+    swarm.swarmpy(1, "restart", *state_dir)
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as response:
+        assert b"swarmpy_" in response.read()
+    swarm.swarmpy(1, "service", "scale", "shop_web=4")
+    assert len(swarm.task_pids(2)) == 2
+    assert tasks < swarm.task_pids(1) | swarm.task_pids(2)
+    nodes = swarm.json(1, "node", "ls")
+    assert nodes[0]["manager"]["raft_address"] == f"{swarm.address(1)}:3377"
+    assert [node["status"]["state"] for node in nodes] == ["ready", "ready"]
+
+
+def test_the_log_is_rotated_and_followed(swarm):
+    swarm.swarmpy(1, "init", *swarm.flags(1))
+    log, state_dir = swarm.dir(1) / "daemon.log", ("--state-dir", str(swarm.dir(1)))
+    argv = [SWARMPY, "daemon", "logs", "--follow", *state_dir]
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as follower:
+        try:
+            assert any("node_started" in line for line in follower.stdout)
+            with log.open("a") as file:
+                file.write(f"{'x' * 1023}\n" * (MAX_BYTES // 1024) + "end of the filler\n")
+            until(lambda: log.stat().st_size < MAX_BYTES, 30, "the log is rotated")
+            swarm.swarmpy(1, "restart", *state_dir)
+            assert "end of the filler\n" in follower.stdout
+            assert any("node_started" in line for line in follower.stdout)
+        finally:
+            follower.terminate()
+    assert "end of the filler" in log.with_name("daemon.log.1").read_text()
+    assert log.read_text().startswith("{")
