@@ -8,6 +8,7 @@ from __future__ import annotations
 import importlib
 from collections.abc import Callable, Mapping
 from difflib import get_close_matches
+from functools import cache
 from importlib.util import find_spec
 from typing import Any, ClassVar, TypeVar
 
@@ -127,6 +128,7 @@ class LazyGroup(TyperGroup):
             formatter.write_dl(list(self.summaries.items()))
 
 
+@cache
 def load_command(packages: tuple[str, ...], name: str) -> Any:
     """Import the command's module from the first package that has it, and return the command."""
     candidates = (f"{package}.{name.replace('-', '_')}" for package in packages)
