@@ -110,6 +110,9 @@ SCHEMAS: tuple[Schema, ...] = (
             "depends_on": lambda service: {wait.service for wait in service.spec.depends_on},
             "cron_job_id": lambda service: (service.cron_job_id,) if service.cron_job_id else (),
             "file": lambda service: files_of((service.spec, service.previous_spec)),
+            "published": lambda service: {
+                str(port.published) for port in (*service.ports, *service.spec.endpoint.ports)
+            },
         },
     ),
     Schema(

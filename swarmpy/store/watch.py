@@ -48,6 +48,19 @@ class Commit:
         """The changes to all tables except tasks."""
         return self.of(self.by_table.keys() - {"tasks"})
 
+    @cached_property
+    def _restricted(self) -> dict[frozenset[str], Commit]:
+        return {}
+
+    def restricted_to(self, tables: frozenset[str]) -> Commit:
+        """Return the commit with only the changes to these tables, shared between watchers."""
+        kept = tables.intersection(self.by_table)
+        if len(kept) == len(self.by_table):
+            return self
+        if kept not in self._restricted:
+            self._restricted[kept] = Commit(self.index, self.of(kept))
+        return self._restricted[kept]
+
     def of(self, tables: Container[str]) -> tuple[RowChange, ...]:
         """Return the changes to the given tables."""
         return tuple(chain(*(changes for name, changes in self.by_table.items() if name in tables)))
@@ -108,8 +121,7 @@ class Watch:
         if self.tables and not commit.resync:
             if self.tables.isdisjoint(commit.by_table):
                 return
-            if not self.tables.issuperset(commit.by_table):
-                commit = Commit(commit.index, commit.of(self.tables))
+            commit = commit.restricted_to(self.tables)
         if commit.resync or len(self._queue) >= self._limit:
             self._queue.clear()
             commit = Commit(commit.index, resync=True)

@@ -195,9 +195,9 @@ class Layout:
 class Branch:
     """A subtree: the nodes that share the values of some keys. The root holds all nodes."""
 
-    def __init__(self, rules: SelectionRules, layout: Layout) -> None:
+    def __init__(self, rules: SelectionRules, layout: Layout, *, is_root: bool = True) -> None:
         """Infeasible nodes contribute to the task counts but are never chosen."""
-        self._children = [Branch(rules, child) for child in layout.children]
+        self._children = [Branch(rules, child, is_root=False) for child in layout.children]
         self._leaf: Leaf | None = None
         self._can_cache = rules.is_node_local
         self._best: Rank | None = None
@@ -208,7 +208,8 @@ class Branch:
             self._tasks = sum(branch._tasks for branch in self._children)  # noqa: SLF001
         else:
             service_id = rules.rank.service_id
-            self._tasks = sum([info.by_service.get(service_id, 0) for info in layout.nodes])
+            counted = () if is_root else layout.nodes  # counts only compare sibling branches
+            self._tasks = sum([info.by_service.get(service_id, 0) for info in counted])
             self._leaf = Leaf(
                 rules, layout.feasible(rules.feasible_ids), layout.queue(rules.feasible_ids)
             )

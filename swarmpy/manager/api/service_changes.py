@@ -31,13 +31,14 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PortConfig
+from swarmpy.store.table import Table
 
 MANUAL_ROLLBACK = "rollback requested"
 """The rollout message of a rollback that no failure caused."""
 
 
 def reject_taken_ports(
-    spec: ServiceSpec, services: Iterable[Service], ignored_ids: Collection[str]
+    spec: ServiceSpec, services: Table[Service], ignored_ids: Collection[str]
 ) -> None:
     """Raise InUse if another service publishes a routing mesh port of `spec`.
 
@@ -47,9 +48,7 @@ def reject_taken_ports(
     wanted: dict[tuple[int, int], list[PortConfig]] = {}
     for port in _mesh_ports(spec.endpoint.ports):
         wanted.setdefault((port.protocol, port.published), []).append(port)
-    if not wanted:
-        return
-    for service in services:
+    for service in (row for _, number in wanted for row in services.by("published", str(number))):
         if service.id in ignored_ids or service.removing:
             continue
         for held in (*_mesh_ports(service.ports), *_mesh_ports(service.spec.endpoint.ports)):
@@ -74,7 +73,7 @@ def init_service(service: Service, resolved: Mapping[str, str] = NO_DIGESTS) -> 
     `resolved` maps images to the digests that their registries returned.
     """
     service.spec_version = 1
-    service.ports_allocated = False
+    service.ports_allocated = not service.spec.endpoint.ports
     set_pins(service, next_pins(service, service.spec, resolved))
     return service
 

@@ -56,6 +56,14 @@ MAX_STALE_REQUEUES = 1000
 """Superseded requeue entries that may stay in the heap before it is rebuilt."""
 
 
+PASS_INTERVAL_S = 0.04
+"""Time between a controller's passes while commits keep arriving. Higher: larger transactions and
+less CPU per object, but a busy swarm reacts later.
+"""
+PASS_BURST = 50
+"""Passes that may follow each other without a pause, so that single changes are never delayed."""
+
+
 class Controller(ABC):
     """A level-triggered controller. It acts on the current state rather than on events, so a missed
     event or a new leader needs no special handling.
@@ -71,6 +79,8 @@ class Controller(ABC):
         self._due: dict[str, None] = {}
         self._requeue_heap: list[tuple[int, str]] = []
         self._requeue_at: dict[str, int] = {}
+        self._pass_tokens = float(PASS_BURST)
+        self._last_pass_s = clock.monotonic()
 
     @abstractmethod
     def keys(self, view: View) -> Iterable[str]:
@@ -97,21 +107,31 @@ class Controller(ABC):
         """Reconcile keys until cancelled."""
         with self.store.watching(self.tables) as watch:
             while True:
-                await self._wait(watch)
+                if not self._due:
+                    await self._wait(watch)
+                    if len(watch):
+                        await self._pace()
                 self._collect(watch)
                 if self._due:
                     await self._reconcile_due()
 
     async def _wait(self, watch: Watch) -> None:
-        """Wait for a commit or a requeue deadline. Return immediately if keys are still due."""
-        if self._due:
-            return
+        """Wait for a commit or a requeue deadline."""
         if not self._requeue_heap:
             await watch.ready()
             return
         delay_ms = self._requeue_heap[0][0] - self._now_ms()
         if delay_ms > 0:
             await wait_for_either(watch.ready(), self._clock.sleep(delay_ms / 1000))
+
+    async def _pace(self) -> None:
+        """Limit the rate of passes with a token bucket, so that each handles many commits."""
+        now_s = self._clock.monotonic()
+        earned = max(0.0, now_s - self._last_pass_s) / PASS_INTERVAL_S
+        self._pass_tokens = min(self._pass_tokens + earned, PASS_BURST) - 1
+        self._last_pass_s = now_s
+        if self._pass_tokens < 0:
+            await self._clock.sleep(-self._pass_tokens * PASS_INTERVAL_S)
 
     def _collect(self, watch: Watch) -> None:
         now_ms = self._now_ms()

@@ -48,14 +48,16 @@ class ServiceController(Controller):
     def affected_keys(self, change: RowChange) -> Iterable[str]:
         match change.table:
             case "services":
-                if change.new is None:
-                    self.service_ids.pop(change.id, None)
-                elif mode_of(change.new) in self.modes:
+                if change.new is not None and mode_of(change.new) in self.modes:
                     self.service_ids[change.id] = None
+                elif change.id in self.service_ids:
+                    del self.service_ids[change.id]
+                else:
+                    return ()
                 return (change.id,)
             case "nodes":
-                node_tasks = self.store.view.tasks.by("node_id", change.id)
-                return [task.service_id for task in node_tasks]
+                tasks = self.store.view.tasks.by("node_id", change.id) if self.service_ids else ()
+                return [task.service_id for task in tasks if task.service_id in self.service_ids]
             case _:
                 raise AssertionError(change.table)
 

@@ -142,10 +142,10 @@ def add_tasks(
     tasks: Iterable[Task | None],
     view: View,
     balancers: Balancers,
-    version: int,
+    diff: AssignmentDiff,
     tokens: TaskTokens | None = None,
-) -> ManagerMessage | None:
-    """Add tasks to a node's assignments. Return the diff to send, or None if it is empty.
+) -> None:
+    """Add tasks to a node's assignments, and what is new to `diff`.
 
     This is much cheaper than `assignments_for` when a node with many tasks gets one more.
     """
@@ -157,10 +157,28 @@ def add_tasks(
     if any(key[0] == "networks" and key not in assignments for key in added):
         added.update(_reachable_endpoints(added, balancers))
     added.update(_policies_for(added, balancers))
-    message = ManagerMessage(diff=AssignmentDiff(applies_to=version, results_in=version + 1))
-    _put(message.diff.changed.add, _changed_items(assignments, added))
+    _put(diff.changed.add, _changed_items(assignments, added))
     assignments.update(added)
-    return message if message.diff.changed else None
+
+
+def update_endpoints(
+    assignments: Assignments, ids: Iterable[str], balancers: Balancers, diff: AssignmentDiff
+) -> None:
+    """Update the endpoints with these ids in a node's assignments, and add the changes to `diff`.
+
+    Unlike `assignments_for`, the cost does not depend on the number of other services.
+    """
+    for row_id in ids:
+        key, current = ("service_endpoints", row_id), balancers.find(row_id)
+        if current is not None and (
+            current.frontends
+            or any(("networks", network.network_id) in assignments for network in current.networks)
+        ):
+            if assignments.get(key) != current:
+                assignments[key] = current
+                diff.changed.add().service_endpoints.CopyFrom(current)
+        elif assignments.pop(key, None) is not None:
+            diff.removed.add(table="service_endpoints", id=row_id)
 
 
 def _reachable_endpoints(

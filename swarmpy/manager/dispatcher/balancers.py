@@ -26,14 +26,18 @@ from swarmpy.store.watch import Commit, RowChange, changes_of
 
 @dataclass(slots=True)
 class AffectedNodes:
-    """The nodes whose assignments must be recomputed."""
+    """The endpoints and policies that changed, and the nodes that may have them."""
 
     all_nodes: bool = False
     networks: set[str] = field(default_factory=set)
     """The nodes that are attached to one of these networks."""
+    endpoint_ids: set[str] = field(default_factory=set)
+    policy_networks: set[str] = field(default_factory=set)
+    """The networks on which a policy changed."""
 
     def add(self, balancer: ServiceEndpoints | None) -> None:
         if balancer is not None:
+            self.endpoint_ids.add(balancer.id)
             self.all_nodes |= bool(balancer.frontends)
             self.networks.update(network.network_id for network in balancer.networks)
 
@@ -59,13 +63,16 @@ class Balancers:
         )
         return (self._endpoints[service_id] for service_id in sorted(ids))
 
+    def find(self, row_id: str) -> ServiceEndpoints | None:
+        return self._endpoints.get(row_id)
+
     def update(self, view: View, commits: Iterable[Commit]) -> AffectedNodes:
         """Update the cache from commits, and return the affected nodes."""
         commits = list(commits)
         self.index = max((commit.index for commit in commits), default=self.index)
         changed_ids = self._changed_ids(view, commits)
         nodes = view.nodes.by_id() if changed_ids else {}
-        affected = AffectedNodes(networks=self.policies.update(view, commits))
+        affected = AffectedNodes(policy_networks=self.policies.update(view, commits))
         for row_id in changed_ids:
             self._refresh(view, row_id, nodes, affected)
         return affected

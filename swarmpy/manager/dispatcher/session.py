@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from swarmpy.core.auth.ca_rotation import update_for_nodes
 from swarmpy.errors import Unavailable
@@ -21,6 +21,7 @@ from swarmpy.manager.dispatcher.assignments import (
     diff_assignments,
     full_set,
     only_adds,
+    update_endpoints,
 )
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.gossip_access import gossip_access_of, seed_addresses
@@ -74,6 +75,7 @@ class Session:
         """Drained tasks that the agent has not been notified of."""
         self._changed: dict[str, None] = {}
         """Changed tasks of the node, for the incremental path when nothing else has changed."""
+        self._changed_endpoints: set[str] = set()
         self._wake = asyncio.Event()
 
     def refresh(self, *, awaited: bool = False) -> None:
@@ -88,6 +90,12 @@ class Session:
     def task_changed(self, task_id: str) -> None:
         """Schedule an update of one task for when the stream is writable."""
         self._changed[task_id] = None
+        self._wake.set()
+
+    def endpoints_changed(self, ids: Iterable[str], *, awaited: bool) -> None:
+        """Schedule an update of these services' endpoints. `awaited` is as in `refresh`."""
+        self._changed_endpoints.update(ids)
+        self._awaited |= awaited
         self._wake.set()
 
     def holds(self, keys: Collection[tuple[str, str]]) -> bool:
@@ -140,11 +148,12 @@ class Session:
         self, view: View, balancers: Balancers, managers: Callable[[], list[str]]
     ) -> Iterator[ManagerMessage]:
         """Yield the pending messages. Each counts as sent once it is yielded."""
-        if self._changed and not self._refresh:
+        if (self._changed or self._changed_endpoints) and not self._refresh:
             yield from self._additions(view, balancers)
         if self._refresh:
             self._refresh = False
             self._changed.clear()
+            self._changed_endpoints.clear()
             yield from self._assignments(view, balancers)
             yield from self._managers(managers(), view)
             yield from self._role(view.nodes.find(self.node_id))
@@ -178,14 +187,22 @@ class Session:
         yield message
 
     def _additions(self, view: View, balancers: Balancers) -> Iterator[ManagerMessage]:
-        """Yield a diff for new or changed tasks. Any other change triggers a full recomputation."""
+        """Yield a diff for added or changed tasks and for endpoints, or schedule a refresh."""
         tasks = [view.tasks.find(task_id) for task_id in self._changed]
         if self._sent is None or not only_adds(self.node_id, tasks):
             self._refresh = True
             return
+        message = ManagerMessage()
+        diff = message.diff
+        if tasks:
+            add_tasks(self._sent, tasks, view, balancers, diff, self._tokens)
+        update_endpoints(self._sent, sorted(self._changed_endpoints), balancers, diff)
         self._changed.clear()
-        message = add_tasks(self._sent, tasks, view, balancers, self._version, self._tokens)
-        if message is not None:
+        self._changed_endpoints.clear()
+        diff.routes_index = balancers.index if self._awaited else 0
+        self._awaited = False
+        if diff.changed or diff.removed or diff.routes_index:
+            diff.applies_to, diff.results_in = self._version, self._version + 1
             self._version += 1
             yield message
 

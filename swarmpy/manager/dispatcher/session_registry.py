@@ -124,13 +124,9 @@ class SessionRegistry:
         families = {family_of(new or old) for _, _, old, new in configs}
         view = self._ctx.store.view
         affected = self.balancers.update(view, commits)
-        wake_all = (
-            affected.all_nodes
-            or any(map(_affects_all, commits))
-            or _has_new_referenced_config(view, families)
-        )
+        wake_all = any(map(_affects_all, commits)) or _has_new_referenced_config(view, families)
         stopping = newly_stopping(tasks)
-        keys = {("networks", network_id) for network_id in affected.networks}
+        keys = {("networks", network_id) for network_id in affected.policy_networks}
         keys.update(
             config_assignment_keys((change.id for change in configs if change.old), families)
         )
@@ -145,9 +141,13 @@ class SessionRegistry:
                 woken.add(node_id)
                 self._sessions[node_id].refresh()
         routers = set[str]()
+        networks = {("networks", network_id) for network_id in affected.networks}
         for session in self._sessions.values():
             if wake_all or session.holds(keys):
                 session.refresh(awaited=bool(stopping))
+                routers.add(session.node_id)
+            elif affected.all_nodes or session.holds(networks):
+                session.endpoints_changed(affected.endpoint_ids, awaited=bool(stopping))
                 routers.add(session.node_id)
         if stopping:
             routers |= self._ready_without_session()

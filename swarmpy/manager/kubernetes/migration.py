@@ -42,9 +42,10 @@ def migrate(
     computed view until a client writes it.
     """
     view, objects = tx.view, ObjectSet(tx.view)
-    if not can_store_kubernetes_objects(view, ctx.node_id):
+    unmigrated = list(backend.unmigrated(view, namespace))
+    if not unmigrated or not can_store_kubernetes_objects(view, ctx.node_id):
         return 0
-    for obj in backend.unmigrated(view, namespace):
+    for obj in unmigrated:
         row = _new_row(ctx, backend, obj, objects)
         if not view.kubernetes_objects.by("key", key_of(row)):
             objects.written[key_of(row)] = row

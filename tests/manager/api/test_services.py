@@ -63,7 +63,7 @@ async def test_a_new_service_is_stored_as_its_first_version() -> None:
     ctx = await leader_context()
     service = await created(ctx)
     assert service.spec.name == "web"
-    assert (service.spec_version, service.ports_allocated) == (1, False)
+    assert (service.spec_version, service.ports_allocated) == (1, True)
     assert await Services(ctx).get_service(GetServiceRequest(service="web")) == service
 
 

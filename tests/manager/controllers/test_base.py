@@ -12,7 +12,12 @@ import pytest
 from swarmpy.core.model.actions import CreateTask, Decision, SetDesiredState
 from swarmpy.errors import Conflict, NotLeader, OutcomeUnknown, SwarmPyError
 from swarmpy.ids import IdSource
-from swarmpy.manager.controllers.base import MAX_STALE_REQUEUES, Controller
+from swarmpy.manager.controllers.base import (
+    MAX_STALE_REQUEUES,
+    PASS_BURST,
+    PASS_INTERVAL_S,
+    Controller,
+)
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
@@ -190,7 +195,7 @@ async def test_superseded_requeues_do_not_accumulate() -> None:
     async with harness.running():
         while harness.controller.decisions["a"]:
             await harness.touch("a")
-            await settle(4)
+            await harness.clock.jump(PASS_INTERVAL_S)
         assert len(harness.controller._requeue_heap) <= MAX_STALE_REQUEUES + 2
         harness.reconciled()
         await harness.clock.advance(20_000)
@@ -252,3 +257,19 @@ async def test_a_bug_in_a_decision_is_not_swallowed() -> None:
     harness.controller.decide = broken  # type: ignore[method-assign]
     with pytest.raises(AssertionError, match="a bug"):
         await harness.controller.run()
+
+
+async def test_a_stream_of_commits_is_handled_in_few_passes() -> None:
+    harness = Harness()
+    await harness.put("a")
+    async with harness.running():
+        for _ in range(PASS_BURST):
+            await harness.touch("a")
+            await settle()
+        assert len(harness.reconciled()) == PASS_BURST, "a burst is not delayed"
+        for _ in range(100):
+            await harness.touch("a")
+            await settle()
+        assert harness.reconciled() == []
+        await harness.clock.advance(PASS_INTERVAL_S)
+        assert harness.reconciled() == ["a"]

@@ -15,7 +15,7 @@ from swarmpy.manager.dispatcher.assignments import (
     only_adds,
 )
 from swarmpy.manager.dispatcher.balancers import Balancers
-from swarmpy.pb.dispatcher_pb2 import Assignment, NewestFile
+from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, NewestFile
 from swarmpy.pb.objects_pb2 import Config, Network, NetworkAddress, Secret, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec
 from swarmpy.pb.types_pb2 import (
@@ -149,10 +149,10 @@ def test_incremental_additions_match_a_full_recomputation(
     after = view_with(*tasks.values())
     expected = [task.id for task in newer if ("tasks", task.id) not in assignments]
     assert only_adds("w1", newer)
-    message = add_tasks(assignments, newer, after, NO_BALANCERS, 7)
-    diff = None if message is None else message.diff
+    diff = AssignmentDiff()
+    add_tasks(assignments, newer, after, NO_BALANCERS, diff)
     assert assignments == assignments_for("w1", after, NO_BALANCERS)
-    named = [entry.task.id for entry in diff.changed if entry.HasField("task")] if diff else []
+    named = [entry.task.id for entry in diff.changed if entry.HasField("task")]
     assert sorted(named) == sorted(set(expected))
 
 

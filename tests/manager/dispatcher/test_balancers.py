@@ -72,7 +72,9 @@ def test_a_node_receives_mesh_ports_and_the_services_on_its_networks() -> None:
     balancers, affected = synced_balancers(small_view())
     assert names_on(balancers) == ["web"]
     assert names_on(balancers, "back") == ["db", "web"]
-    assert affected == AffectedNodes(all_nodes=True, networks={"id-back", "id-front"})
+    assert affected == AffectedNodes(
+        all_nodes=True, networks={"id-back", "id-front"}, endpoint_ids={"web", "db"}
+    )
 
 
 def test_a_service_is_plaintext_only_if_no_task_is_on_an_encrypted_network() -> None:
@@ -124,7 +126,9 @@ def test_a_change_to_an_internal_service_affects_only_its_networks() -> None:
     ready = task("t1", view.services.get("db"), "n1", "back")
     view.tasks.put("t1", ready)
     change = RowChange("tasks", "t1", None, ready)
-    assert balancers.update(view, [Commit(2, (change,))]) == AffectedNodes(networks={"id-back"})
+    assert balancers.update(view, [Commit(2, (change,))]) == AffectedNodes(
+        networks={"id-back"}, endpoint_ids={"db"}
+    )
     assert balancers.update(view, [Commit(3, (change,))]) == AffectedNodes(), "nothing is new"
 
 
@@ -134,7 +138,7 @@ def test_a_deleted_service_is_dropped() -> None:
     removed = view.services.get("db")
     view.services.drop("db")
     affected = balancers.update(view, [Commit(2, (RowChange("services", "db", removed, None),))])
-    assert affected == AffectedNodes(networks={"id-back"})
+    assert affected == AffectedNodes(networks={"id-back"}, endpoint_ids={"db"})
     assert names_on(balancers, "back") == ["web"]
 
 
@@ -167,7 +171,7 @@ def test_tasks_on_down_nodes_are_omitted_unless_no_others_remain() -> None:
         (db,) = (entry for entry in balancers.endpoints_on(["id-back"]) if entry.name == "db")
         return affected, [member.task_id for member in db.members]
 
-    on_back = AffectedNodes(networks={"id-back"})
+    on_back = AffectedNodes(networks={"id-back"}, endpoint_ids={"db"})
     assert becomes("n1", NODE_STATE_DOWN) == (on_back, ["t2"])
     assert becomes("n2", NODE_STATE_DOWN) == (on_back, ["t1", "t2"])
     assert becomes("n1", NODE_STATE_READY) == (on_back, ["t1"])
@@ -256,3 +260,28 @@ async def test_a_node_receives_the_policies_that_select_its_tasks(
         tx.network_policies.delete("p")
     await swarm.clock.advance(DIFF_S)
     assert [(entry.table, entry.id) for entry in attached.last("diff").removed] == [("guards", "p")]
+
+
+async def test_a_service_change_is_sent_without_looking_at_other_services(swarm: Swarm) -> None:
+    store = swarm.ctx.store
+    rows = [service(f"s{number}", "back") for number in range(20)]
+    await put(store, networks=[network("back")], services=rows)
+    await put(store, tasks=[task("t1", rows[0], "w1", "back")])
+    agent = await swarm.connect("w1")
+    await swarm.clock.advance(DIFF_S)
+    balancers = swarm.leader_state.sessions.balancers
+    listings = []
+    endpoints_on = balancers.endpoints_on
+    balancers.endpoints_on = lambda networks: listings.append(networks) or endpoints_on(networks)
+
+    await put(store, services=[service("public", port=80), service("hidden", "other")])
+    async with store.update() as tx:
+        tx.services.delete("s1")
+        with tx.services.edit("s2") as moved:
+            moved.spec.task.networks[0].network = "other"
+    await swarm.clock.advance(DIFF_S)
+
+    diff = agent.last("diff")
+    assert [item.service_endpoints.id for item in diff.changed] == ["public"]
+    assert [item.id for item in diff.removed] == ["s1", "s2"]
+    assert listings == []
