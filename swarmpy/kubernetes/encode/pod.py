@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import copy
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Any
 
@@ -119,7 +119,11 @@ def _conditions(task: Task) -> list[dict[str, Any]]:
 
 
 def pods(swarm: ClusterView) -> Iterator[Object]:
-    for task in swarm.rows("tasks"):
+    return pods_of(swarm, swarm.rows("tasks"))
+
+
+def pods_of(swarm: ClusterView, tasks: Iterable[Task]) -> Iterator[Object]:
+    for task in tasks:
         service = swarm.service(task.service_id)
         if service is not None and is_listed(service, task):
             yield pod(swarm, service, task)
