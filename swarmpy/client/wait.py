@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass
@@ -23,7 +24,7 @@ from swarmpy.errors import (
     Unhealthy,
 )
 from swarmpy.pb.control_pb2 import DeployStackResponse, GetStackResponse
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task
 from swarmpy.pb.types_pb2 import TaskState
 
 Asked: TypeAlias = Service | DeployStackResponse | GetStackResponse
@@ -158,6 +159,8 @@ class _WaitTarget:
             + ([] if isinstance(requested, Service) else [requested.stack.version])
             + [0]
         )
+        self._known: dict[str, tuple[Service, dict[str, Task], ServiceProgress]] = {}
+        """The last progress of each service, after the objects that it was computed from."""
         assert is_service or self.stack, "a stack has a name"
 
     def caught_up(self, picture: Picture) -> bool:
@@ -166,22 +169,31 @@ class _WaitTarget:
 
     def progress(self, picture: Picture) -> Progress:
         """Return the current progress. Raises NotFound if one of the services was removed."""
+        tasks_of: defaultdict[str, dict[str, Task]] = defaultdict(dict)
+        for task_id, task in picture.tasks.items():
+            tasks_of[task.service_id][task_id] = task
         return Progress(
             tuple(
-                self._service_progress(requested, picture) for requested in self._services.values()
+                self._service_progress(requested, picture.services.get(key), tasks_of[key])
+                for key, requested in self._services.items()
             )
         )
 
-    def _service_progress(self, requested: Service, picture: Picture) -> ServiceProgress:
-        service = picture.services.get(requested.id)
+    def _service_progress(
+        self, requested: Service, service: Service | None, tasks: dict[str, Task]
+    ) -> ServiceProgress:
         if service is None or service.removing:
             raise NotFound(f"service {requested.spec.name!r} was removed during the wait")
-        return service_progress(
-            service,
-            picture,
-            since_version=self._version,
-            asked_spec_version=requested.spec_version,
+        known = self._known.get(service.id)
+        if known is not None and known[:2] == (service, tasks):
+            return known[2]
+        own = Picture()
+        own.tasks.update(tasks)
+        progress = service_progress(
+            service, own, since_version=self._version, asked_spec_version=requested.spec_version
         )
+        self._known[service.id] = (service, tasks, progress)
+        return progress
 
 
 async def _watch_progress(
