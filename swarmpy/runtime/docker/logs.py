@@ -9,6 +9,7 @@ import asyncio
 import struct
 from collections.abc import AsyncGenerator, Iterator
 from datetime import datetime
+from functools import lru_cache
 from urllib.parse import urlencode
 
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused
@@ -17,6 +18,7 @@ from swarmpy.runtime.docker.client import CHUNK_BYTES, open_stream
 
 HEADER_BYTES = 8
 STDERR = 2
+TIMESTAMP_MS_BYTES = len("2026-11-24T04:15:03.123")
 LINE_MAX_BYTES = 1 << 20
 """A longer line is cut into several."""
 
@@ -29,15 +31,15 @@ class FrameParser:
 
     def feed(self, data: bytes) -> Iterator[tuple[bool, bytes]]:
         """Yield (is stderr, payload) of each frame that is complete now."""
-        self._rest += data
-        while len(self._rest) >= HEADER_BYTES:
-            stream, size = struct.unpack_from(">BxxxL", self._rest)
-            end = HEADER_BYTES + size
-            if len(self._rest) < end:
-                return
-            payload = self._rest[HEADER_BYTES:end]
-            self._rest = self._rest[end:]
-            yield stream == STDERR, payload
+        data, start = self._rest + data, 0
+        while len(data) - start >= HEADER_BYTES:
+            stream, size = struct.unpack_from(">BxxxL", data, start)
+            end = start + HEADER_BYTES + size
+            if len(data) < end:
+                break
+            yield stream == STDERR, data[start + HEADER_BYTES : end]
+            start = end
+        self._rest = data[start:]
 
 
 class TtyParser:
@@ -64,9 +66,7 @@ class LineAssembler:
         at, _, text = payload.partition(b" ")
         line = self._partial.pop(is_stderr, None)
         if line is None:
-            line = LogLine(
-                at_ms=parse_timestamp_ms(at.decode("ascii", "replace")), stderr=is_stderr
-            )
+            line = LogLine(at_ms=_timestamp_ms(at[:TIMESTAMP_MS_BYTES]), stderr=is_stderr)
         line.data += text.removesuffix(b"\n")
         if payload.endswith(b"\n") or len(line.data) >= LINE_MAX_BYTES:
             yield line
@@ -77,6 +77,12 @@ class LineAssembler:
         """Yield the remaining lines that have no final newline."""
         yield from self._partial.values()
         self._partial.clear()
+
+
+@lru_cache(maxsize=16)
+def _timestamp_ms(text: bytes) -> int:
+    """Cached, because a busy container writes many lines in one millisecond."""
+    return parse_timestamp_ms(text.decode("ascii", "replace"))
 
 
 def parse_timestamp_ms(text: str) -> int:
