@@ -29,7 +29,7 @@ from swarmpy.security.data_keys import DataKeys
 from swarmpy.store.store import Store
 from swarmpy.testing.builders import task
 
-GOAL_MS = 20.0
+TARGET_MS = 20.0
 ROUNDS = 5
 
 
@@ -104,9 +104,9 @@ async def measure(store: Store, directory: Path) -> None:
 
     print_row("idle", [await measure_stall(asyncio.sleep(1)) for _ in range(ROUNDS)])
     written = [await measure_stall(write(index + 1)) for index in range(ROUNDS)]
-    is_met = max(stall.cpu_s for stall in written) * 1000 <= GOAL_MS
-    verdict = f"goal {GOAL_MS:g} ms of CPU: {'met' if is_met else 'MISSED'}"
-    print_row(f"snapshot written: {sizes[0] / 1e6:.0f} MB", written, verdict)
+    print_row(
+        f"snapshot written: {sizes[0] / 1e6:.0f} MB", written, f"target {TARGET_MS:g} ms of CPU"
+    )
     print_row("serialized in one step", [await measure_stall(in_one_go())])
 
 

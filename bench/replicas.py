@@ -236,11 +236,11 @@ async def rounds(count: int, measures: dict[str, Timed]) -> dict[str, float]:
     return {name: statistics.median(times) for name, times in taken.items()}
 
 
-def show(what: str, found: dict[str, float], goal: str = "") -> None:
+def show(what: str, found: dict[str, float], target: str = "") -> None:
     ours = found["ours"]
     parts = [f"{name} {took_s:6.2f} s" for name, took_s in found.items()]
     ratios = [f"{ours / took_s:.2f}x {name}" for name, took_s in found.items() if name != "ours"]
-    print(f"{what:28} {'   '.join(parts)}   ours = {', '.join(ratios)}   {goal}", flush=True)
+    print(f"{what:28} {'   '.join(parts)}   ours = {', '.join(ratios)}   {target}", flush=True)
 
 
 async def run(host: str, *, quick: bool) -> None:
@@ -259,20 +259,20 @@ async def run(host: str, *, quick: bool) -> None:
                     "swarm": lambda n=count: swarm.create(n),
                 },
             )
-            show(f"create {count}", found, "goal 1.15x floor" if count == 50 else "")
+            show(f"create {count}", found, "target 1.15x floor" if count == 50 else "")
         show(
             "update 10 by 2",
             await rounds(times, {"ours": lambda: ours.update(0.05), "swarm": swarm.update}),
-            "goal 0.40x swarm",
+            "target 0.40x swarm",
         )
         show("  with 1 s of monitoring", await rounds(times, {"ours": lambda: ours.update(1.0)}))
         show(
             "kill one to replacement",
             await rounds(times, {"ours": ours.replace, "swarm": swarm.replace}),
-            "goal 0.7 s",
+            "target 0.7 s",
         )
         await asyncio.sleep(5 if quick else 60)
-        print(f"{'idle manager and agent':28} {rss_mb(pid):.0f} MB RSS   goal 110 MB")
+        print(f"{'idle manager and agent':28} {rss_mb(pid):.0f} MB RSS   target 110 MB")
 
 
 @contextlib.contextmanager

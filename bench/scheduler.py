@@ -28,7 +28,7 @@ from swarmpy.store.store import Store
 from swarmpy.testing import builders
 
 SERVICES = 100
-GOAL_US = 25.0
+TARGET_US = 25.0
 """SwarmKit needs 95 to 111 us for each task on such a machine."""
 
 
@@ -109,7 +109,7 @@ def main() -> None:
     in_loop = asyncio.run(loop_us(args.nodes, args.tasks))
     peak_bytes = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
     alone = decision_us(args.nodes, args.tasks)
-    print(f"{args.nodes} nodes, {args.tasks} tasks; goal {GOAL_US:g} us of CPU a task")
+    print(f"{args.nodes} nodes, {args.tasks} tasks; target {TARGET_US:g} us of CPU a task")
     print(f"  the decision alone   {alone:6.1f} us a task")
     print(f"  the leader's loop    {in_loop:6.1f} us a task, with transactions")
     print(f"  the loop's memory    {peak_bytes / 1e9:6.2f} GB at its peak, all objects included")

@@ -1,6 +1,6 @@
 """Simulates many agents in one process, each with its own certificate and session.
 
-    python -m bench.control_plane.agents CLUSTER_ADDRESS API_ADDRESS TOKEN COUNT
+    python -m bench.control_plane.agents CLUSTER_ADDRESS API_ADDRESS,... TOKEN COUNT
 
 Prints a line when all are connected. After each burst of assignments it prints the number of tasks
 and the arrival time of the last one (time.monotonic()).
@@ -9,12 +9,18 @@ and the arrival time of the last one (time.monotonic()).
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import gc
+import itertools
+import random
 import sys
 import time
 from collections.abc import Iterable
 
+import grpc
+
 from swarmpy.agent.stream import Stream
+from swarmpy.errors import SwarmPyError
 from swarmpy.pb.dispatcher_pb2 import AgentMessage, Assignment, Heartbeat, Hello, ManagerMessage
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.objects_pb2 import NodeDescription
@@ -27,6 +33,7 @@ from swarmpy.security.node_identity import NodeIdentity
 CONCURRENCY = 16
 """Maximum concurrent joins and handshakes."""
 QUIET_S = 0.2
+RETRY_S = 1.0
 
 
 class Agents:
@@ -59,30 +66,46 @@ def _tasks(items: Iterable[Assignment]) -> Iterable[str]:
 
 
 async def one_agent(
-    agents: Agents, number: int, cluster: str, api: str, token: str, gate: asyncio.Semaphore
+    agents: Agents, number: int, cluster: str, apis: str, token: str, gate: asyncio.Semaphore
 ) -> None:
+    """Join, then keep a session with whichever manager is the leader."""
     async with gate:
         key_pem, csr_pem = new_key_and_csr()
         response = await join(cluster, token, csr_pem, int(time.time() * 1000))
-        identity = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
-        channel = GrpcTransport(lambda: identity).channel(api)
+    identity = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
+    for api in itertools.cycle(apis.split(",")):
+        async with GrpcTransport(lambda: identity).channel(api) as channel:
+            with contextlib.suppress(SwarmPyError, grpc.RpcError):
+                await _session(agents, identity.node_id, _hello(number), channel, gate)
+        await asyncio.sleep(random.uniform(0, RETRY_S))
+
+
+async def _session(
+    agents: Agents, node_id: str, hello: Hello, channel: grpc.aio.Channel, gate: asyncio.Semaphore
+) -> None:
+    async with gate:
         call = DispatcherStub(channel).Session()  # type: ignore[no-untyped-call]
         stream: Stream[AgentMessage, ManagerMessage] = Stream(call)
-        await stream.send(AgentMessage(hello=_hello(number)))
+        await stream.send(AgentMessage(hello=hello))
         welcome = await stream.read()
-        assert welcome is not None
+    if welcome is None:
+        return
     agents.sessions += 1
-    async with asyncio.TaskGroup() as group:
-        group.create_task(_beat(stream, welcome.welcome.heartbeat_s))
+    beating = asyncio.create_task(_beat(stream, welcome.welcome.heartbeat_s))
+    try:
         while (message := await stream.read()) is not None:
-            agents.handle(identity.node_id, message)
+            agents.handle(node_id, message)
+    finally:
+        agents.sessions -= 1
+        beating.cancel()
+        await asyncio.gather(beating, return_exceptions=True)
 
 
 def _hello(number: int) -> Hello:
     description = NodeDescription(
         hostname=f"agent{number}",
         platform=Platform(os="linux", architecture="amd64"),
-        resources=Resources(nano_cpus=64 * 10**9, memory_bytes=256 << 30),
+        resources=Resources(nano_cpus=1024 * 10**9, memory_bytes=1 << 40),
         engine="none",
     )
     return Hello(description=description, address="127.0.0.1")
@@ -95,11 +118,11 @@ async def _beat(stream: Stream[AgentMessage, ManagerMessage], every_s: float) ->
 
 
 async def main() -> None:
-    cluster, api, token, count = sys.argv[1:]
+    cluster, apis, token, count = sys.argv[1:]
     agents, gate = Agents(), asyncio.Semaphore(CONCURRENCY)
     async with asyncio.TaskGroup() as group:
         for number in range(int(count)):
-            group.create_task(one_agent(agents, number, cluster, api, token, gate))
+            group.create_task(one_agent(agents, number, cluster, apis, token, gate))
         while agents.sessions < int(count):
             await asyncio.sleep(QUIET_S)
         gc.freeze()  # the agents' objects are long-lived, so collection only costs time

@@ -8,13 +8,12 @@ Uses virtual time, delays of 0.3 to 2 ms and real message sizes. Results are det
 from __future__ import annotations
 
 import argparse
-import sys
 import time
 
 from bench.gossip.endpoints import burst, one_update
 from bench.gossip.healing import healing, partition
 from bench.gossip.members import detection, false_deaths, idle, paused, slow_nodes
-from bench.gossip.report import MISSED, row, title
+from bench.report import row, title
 from swarmpy.core.cluster.gossip_profile import DEFAULT, LAN
 
 PARTS = ("deaths", "false", "slow", "idle", "endpoints", "bursts", "healing")
@@ -25,10 +24,10 @@ def run(part: str, *, quick: bool) -> None:
     match part:
         case "deaths":
             title("Deaths, 5 % loss")
-            detection(DEFAULT, "default", 20, kills=5, goal_s=10.0)
+            detection(DEFAULT, "default", 20, kills=5, target_s=10.0)
             kills = 2 if quick else 4
-            detection(DEFAULT, "default", size, kills, goal_s=8.0)
-            detection(LAN, "lan", size, kills, goal_s=15.0)
+            detection(DEFAULT, "default", size, kills, target_s=8.0)
+            detection(LAN, "lan", size, kills, target_s=15.0)
         case "false":
             title("False deaths")
             false_deaths(100, 20_000 if quick else 1_000_000, 0.05)
@@ -36,12 +35,12 @@ def run(part: str, *, quick: bool) -> None:
             title("Slow and stopped nodes")
             for lag_s in (8.0, 16.0):
                 slow_nodes(lag_s, 30.0 if quick else 60.0, 1 if quick else 2)
-            for profile, name, pause_s, goal in (
+            for profile, name, pause_s, target in (
                 (DEFAULT, "default", 5.0, "0"),
                 (DEFAULT, "default", 8.0, ""),
                 (LAN, "lan", 5.0, "0"),
             ):
-                paused(profile, name, pause_s, goal)
+                paused(profile, name, pause_s, target)
         case "idle":
             title("Idle")
             idle((10, 100) if quick else (10, 100, 1000), 20.0)
@@ -52,8 +51,8 @@ def run(part: str, *, quick: bool) -> None:
         case "bursts":
             title("Bursts")
             burst(25, 500, 25)
-            burst(size, size, 1, goal_bytes=2.0)
-            burst(size, size, size, goal_bytes=2.0)
+            burst(size, size, 1, target_bytes=2.0)
+            burst(size, size, size, target_bytes=2.0)
         case _:
             title("Healing")
             for apart in (1, 3, 12):
@@ -69,8 +68,7 @@ def main() -> None:
     for part in [args.only] if args.only else PARTS:
         began_s = time.process_time()
         run(part, quick=args.quick)
-        row("  CPU for this part", f"{time.process_time() - began_s:.0f} s", "", met=None)
-    sys.exit(1 if MISSED else 0)
+        row("  CPU for this part", f"{time.process_time() - began_s:.0f} s")
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from bench.gossip.observe import Observer, quantile, total_bytes_sent
-from bench.gossip.report import row
+from bench.report import row
 from swarmpy.testing.gossip_sim.swarm import GossipSwarm
 from swarmpy.testing.gossip_sim.tasks import endpoint
 
@@ -15,7 +15,7 @@ QUIET_S = 5.0
 """Bytes are counted for this long after convergence, to include late retransmissions."""
 
 
-def one_update(size: int, loss: float, goal_s: float, rounds: int) -> None:
+def one_update(size: int, loss: float, target_s: float, rounds: int) -> None:
     """Publish one endpoint at a time, each from a different node."""
     swarm = GossipSwarm(size, 4)
     observer = Observer(swarm)
@@ -32,12 +32,11 @@ def one_update(size: int, loss: float, goal_s: float, rounds: int) -> None:
     row(
         f"1 update to 99.9 % of {size:,}, {loss:.0%} loss, worst of {rounds}",
         f"{worst:.2f} s",
-        f"<= {goal_s:g} s",
-        met=worst <= goal_s,
+        f"<= {target_s:g} s",
     )
 
 
-def burst(size: int, updates: int, owners: int, goal_bytes: float | None = None) -> None:
+def burst(size: int, updates: int, owners: int, target_bytes: float | None = None) -> None:
     """Publish many endpoints at once from `owners` nodes."""
     swarm = GossipSwarm(size, 5)
     observer = Observer(swarm)
@@ -51,12 +50,11 @@ def burst(size: int, updates: int, owners: int, goal_bytes: float | None = None)
     swarm.run(swarm.now + QUIET_S)
     ratio = (total_bytes_sent(swarm) - before) / size / payload
     what = f"{updates:,} updates by {owners:,} of {size:,} nodes"
-    row(f"{what}: known to all", f"{done_s:.2f} s", "<= 3 s", met=done_s <= 3)
+    row(f"{what}: known to all", f"{done_s:.2f} s", "<= 3 s")
     row(
         f"{what}: bytes a node",
         f"{ratio:.2f} x the payload",
-        f"<= {goal_bytes:g} x" if goal_bytes else "",
-        met=ratio <= goal_bytes if goal_bytes else None,
+        f"<= {target_bytes:g} x" if target_bytes else "",
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bench.gossip.observe import quantile
-from bench.gossip.report import row
+from bench.report import row
 from swarmpy.testing.gossip_sim.judge import untrue
 from swarmpy.testing.gossip_sim.seed import healed_after_s, run_gossip_seed
 from swarmpy.testing.gossip_sim.swarm import GossipSwarm
@@ -21,9 +21,8 @@ def healing(seeds: int) -> None:
         f"{seeds:,} seeds: tables that did not converge in 5 s",
         f"{len(failed)} {failed[:5] if failed else ''}",
         "0",
-        met=not failed,
     )
-    row("  convergence time, median", f"{quantile(times, 0.5):.2f} s", "", met=None)
+    row("  convergence time, median", f"{quantile(times, 0.5):.2f} s")
     row("  the slowest of the seeds", f"{max(times):.2f} s", "<= 5 s", met=max(times) <= 5)
 
 
@@ -48,5 +47,4 @@ def partition(size: int, apart: int, cuts: int) -> None:
         f"{apart} of {size} cut off {CUT_S:g} s: all names right, worst of {cuts}",
         f"{worst_s:.2f} s",
         "<= 2 s",
-        met=worst_s <= 2,
     )

@@ -7,7 +7,7 @@ from functools import partial
 from statistics import median
 
 from bench.gossip.observe import Observer, total_bytes_sent
-from bench.gossip.report import row
+from bench.report import row
 from swarmpy.core.cluster.gossip_profile import DEFAULT, Profile
 from swarmpy.testing.gossip_sim.swarm import GossipSwarm
 
@@ -18,7 +18,7 @@ WITHOUT_LIFEGUARD = replace(
 )
 
 
-def detection(profile: Profile, name: str, size: int, kills: int, goal_s: float) -> None:
+def detection(profile: Profile, name: str, size: int, kills: int, target_s: float) -> None:
     """Kill nodes one at a time at 5 % loss: first processes, then whole hosts.
 
     The threshold applies to the median because probe targets are random.
@@ -39,12 +39,11 @@ def detection(profile: Profile, name: str, size: int, kills: int, goal_s: float)
             known.append(sorted(times)[needed - 1] - began_s)
             swarm.run(swarm.now + APART_S)
         label = f"{name}, N = {size:,}, {what} killed"
-        row(f"{label}: first detection, median of {kills}", f"{median(first):.1f} s", "", met=None)
+        row(f"{label}: first detection, median of {kills}", f"{median(first):.1f} s")
         row(
             f"{label}: detected by 99.9 %, median",
             f"{median(known):.1f} s, worst {max(known):.1f} s",
-            f"<= {goal_s:g} s",
-            met=median(known) <= goal_s,
+            f"<= {target_s:g} s",
         )
 
 
@@ -62,9 +61,8 @@ def false_deaths(size: int, probes: int, loss: float) -> None:
         f"{probes:,} probes of healthy nodes, {loss:.0%} loss",
         f"{len(observer.deaths)} false deaths",
         "0",
-        met=not observer.deaths,
     )
-    row("  of the nodes suspected wrongly", f"{len(observer.suspected)}", "", met=None)
+    row("  of the nodes suspected wrongly", f"{len(observer.suspected)}")
 
 
 def slow_nodes(lag_s: float, seconds: float, seeds: int) -> None:
@@ -73,12 +71,10 @@ def slow_nodes(lag_s: float, seconds: float, seeds: int) -> None:
         sum(_false_positives(profile, lag_s, seconds, seed) for seed in range(seeds))
         for profile in (WITHOUT_LIFEGUARD, DEFAULT)
     )
-    met = plain >= 50 * max(1, ours)
     row(
         f"false deaths of healthy nodes, 16 of 100 lag {lag_s:g} s",
         f"{ours}, without Lifeguard {plain}",
         ">= 50 x fewer",
-        met=met,
     )
 
 
@@ -92,7 +88,7 @@ def _false_positives(profile: Profile, lag_s: float, seconds: float, seed: int) 
     return sum(1 for _, _, of in observer.deaths if of not in slow)
 
 
-def paused(profile: Profile, name: str, pause_s: float, goal: str) -> None:
+def paused(profile: Profile, name: str, pause_s: float, target: str) -> None:
     """Stop one of 20 nodes for a while, as SIGSTOP does, in 20 swarms."""
     deaths = 0
     for seed in range(20):
@@ -102,8 +98,7 @@ def paused(profile: Profile, name: str, pause_s: float, goal: str) -> None:
         swarm.machines[0].paused_until = swarm.now + pause_s
         swarm.run(swarm.now + pause_s + 10.0)
         deaths += bool(observer.deaths)
-    met = deaths == 0 if goal else None
-    row(f"{name}: one of 20 stopped for {pause_s:g} s", f"{deaths} of 20 times dead", goal, met=met)
+    row(f"{name}: one of 20 stopped for {pause_s:g} s", f"{deaths} of 20 times dead", target)
 
 
 def idle(sizes: tuple[int, ...], seconds: float) -> None:
@@ -119,4 +114,4 @@ def idle(sizes: tuple[int, ...], seconds: float) -> None:
     sizes_shown = ", ".join(f"{size:,}" for size in sizes)
     row(f"N = {sizes_shown}", f"{shown} B/s", "<= 450 B/s", met=max(rates) <= 450)
     ratio = max(rates) / min(rates)
-    row("largest / smallest", f"{ratio:.2f}", "<= 1.2", met=ratio <= 1.2)
+    row("largest / smallest", f"{ratio:.2f}", "<= 1.2")

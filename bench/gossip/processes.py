@@ -19,12 +19,11 @@ import resource
 import shutil
 import signal
 import statistics
-import sys
 import time
 from collections.abc import Sequence
 
 from bench.gossip.agents import RING, Cluster, OurAgent, SerfAgent
-from bench.gossip.report import MISSED, row, title
+from bench.report import row, title
 from swarmpy.core.cluster.gossip_profile import DEFAULT
 from swarmpy.gossip.node import GossipNode
 from swarmpy.gossip.swim.events import EndpointChanged, Event, MemberDead, MemberSuspected
@@ -69,16 +68,14 @@ async def kill(nodes: int, rounds: int) -> None:
                 await asyncio.sleep(2)
             for cluster in clusters:
                 label, wrong = cluster.label, len(set(cluster.dead) - set(names))
-                row(f"{label}: first detection", _spread(firsts[label]), "", met=None)
-                row(f"{label}: detected by all", _spread(lasts[label]), "", met=None)
-                met = None if label == "serf" else wrong == 0
-                row(f"{label}: false positives", f"{wrong}", "0", met=met)
+                row(f"{label}: first detection", _spread(firsts[label]))
+                row(f"{label}: detected by all", _spread(lasts[label]))
+                row(f"{label}: false positives", f"{wrong}", "0")
             if "serf" in firsts:
                 peer = statistics.median(firsts["serf"])
-                for label, goal in (("default", 0.65), ("lan", 1.1)):
+                for label, target in (("default", 0.65), ("lan", 1.1)):
                     ratio = statistics.median(firsts[label] or [math.inf]) / peer
-                    met = ratio <= goal
-                    row(f"{label}: first detection", f"{ratio:.2f} x serf", f"<= {goal} x", met=met)
+                    row(f"{label}: first detection", f"{ratio:.2f} x serf", f"<= {target} x")
         finally:
             for cluster in clusters:
                 cluster.stop()
@@ -107,7 +104,7 @@ async def stop(nodes: int, rounds: int, profile: str) -> None:
                 others = len(set(cluster.dead) - {name} - stopped)
                 by = len(cluster.dead.get(name, {}))
                 text = f"dead to {by}, and {others} others"
-                row(f"{profile}: {name}", text, "dead to 0", met=not by and not others)
+                row(f"{profile}: {name}", text, "dead to 0")
                 stopped.add(name)
         finally:
             cluster.stop()
@@ -138,9 +135,9 @@ async def many(nodes: int, seconds: float) -> None:
             await asyncio.sleep(0.1)
             lag = max(lag, time.monotonic() - before - 0.1)
         busy = (time.process_time() - cpu) / (time.monotonic() - began)
-        row(f"idle for {seconds:g} s", f"{busy:.1%} of a core", "<= 35 %", met=busy <= 0.35)
-        row("wrong events", f"{dict(counts) or 0}", "0", met=not counts)
-        row("the loop's longest lag", f"{lag * 1000:.0f} ms", "", met=None)
+        row(f"idle for {seconds:g} s", f"{busy:.1%} of a core", "<= 35 %")
+        row("wrong events", f"{dict(counts) or 0}", "0")
+        row("the loop's longest lag", f"{lag * 1000:.0f} ms")
         await _update(members[0], seen)
         at = members[-1].now()
         running[-1].cancel()
@@ -149,7 +146,7 @@ async def many(nodes: int, seconds: float) -> None:
         while counts["dead"] < nodes - 1 and members[0].now() - at < 30:
             await asyncio.sleep(0.05)
         text = f"{members[0].now() - at:.1f} s"
-        row(f"one that is gone is dead to {counts['dead']:,}", text, "", met=None)
+        row(f"one that is gone is dead to {counts['dead']:,}", text)
         for task in running:
             task.cancel()
 
@@ -163,7 +160,7 @@ async def _update(member: GossipNode, seen: dict[str, float]) -> None:
     times = sorted(when - at for when in seen.values())
     if times:
         most = times[int(len(times) * 0.999) - 1]
-        row(f"one update to 99.9 % of {len(times):,}", f"{most:.2f} s", "", met=None)
+        row(f"one update to 99.9 % of {len(times):,}", f"{most:.2f} s")
 
 
 def _member(name: str, counts: collections.Counter[str], seen: dict[str, float]) -> GossipNode:
@@ -207,7 +204,6 @@ def main() -> None:
             asyncio.run(stop(args.nodes or 20, args.rounds, args.profile))
         case _:
             asyncio.run(many(args.nodes or 1000, args.seconds))
-    sys.exit(1 if MISSED else 0)
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 from swarmpy import Client
@@ -19,17 +20,38 @@ MANAGERS = 3
 START_S = 60.0
 
 
+@dataclass
+class Manager:
+    settings: Settings
+    process: subprocess.Popen[bytes]
+
+    @property
+    def address(self) -> str:
+        return f"unix://{self.settings.socket_path}"
+
+    def restart(self) -> None:
+        """Start the daemon again after it has exited."""
+        self.process = _start(self.settings)
+
+
 @asynccontextmanager
 async def swarm(root: Path) -> AsyncIterator[Client]:
     """Yield a client of the first manager, the leader, once all three are members."""
-    daemons: list[subprocess.Popen[bytes]] = []
+    async with managers(root) as (client, _):
+        yield client
+
+
+@asynccontextmanager
+async def managers(root: Path) -> AsyncIterator[tuple[Client, list[Manager]]]:
+    """Like `swarm`, and also yield the managers."""
+    started: list[Manager] = []
     try:
         first = await asyncio.to_thread(_prepare_first, root)
-        daemons.append(_start(first))
+        started.append(Manager(first, _start(first)))
         async with asyncio.timeout(START_S):
             while not first.socket_path.exists():
                 await asyncio.sleep(0.05)
-        async with await Client.connect(f"unix://{first.socket_path}") as client:
+        async with await Client.connect(started[0].address) as client:
             for number in range(2, MANAGERS + 1):
                 token = (await client.create_token(NODE_ROLE_MANAGER)).secret
                 joined = await asyncio.to_thread(
@@ -39,14 +61,14 @@ async def swarm(root: Path) -> AsyncIterator[Client]:
                     token,
                     _key(root, number),
                 )
-                daemons.append(_start(joined.settings))
-                await _until_members(client, number)
-            yield client
+                started.append(Manager(joined.settings, _start(joined.settings)))
+            await _until_members(client, MANAGERS)
+            yield client, started
     finally:
-        for daemon in daemons:
-            daemon.terminate()
-        for daemon in daemons:
-            daemon.wait()
+        for manager in started:
+            manager.process.terminate()
+        for manager in started:
+            manager.process.wait()
 
 
 def _prepare_first(root: Path) -> Settings:
@@ -72,7 +94,7 @@ def _settings(root: Path, number: int) -> Settings:
 
 def _start(settings: Settings) -> subprocess.Popen[bytes]:
     argv = [sys.executable, "-m", "swarmpy.daemon", str(settings.state_dir)]
-    with (settings.state_dir / "daemon.log").open("wb") as log:
+    with (settings.state_dir / "daemon.log").open("ab") as log:
         return subprocess.Popen(argv, stdout=log, stderr=log)
 
 

@@ -10,7 +10,7 @@ from bench.raft.ours import RaftCluster
 from bench.raft.report import row
 from bench.raft.slices import Slice
 
-GOALS = {1: 1.0, 16: 3.0, 256: 3.5}
+TARGETS = {1: 1.0, 16: 3.0, 256: 3.5}
 
 
 async def throughput(ours: RaftCluster, etcd: Etcd, rounds: int, seconds: float) -> None:
@@ -18,11 +18,11 @@ async def throughput(ours: RaftCluster, etcd: Etcd, rounds: int, seconds: float)
     for system in (ours, etcd):
         await system.load(16, seconds)
     for _ in range(rounds):
-        for outstanding in GOALS:
+        for outstanding in TARGETS:
             for name, system in (("ours", ours), ("etcd", etcd)):
                 taken = found.setdefault((name, outstanding), [])
                 taken.append(await system.load(outstanding, seconds))
-    for outstanding, goal in GOALS.items():
+    for outstanding, target in TARGETS.items():
         our_slice, etcd_slice = (_median(found[name, outstanding]) for name in ("ours", "etcd"))
         pairs = zip(found["ours", outstanding], found["etcd", outstanding], strict=True)
         ratio = statistics.median(a.commits_per_s / b.commits_per_s for a, b in pairs)
@@ -31,7 +31,7 @@ async def throughput(ours: RaftCluster, etcd: Etcd, rounds: int, seconds: float)
             _format(our_slice),
             _format(etcd_slice),
             ratio,
-            f">= {goal}x",
+            f">= {target}x",
         )
 
 

@@ -1,0 +1,36 @@
+"""Measures one node through its CLI, beside Docker on the same engine.
+
+    scripts/bench node [--quick] [--only cli|init|idle|stacks|logs]
+    python -m bench.node --only quickstart
+
+All parts except quickstart need the private network and engine that scripts/bench sets up.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+
+from bench.node.logs import logs
+from bench.node.stacks import stacks
+from bench.node.startup import cli, idle, init, quickstart
+
+PARTS = {"cli": cli, "init": init, "idle": idle, "stacks": stacks, "logs": logs}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--quick", action="store_true", help="few rounds, small numbers")
+    parser.add_argument("--only", nargs="+", choices=[*PARTS, "quickstart"], default=list(PARTS))
+    args = parser.parse_args()
+    for name in args.only:
+        if name == "quickstart":
+            quickstart()
+        elif "SWARMPY_TEST_DOCKER_HOST" in os.environ:
+            PARTS[name](quick=args.quick)
+        else:
+            parser.error(f"{name} needs a private engine; run scripts/bench node --only {name}")
+
+
+if __name__ == "__main__":
+    main()

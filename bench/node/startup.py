@@ -1,0 +1,145 @@
+"""The start-up time of the CLI and of a node, and the cost of an idle node."""
+
+from __future__ import annotations
+
+import os
+import resource
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from bench.node.systems import IMAGE, SWARMPY, System, docker_swarm, engine, swarmpy_node, until
+from bench.process_usage import Cost, pss_mb, timed
+from bench.report import row, title
+from swarmpy import SyncClient
+from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, NODE_STATE_READY
+
+STACK = f"""
+services:
+  web:
+    image: {IMAGE}
+    x-swarmpy: {{ingress: {{host: shop.example}}}}
+    deploy: {{replicas: 5}}
+"""
+"""Five tasks on an overlay network, with an HTTP route."""
+SETTLE_S = 10
+MANAGER_ADDRESS = "10.95.0.3"
+"""A second address on the network of scripts/sandbox."""
+
+
+def _deploy(node: System) -> None:
+    with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
+        file.write(STACK)
+        file.flush()
+        node.run("stack", "deploy", "-c", file.name, "shop")
+
+
+def cli(*, quick: bool) -> None:
+    docker = engine()
+    with swarmpy_node() as node:
+        _deploy(node)
+        completing = {"_SWARMPY_COMPLETE": "complete_bash", "COMP_CWORD": "1"}
+        completing |= {"COMP_WORDS": "swarmpy s", **node.environment}
+        commands = {
+            "docker ps": (lambda: docker.run("ps"), ""),
+            "swarmpy service ls": (lambda: node.run("service", "ls"), "<= 6"),
+            "swarmpy get pods": (lambda: node.run("get", "pods", "-n", "shop"), "<= 6"),
+            "swarmpy stack ps": (lambda: node.run("stack", "ps", "shop"), "<= 6"),
+            "swarmpy --help": (lambda: node.run("--help"), "<= 3"),
+            "completion of a command name": (lambda: timed([SWARMPY], completing), "<= 3"),
+        }
+        rounds = [[run() for run, _ in commands.values()] for _ in range(5 if quick else 21)]
+    title("CLI commands, and their wall time divided by that of docker ps")
+    costs = [Cost.median(column) for column in zip(*rounds, strict=True)]
+    for (name, (_, target)), cost in zip(commands.items(), costs, strict=True):
+        row(name, f"{cost}, {cost.wall_s / costs[0].wall_s:.1f}", target)
+
+
+def _children_cpu_s() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def init(*, quick: bool) -> None:
+    ours, theirs = [], []
+    for _ in range(1 if quick else 5):
+        began_s, before_s = time.monotonic(), _children_cpu_s()
+        with swarmpy_node() as node, SyncClient.connect(node.environment["SWARMPY_HOST"]) as client:
+            until(lambda: _has_ready_node(client))
+            used_s = _children_cpu_s() - before_s + node.cpu_s()
+            ours.append(Cost(time.monotonic() - began_s, used_s))
+        began_s, before_s = time.monotonic(), _children_cpu_s() + engine().cpu_s()
+        with docker_swarm() as docker:
+            until(lambda: "Ready" in docker.output("node", "ls"))
+            used_s = _children_cpu_s() + docker.cpu_s() - before_s
+            theirs.append(Cost(time.monotonic() - began_s, used_s))
+    title("From the command until the node is ready; CPU of the CLI and the daemon")
+    row("swarmpy init", str(Cost.median(ours)), "2 s")
+    row("docker swarm init, on a running engine", str(Cost.median(theirs)))
+
+
+def _has_ready_node(client: SyncClient) -> bool:
+    nodes = client.nodes().nodes
+    return any(n.status.state == NODE_STATE_READY and n.description.engine for n in nodes)
+
+
+def idle(*, quick: bool) -> None:
+    title("An idle node with an overlay, a route and 5 tasks: PSS and CPU of all its processes")
+    seconds = 10 if quick else 60
+    with swarmpy_node() as manager:
+        _deploy(manager)
+        _show_idle({"manager": manager, "dockerd and containerd": engine()}, seconds)
+    with _worker() as (manager, worker):
+        _deploy(manager)
+        _show_idle({"worker": worker}, seconds)
+
+
+IDLE_TARGETS = {"manager": "120 MB, 1%", "worker": "90 MB, 0.7%"}
+
+
+def _show_idle(systems: dict[str, System], seconds: float) -> None:
+    time.sleep(SETTLE_S)
+    before_s = {name: system.cpu_s() for name, system in systems.items()}
+    time.sleep(seconds)
+    for name, system in systems.items():
+        share = (system.cpu_s() - before_s[name]) / seconds
+        memory_mb = sum(map(pss_mb, system.pids()))
+        row(name, f"{memory_mb:.0f} MB, {share:.1%} of a core", IDLE_TARGETS.get(name, ""))
+
+
+@contextmanager
+def _worker() -> Iterator[tuple[System, System]]:
+    """Yield a manager that runs no tasks and opens no HTTP ports, and a worker.
+
+    They share the pages of their libraries, so the worker's PSS is lower than on its own host.
+    """
+    subprocess.run(["ip", "addr", "replace", f"{MANAGER_ADDRESS}/24", "dev", "lan0"], check=True)
+    with swarmpy_node(
+        *("init", "--advertise-addr", MANAGER_ADDRESS, "--listen-addr", MANAGER_ADDRESS),
+        *("--runtime", "process", "--data-plane", "mesh", "--availability", "drain"),
+        *("--http-port", "0", "--https-port", "0", "--metrics-port", "0"),
+    ) as manager:
+        with SyncClient.connect(manager.environment["SWARMPY_HOST"]) as client:
+            token = client.create_token(NODE_ROLE_WORKER).secret
+        with swarmpy_node(
+            *("join", f"{MANAGER_ADDRESS}:2377", "--token", token, "--hostname", "worker"),
+            *("--advertise-addr", "10.95.0.2", "--listen-addr", "10.95.0.2"),
+        ) as worker:
+            yield manager, worker
+
+
+def quickstart() -> None:
+    """Needs access to a package index, so it runs outside the sandbox."""
+    repository = Path(__file__).parents[2]
+    with tempfile.TemporaryDirectory() as root:
+        timed(["git", "clone", "--quiet", repository, root])
+        environment = os.environ | {"PIP_NO_CACHE_DIR": "1"}
+        install = timed([f"{root}/scripts/install"], environment)
+        run = timed([f"{root}/scripts/quickstart", "--once"], environment)
+    title("scripts/quickstart --once on a fresh clone, with an empty pip cache")
+    row("installation", str(install))
+    row("start, deploy and remove five nodes", str(run))
+    row("total", str(Cost(install.wall_s + run.wall_s, install.cpu_s + run.cpu_s)), "30 s")
