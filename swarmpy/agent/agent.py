@@ -53,7 +53,7 @@ from swarmpy.interfaces import (
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
-from swarmpy.pb.objects_pb2 import ManagerStatus
+from swarmpy.pb.objects_pb2 import ManagerStatus, Task
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup
@@ -118,8 +118,15 @@ class Agent:
     """The address that published ports listen on; empty for all addresses."""
     missing_addresses: Callable[[], Sequence[str]] = tuple
     """Returns the configured addresses that the host has lost."""
+    metrics_address: str = ""
+    """host:port of the TLS metrics listener; empty if it is disabled."""
     session_state: SessionState = field(default_factory=SessionState)
     """Kept up to date by `run`."""
+    _worker: Worker | None = field(default=None, init=False)
+
+    def tasks(self) -> list[Task]:
+        """Return the local tasks, each with its last reported status."""
+        return [] if self._worker is None else self._worker.tasks()
 
     def apply_address_change(self) -> None:
         """Have the tasks replaced that depend on the node's previous address. Call before `run`.
@@ -170,7 +177,7 @@ class Agent:
         )
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock)
-        worker = Worker(context, routes, volumes)
+        self._worker = worker = Worker(context, routes, volumes)
         components = SessionComponents(
             worker=worker,
             reporter=reporter,
@@ -186,6 +193,7 @@ class Agent:
                 self.generic_resources,
                 self.overlay,
                 has_ingress=self.ingress is not None,
+                metrics_address=self.metrics_address,
                 missing_addresses=self.missing_addresses,
             ),
             runtime=self.runtime,

@@ -34,6 +34,7 @@ class NodeDescriber:
         overlay: Overlay,
         *,
         has_ingress: bool = False,
+        metrics_address: str = "",
         missing_addresses: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         """A non-empty `hostname` overrides the engine's. `generic` holds the counts of resources
@@ -45,6 +46,7 @@ class NodeDescriber:
         self._generic = generic
         self._overlay = overlay
         self._has_ingress = has_ingress
+        self._metrics_address = metrics_address
         self._missing_addresses = missing_addresses
         self._current: NodeDescription | None = None
 
@@ -84,6 +86,7 @@ class NodeDescriber:
         description.no_overlay = self._overlay.unable
         description.encryption = self._overlay.encryption
         description.has_ingress = self._has_ingress
+        description.metrics_address = self._metrics_address
         description.missing_addresses.extend(self._missing_addresses())
         description.subnets.extend(await self._overlay.subnets())
         self._current = description

@@ -20,6 +20,7 @@ COMMANDS = {
     "init": "Initialize a swarm.",
     "join": "Join a swarm as a worker or manager.",
     "start": "Start the local node, optionally at a new address.",
+    "status": "Show the state of the local node and the problems of the swarm.",
     "rejoin": "Restore the local node after its certificate has expired.",
     "leave": "Leave the swarm.",
     "unlock": "Unlock the local node.",
@@ -64,7 +65,7 @@ ALIASES = {"net": "network"}
 
 DOCKER_EQUIVALENTS = {
     "join-token": "swarmpy swarm join-token worker|manager",
-    "info": "swarmpy node ls, swarmpy cluster inspect, swarmpy doctor",
+    "info": "swarmpy node ls, swarmpy cluster inspect, swarmpy doctor, swarmpy status",
     "ps": "swarmpy task ls",
     "inspect": "swarmpy service inspect, swarmpy node inspect, swarmpy task inspect, ...",
     "stats": "swarmpy top pods -A",

@@ -17,11 +17,11 @@ from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, unlocker
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.backends import create_ingress, create_overlay, create_runtime
 from swarmpy.daemon.roles.data_plane import open_data_plane
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
-from swarmpy.daemon.roles.metrics_port import serve_metrics
 from swarmpy.daemon.roles.threads import DnsThread
 from swarmpy.daemon.roles.worker import WorkerRole
 from swarmpy.daemon.settings import Settings
@@ -58,6 +58,7 @@ class Node:
         self._renewal: Renewal
         """Set once the TLS key has been decrypted."""
         self._status = NodeStatus(self._clock, [])
+        self._exporter = Exporter(settings, self._status, self._clock)
         self._role_changed = asyncio.Event()
         self._gossip: GossipComponent | None = None
         """Set once the node is unlocked."""
@@ -140,6 +141,7 @@ class Node:
             path_prober=SocketPathProber(),
             connectivity_prober=ContainerProber(),
             published_address=settings.published_on,
+            metrics_address=settings.metrics_address,
             missing_addresses=addresses.missing,
         )
         if settings.address_change_pending:
@@ -153,11 +155,21 @@ class Node:
                     group.create_task(dns_server.run(), name="names")
                 group.create_task(agent.run(), name="agent")
                 group.create_task(gossip.run(), name="gossip")
-                group.create_task(serve_metrics(settings.metrics_port, ingress), name="metrics")
+                group.create_task(self._export_metrics(agent), name="metrics")
                 group.create_task(self._run_roles(node_key, seal, gossip), name="role")
         finally:
             self._status.forget_agent()
             await runtime.close()
+
+    async def _export_metrics(self, agent: Agent) -> None:
+        await self._exporter.run(
+            runtime=agent.runtime,
+            tasks=agent.tasks,
+            ingress=agent.ingress,
+            renewal=self._renewal,
+            transport=self._transport,
+            managers=self._manager_addresses,
+        )
 
     def _dns_server(self) -> DnsThread | None:
         """Return the DNS server for containers. Plain processes use the host's resolver instead."""
@@ -310,6 +322,7 @@ class Node:
             seal,
             gossip,
             self._status,
+            self._exporter,
         )
         self._renewal.sign_locally = manager.sign_locally
         try:

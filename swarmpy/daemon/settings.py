@@ -28,7 +28,7 @@ DOMAIN_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
 DOMAIN_MAX = 128
 """The maximum length, which leaves room for service and task names in front of the domain."""
 REQUIRED_PORTS = ("cluster_port", "api_port", "gossip_port")
-OPTIONAL_PORTS = ("http_port", "https_port", "metrics_port", "kubernetes_port")
+OPTIONAL_PORTS = ("http_port", "https_port", "metrics_port", "metrics_tls_port", "kubernetes_port")
 RUNTIMES = ("auto", "docker", "process")
 DATA_PLANES = ("auto", "nftables", "ipvs", "mesh")
 IPVS_SCHEDULERS = ("wrr", "rr", "wlc", "lc", "sh", "mh")
@@ -91,6 +91,8 @@ class Settings:
     """The address ranges of load balancers that use the PROXY protocol on these two ports."""
     metrics_port: int = 0
     """The Prometheus metrics port on 127.0.0.1; 0 disables it."""
+    metrics_tls_port: int = 0
+    """The port for Prometheus on other hosts, with TLS and RBAC; 0 disables it."""
     kubernetes_port: int = 6443
     """The Kubernetes API port of a manager; 0 disables it."""
     hostname: str = ""
@@ -129,6 +131,12 @@ class Settings:
     def kubernetes_address(self) -> str:
         """Empty if the Kubernetes API is disabled."""
         port = self.kubernetes_port
+        return join_address(self.advertise_address, port) if port else ""
+
+    @property
+    def metrics_address(self) -> str:
+        """Empty if the TLS metrics port is disabled."""
+        port = self.metrics_tls_port
         return join_address(self.advertise_address, port) if port else ""
 
     @property

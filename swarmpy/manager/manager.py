@@ -29,6 +29,7 @@ from swarmpy.manager.dispatcher.agents import SessionHandler
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.dispatcher.streams import AgentStreams
 from swarmpy.manager.forwarding import ControlForwarder
+from swarmpy.manager.health.exporter import ManagerExporter
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.leader import CONTROLLERS, LeaderState
 from swarmpy.manager.server import (
@@ -43,7 +44,7 @@ from swarmpy.manager.server import (
 )
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.observe.audit_log import AuditLog
-from swarmpy.pb import audit_pb2, control_pb2, dispatcher_pb2
+from swarmpy.pb import audit_pb2, control_pb2, dispatcher_pb2, monitoring_pb2
 from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.rpc.peer import Peer, peer_of
 from swarmpy.store.store import Store
@@ -89,10 +90,11 @@ class Manager:
         self._leader_state: LeaderState | None = None
         self._should_lead = False
         self._forwarder = ControlForwarder(self._ctx, transport, self.leader_state, identify_peer)
+        self.exporter = ManagerExporter(self._ctx)
         self.join_server = JoinServer(self._ctx, transport, on_store_loop)
 
     def register(self, server: grpc.aio.Server) -> None:
-        """Serve Control, Dispatcher and Audit. May be called for several servers."""
+        """Serve Control, Dispatcher, Audit and Monitoring. May be called for several servers."""
         control = control_pb2.DESCRIPTOR.services_by_name["Control"]
         handlers = control_handlers(self._ctx, self.leader_state, self._transport)
         add_to_server(server, control, bind_methods(control, handlers), self._control_behaviour)
@@ -108,6 +110,13 @@ class Manager:
         audit = audit_pb2.DESCRIPTOR.services_by_name["Audit"]
         add_to_server(
             server, audit, bind_methods(audit, [LocalAudit(self._ctx)]), self._audit_behaviour
+        )
+        monitoring = monitoring_pb2.DESCRIPTOR.services_by_name["Monitoring"]
+        add_to_server(
+            server,
+            monitoring,
+            bind_methods(monitoring, [self.exporter]),
+            self._monitoring_behaviour,
         )
 
     def record(self, entry: AuditEntry) -> None:
@@ -194,6 +203,16 @@ class Manager:
             response: bytes = (
                 await method.handler(method.request.FromString(request))
             ).SerializeToString()
+            return response
+
+        return behaviour
+
+    def _monitoring_behaviour(self, method: Method) -> Behaviour:
+        """Return the gRPC behaviour for a unary method that checks its caller itself."""
+
+        async def behaviour(request: bytes, context: Context) -> bytes:
+            peer, parsed = self._identify_peer(context), method.request.FromString(request)
+            response: bytes = (await method.handler(peer, parsed)).SerializeToString()
             return response
 
         return behaviour

@@ -27,7 +27,7 @@ from swarmpy.pb.types_pb2 import (
     NodeRole,
 )
 from swarmpy.security.keys import pem_of_key, read_key, requested_key
-from swarmpy.security.names import MANAGER_NAME, NODES_DOMAIN, node_name
+from swarmpy.security.names import ANY_NODE_NAME, MANAGER_NAME, NODES_DOMAIN, node_name
 
 CA_LIFETIME_S: Final = 20 * 365 * 86400
 CLOCK_SKEW_S: Final = 3600
@@ -84,6 +84,13 @@ def read_certificate(pem: bytes) -> x509.Certificate:
         return x509.load_pem_x509_certificate(pem)
     except ValueError as error:
         raise InvalidInput("cannot parse the certificate") from error
+
+
+def dns_names(certificate_pem: bytes) -> list[str]:
+    """Return the DNS names of a node's certificate."""
+    extensions = read_certificate(certificate_pem).extensions
+    names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    return names.get_values_for_type(x509.DNSName)
 
 
 def new_key_and_csr() -> tuple[bytes, bytes]:
@@ -152,6 +159,7 @@ class Authority:
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if role != NODE_ROLE_UNSPECIFIED:
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
+            names.append(ANY_NODE_NAME)
         builder = (
             _builder(subject, self._certificate.subject, public_key, now_s, ttl_s)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)

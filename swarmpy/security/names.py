@@ -6,6 +6,8 @@ from typing import Final
 
 NODES_DOMAIN: Final = ".swarmpy"
 MANAGER_NAME: Final = "manager.swarmpy"
+ANY_NODE_NAME: Final = "node.swarmpy"
+"""In every node's certificate, because Prometheus verifies one name for all targets of a job."""
 
 
 def node_name(node_id: str) -> str:

@@ -117,7 +117,11 @@ class LoopbackSwarm:
     def start(self, number: int) -> None:
         """Start the daemon of an existing node."""
         self._run(number, [sys.executable, "-m", "swarmpy.daemon", str(self.dir(number))])
-        until(lambda: self._listens(number), 20, f"node {number} listens\n{self.log_tail(number)}")
+        until(
+            lambda: self._listens(number),
+            START_S,
+            f"node {number} listens\n{self.log_tail(number)}",
+        )
 
     def run_expecting_failure(self, number: int) -> str:
         """Start a daemon that is expected to fail, and return its stderr."""

@@ -7,7 +7,9 @@ import urllib.request
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from swarmpy.daemon.roles.metrics_port import serve_metrics
+from swarmpy.daemon.metrics.loopback_port import serve_metrics
+from swarmpy.ingress.metrics import IngressMetrics
+from swarmpy.observe.metrics import registered
 from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
 from tests.ingress.support.environments import real_environment
 from tests.ingress.support.tasks import free_port
@@ -27,13 +29,14 @@ def scrape(port: int) -> dict[tuple[str, ...], float]:
 async def test_prometheus_sees_requests_by_service_and_status() -> None:
     async with real_environment() as stage:
         metrics_port = free_port()
-        serving = asyncio.create_task(serve_metrics(metrics_port, stage.ingress))
+        serving = asyncio.create_task(serve_metrics(metrics_port))
         tasks = [stage.upstream(name) for name in TASKS]
         await stage.ingress.install(table(1, SHOP, tasks))
         for _ in range(3):
             assert (await stage.ask("shop.example", "/cart"))[0] == 200
         assert (await stage.ask("nobody.example"))[0] == 404
-        seen = await asyncio.to_thread(scrape, metrics_port)
+        with registered([IngressMetrics(stage.ingress, asyncio.get_running_loop())]):
+            seen = await asyncio.to_thread(scrape, metrics_port)
         name = table(1, SHOP, tasks).pools["p"].name
         assert seen["swarmpy_ingress_requests_total", "2xx", name] == 3
         assert seen["swarmpy_ingress_requests_total", "4xx", ""] == 1

@@ -40,8 +40,12 @@ def signed(role: NodeRole.ValueType, csr: bytes | None = None) -> x509.Certifica
 @pytest.mark.parametrize(
     ("role", "names"),
     [
-        pytest.param(NODE_ROLE_WORKER, ["node1.node.swarmpy"], id="worker"),
-        pytest.param(NODE_ROLE_MANAGER, ["node1.node.swarmpy", "manager.swarmpy"], id="manager"),
+        pytest.param(NODE_ROLE_WORKER, ["node1.node.swarmpy", "node.swarmpy"], id="worker"),
+        pytest.param(
+            NODE_ROLE_MANAGER,
+            ["node1.node.swarmpy", "manager.swarmpy", "node.swarmpy"],
+            id="manager",
+        ),
     ],
 )
 def test_a_certificate_identifies_its_node(role: NodeRole.ValueType, names: list[str]) -> None:

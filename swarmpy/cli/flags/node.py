@@ -121,6 +121,12 @@ class NodeFlags:
     metrics_port: Annotated[
         int, typer.Option(help="Prometheus metrics port, on 127.0.0.1 only; 0 disables it.")
     ] = 0
+    metrics_tls_port: Annotated[
+        int,
+        typer.Option(
+            help="Prometheus metrics port for other hosts, with TLS and RBAC; 0 disables it."
+        ),
+    ] = 0
     kubernetes_port: Annotated[
         int, typer.Option(help="Kubernetes API port on a manager; 0 disables it.")
     ] = 6443
@@ -186,6 +192,7 @@ class NodeFlags:
             https_port=self.https_port,
             proxy_protocol_from=self.proxy_protocol_from,
             metrics_port=self.metrics_port,
+            metrics_tls_port=self.metrics_tls_port,
             kubernetes_port=self.kubernetes_port,
             hostname=self.hostname,
             generic_resources=counts(self.generic_resource),

@@ -9,6 +9,8 @@ from swarmpy.pb.local_pb2 import NodeCondition
 
 class Reason(StrEnum):
     STARTING = "Starting"
+    STOPPED = "Stopped"
+    UNRESPONSIVE = "Unresponsive"
     LOCKED = "Locked"
     ADDRESS_CHANGED = "AddressChanged"
     CERTIFICATE_INVALID = "CertificateInvalid"

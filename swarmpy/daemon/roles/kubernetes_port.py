@@ -6,7 +6,6 @@ its own event loop, so that large list requests do not block the manager.
 
 from __future__ import annotations
 
-import asyncio
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
@@ -19,7 +18,7 @@ from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.client.dialing import dial_local
 from swarmpy.core.network.kubernetes_service import HOST_NAMES, pod_network, service_address
-from swarmpy.daemon.roles.threads import LoopThread
+from swarmpy.daemon.roles.threads import LoopThread, wait_for_connection
 from swarmpy.daemon.settings import Settings
 from swarmpy.interfaces import Clock
 from swarmpy.manager.auth.credential_check import FOR_CREDENTIAL, authenticate_token
@@ -59,7 +58,7 @@ async def serve_kubernetes(
         return
     with listener:
         listener.setblocking(False)
-        await _wait_for_connection(listener)
+        await wait_for_connection(listener)
         side = LoopThread("kubernetes")
         certificates = _ServerCertificates(settings, identity, clock)
         certificates.update(store.view)
@@ -79,15 +78,6 @@ async def serve_kubernetes(
                     audit,
                 )
             )
-
-
-async def _wait_for_connection(listener: socket.socket) -> None:
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(listener, readable.set)
-    try:
-        await readable.wait()
-    finally:
-        loop.remove_reader(listener)
 
 
 async def _serve(

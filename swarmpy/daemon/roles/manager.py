@@ -18,6 +18,7 @@ from swarmpy.daemon.keys.data_key_file import RaftKeys
 from swarmpy.daemon.keys.rewrap import KeyRewrapper
 from swarmpy.daemon.keys.self_signing import sign_from_log
 from swarmpy.daemon.known_managers import KnownManagers, host_of
+from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.gossip import GossipComponent, advertise_manager
 from swarmpy.daemon.roles.kubernetes_port import serve_kubernetes
 from swarmpy.daemon.roles.locked import NotLocked, serve_lock
@@ -75,6 +76,7 @@ class ManagerRole:
         seal: FileCipher,
         gossip: GossipComponent,
         status: NodeStatus,
+        exporter: Exporter,
     ) -> None:
         self._settings = settings
         self._disk = disk
@@ -86,6 +88,7 @@ class ManagerRole:
         self._seal = seal
         self._neighbours = gossip.neighbours
         self._node_status = status
+        self._exporter = exporter
         self._removed_ids = frozenset(gossip.removed_node_ids)
         """Replaced as a whole, because Raft's thread reads it."""
         self._node_id = identity().node_id
@@ -156,7 +159,10 @@ class ManagerRole:
             await self._raft_loop.run(self._node.start(initial_members))
             api = join_address(settings.listen_address, settings.api_port)
             server = await self._transport.serve(api, self._manager.register)
-            with self._node_status.including(self._conditions):
+            with (
+                self._node_status.including(self._conditions),
+                self._exporter.including(self._manager.exporter),
+            ):
                 local = await serve_local(settings.socket_path, self._register_local)
                 try:
                     await self._run_components(bootstrap_state)

@@ -18,6 +18,7 @@ Raft runs on one, so that a slow controller cannot cause an election:
 from __future__ import annotations
 
 import asyncio
+import socket
 import threading
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterable, Mapping
@@ -27,6 +28,7 @@ from typing import Any, TypeVar
 from swarmpy.core.dns.zone import Zone
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.interfaces import Leadership
+from swarmpy.observe.metrics import RAFT_COMMIT_DURATION
 from swarmpy.raft.leadership import LeadershipWatch
 from swarmpy.raft.node import RaftNode
 from swarmpy.store.store import Store
@@ -152,6 +154,16 @@ async def _run_on(
     return tasks[0].result()
 
 
+async def wait_for_connection(listener: socket.socket) -> None:
+    """Wait for the first client, so that a server's thread is started only if it is needed."""
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(listener, readable.set)
+    try:
+        await readable.wait()
+    finally:
+        loop.remove_reader(listener)
+
+
 class DnsThread:
     """Implements `NameServer` for the main loop. Call `run` in the parent's TaskGroup."""
 
@@ -273,7 +285,11 @@ class ConsensusThread:
         return self._node.reachable()
 
     async def propose(self, entry: bytes) -> int:
-        return await self._thread.run(self._node.propose(entry))
+        loop = asyncio.get_running_loop()
+        started_s = loop.time()
+        index = await self._thread.run(self._node.propose(entry))
+        RAFT_COMMIT_DURATION.observe(loop.time() - started_s)
+        return index
 
     async def read_barrier(self) -> None:
         await self._thread.run(self._node.read_barrier())

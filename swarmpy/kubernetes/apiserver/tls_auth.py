@@ -8,13 +8,11 @@ import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-import uvicorn
 from cryptography import x509
 from starlette.applications import Starlette
 from starlette.datastructures import Headers
 from starlette.responses import JSONResponse
 from starlette.types import Receive, Scope, Send
-from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from swarmpy.client.client import Client
 from swarmpy.core.auth.audit import ANONYMOUS, printable
@@ -23,14 +21,10 @@ from swarmpy.kubernetes.apiserver.caller_metadata import source_of
 from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.kubernetes.apiserver.status import failure
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
+from swarmpy.rpc.https_server import CERTIFICATE, serve_https
 from swarmpy.rpc.peer import PeerCertificate, peer_of_certificate
 
-CERTIFICATE = "swarmpy.certificate"
 IDLE_CALLERS_MAX = 128
-CONCURRENT_REQUESTS_MAX = 2000
-"""Further requests get 503 and must be retried."""
-SHUTDOWN_TIMEOUT_S = 1
-"""How long open requests may take to finish when the manager stops."""
 
 
 @dataclass(slots=True)
@@ -126,34 +120,9 @@ def _unauthenticated(scope: Scope, reason: str) -> AuditEntry:
     )
 
 
-class _ClientCertificateProtocol(H11Protocol):
-    """Passes the client certificate to the app, which ASGI has no standard field for yet."""
-
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        super().connection_made(transport)
-        tls = transport.get_extra_info("ssl_object")
-        self.app_state = {**self.app_state, CERTIFICATE: tls.getpeercert(binary_form=True)}
-
-
 async def serve(listener: socket.socket, context: ssl.SSLContext, app: AuthenticatingApp) -> None:
     """Serve until cancelled."""
-    config = uvicorn.Config(
-        app,
-        http=_ClientCertificateProtocol,
-        lifespan="off",
-        log_config=None,
-        access_log=False,
-        proxy_headers=False,  # X-Forwarded-For must not change the audited address
-        ssl_context_factory=lambda _config, _default: context,
-        limit_concurrency=CONCURRENT_REQUESTS_MAX,
-        timeout_graceful_shutdown=SHUTDOWN_TIMEOUT_S,
-        ws="wsproto",
-    )
-    server = uvicorn.Server(config)
     try:
-        await server.serve([listener])
-    except asyncio.CancelledError:
-        await server.shutdown([listener])
-        raise
+        await serve_https(listener, context, app)
     finally:
         await app.close()

@@ -1,0 +1,228 @@
+"""`swarmpy status`: shows the state of the local node and the health of the swarm."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass, field
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.base import Format, FormatOption
+from swarmpy.cli.flags.node import StateDirOption
+from swarmpy.cli.lazy import command_app
+from swarmpy.cli.local.locate import local_socket_path, local_state_dir
+from swarmpy.cli.output import render, time
+from swarmpy.cli.output.messages import escaped_lines
+from swarmpy.cli.output.serialize import enum_value_name, plain
+from swarmpy.client.address import LocalSocket, resolve
+from swarmpy.client.identity import read_stored_identity
+from swarmpy.client.local import LocalClient
+from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.settings import default_state_dir, is_member, load
+from swarmpy.errors import (
+    DaemonUnreachable,
+    NoLeader,
+    SwarmPyError,
+    TimedOut,
+    Unavailable,
+    Unhealthy,
+    WrongState,
+)
+from swarmpy.pb.local_pb2 import NodeCondition
+from swarmpy.pb.monitoring_pb2 import (
+    SEVERITY_CRITICAL,
+    SEVERITY_WARNING,
+    Health,
+    HealthProblem,
+    HealthTotals,
+    Severity,
+)
+from swarmpy.pb.types_pb2 import NodeRole
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.security.certificates import read_certificate
+
+app = command_app()
+
+
+class FailOn(StrEnum):
+    WARNING = "warning"
+    CRITICAL = "critical"
+
+
+@dataclass(slots=True)
+class LocalNode:
+    """The fields are the keys of the JSON output. The first four are empty if they are unknown."""
+
+    id: str = ""
+    role: str = ""
+    address: str = ""
+    certificate_expires_at_ms: int = 0
+    state: str = "ready"
+    """One of ready, not-ready, locked, stopped, unresponsive and running (readiness unknown)."""
+    conditions: list[dict[str, Any]] = field(default_factory=list)
+
+    def set_state(self, state: str, *conditions: NodeCondition) -> None:
+        self.state, self.conditions = state, [plain(item) for item in conditions]
+
+
+@app.command()
+def status(
+    output: FormatOption = Format.TABLE,
+    state_dir: StateDirOption = None,
+    fail_on: Annotated[
+        FailOn, typer.Option(help="Lowest severity of a problem that makes the exit code 4.")
+    ] = FailOn.WARNING,
+) -> None:
+    """Show the state of the local node and the problems of the swarm.
+
+    A worker shows only its own state. With a remote SWARMPY_HOST, only the swarm is shown.
+
+    Exit codes: 0 healthy, 4 the node is not ready or the swarm has a problem, 1 the status could
+    not be determined.
+    """
+    node, address = None, None
+    if state_dir is not None or isinstance(resolve(None), LocalSocket):
+        socket_path = local_socket_path(state_dir)
+        node, address = _local_node(socket_path, state_dir), f"unix://{socket_path}"
+    health, failure = None, None
+    try:
+        health = _health(node, address)
+    except SwarmPyError as error:
+        failure = error
+    threshold = SEVERITY_WARNING if fail_on is FailOn.WARNING else SEVERITY_CRITICAL
+    is_unhealthy = bool(node and node.conditions) or bool(health and health.severity >= threshold)
+    if output is Format.TABLE:
+        _print(node, health)
+    else:
+        document = {
+            "healthy": not is_unhealthy and failure is None,
+            "node": node and asdict(node),
+            "swarm": health and plain(health),
+        }
+        render.dump(document, output)
+    if failure is not None:
+        render.fail(f"cannot get the health of the swarm: {failure.message}", failure.remedy)
+    if is_unhealthy or failure is not None:
+        raise typer.Exit(Unhealthy.exit_code if is_unhealthy else 1)
+
+
+def _local_node(socket_path: Path, state_dir: Path | None) -> LocalNode:
+    """Return the state of the node at a socket. Raises WrongState if there is no node."""
+    node = _stored_node(socket_path, local_state_dir(state_dir, default_state_dir()))
+    try:
+        reported = LocalClient(socket_path).status()
+    except (Unavailable, TimedOut) as error:
+        from swarmpy.rpc.grpc_transport import is_listening  # noqa: PLC0415  slow to import
+
+        if not isinstance(error, DaemonUnreachable) or is_listening(socket_path):
+            message = "the daemon does not respond"
+            node.set_state(
+                "unresponsive", condition(Reason.UNRESPONSIVE, message, "swarmpy restart")
+            )
+        elif node.id:
+            message = "the daemon is not running"
+            stopped = condition(Reason.STOPPED, message, "swarmpy start", needs_operator=True)
+            node.set_state("stopped", stopped)
+        else:
+            raise WrongState(
+                f"this host has no node at {socket_path}",
+                remedy="use sudo or --state-dir for another user's node, or create one with "
+                "swarmpy init or swarmpy join",
+            ) from error
+        return node
+    if reported is None:
+        node.set_state("running")
+    elif not reported.ready:
+        is_locked = any(item.reason == Reason.LOCKED for item in reported.conditions)
+        node.set_state("locked" if is_locked else "not-ready", *reported.conditions)
+    return node
+
+
+def _stored_node(socket_path: Path, state_dir: Path) -> LocalNode:
+    """Return what the state directory records, unless it is that of another socket's node."""
+    try:
+        settings = load(state_dir, LocalDisk()) if is_member(state_dir) else None
+    except PermissionError:  # the socket may be accessible although the directory is not
+        settings = None
+    if settings is None or settings.socket_path != socket_path:
+        return LocalNode()
+    identity = read_stored_identity(state_dir)
+    expiry = read_certificate(identity.parts.certificate_pem).not_valid_after_utc
+    return LocalNode(
+        identity.node_id,
+        enum_value_name(NodeRole.DESCRIPTOR, identity.role),
+        settings.advertise_address,
+        int(expiry.timestamp() * 1000),
+    )
+
+
+def _health(node: LocalNode | None, address: str | None) -> Health | None:
+    """Return the swarm's health, or None if the local node cannot serve the control API."""
+    if node is not None:
+        for item in node.conditions:
+            if item["reason"] == Reason.NO_LEADER:  # the call would only wait for its timeout
+                return _without_leader(item["message"], item["remedy"])
+        if node.role == "worker" or node.state in {"stopped", "unresponsive", "locked"}:
+            return None
+    try:
+        with SyncClient.connect(address) as client:
+            return client.health()
+    except NoLeader as error:
+        return _without_leader(error.message, error.remedy)
+
+
+def _without_leader(cause: str, remedy: str) -> Health:
+    problem = HealthProblem(
+        severity=SEVERITY_CRITICAL,
+        reason=Reason.NO_LEADER.value,
+        kind="cluster",
+        name="swarm",
+        cause=cause,
+        remedy=remedy,
+    )
+    return Health(severity=SEVERITY_CRITICAL, problems=[problem], at_ms=time.now_ms())
+
+
+def _print(node: LocalNode | None, health: Health | None) -> None:
+    if node is not None:
+        details = f" ({node.role} {node.id} at {node.address})" if node.id else ""
+        render.echo(f"Node:   {node.state.replace('-', ' ')}{details}")
+        for item in node.conditions:
+            if health is None or item["reason"] != Reason.NO_LEADER:
+                _print_problem(f"✘ {item['reason']}: {item['message']}", item["remedy"])
+    if health is None:
+        if node is not None and node.role == "worker":
+            render.echo("Swarm:  run swarmpy status on a manager")
+        return
+    verdict = (
+        enum_value_name(Severity.DESCRIPTOR, health.severity) if health.problems else "healthy"
+    )
+    totals = f" ({_describe_totals(health.totals)})" if health.HasField("totals") else ""
+    render.echo(f"Swarm:  {verdict}{totals}")
+    for problem in health.problems:
+        mark = "✘" if problem.severity == SEVERITY_CRITICAL else "!"
+        text = f"{mark} {problem.reason} {problem.kind} {problem.name}: {problem.cause}"
+        _print_problem(text, problem.remedy)
+
+
+def _describe_totals(totals: HealthTotals) -> str:
+    parts = [
+        f"{totals.services_healthy}/{totals.services} services healthy",
+        f"{totals.replicas_ready}/{totals.replicas_desired} replicas ready",
+    ]
+    if totals.nodes:  # an account may be unable to list nodes
+        parts[:0] = [
+            f"{totals.nodes_ready}/{totals.nodes} nodes ready",
+            f"{totals.managers_reachable}/{totals.managers} managers reachable",
+        ]
+    return ", ".join(parts)
+
+
+def _print_problem(text: str, remedy: str) -> None:
+    """Causes can quote a container's output, so control characters are escaped."""
+    render.echo("  " + "\n    ".join(escaped_lines(text)))
+    if remedy:
+        render.echo("    → " + "\n      ".join(escaped_lines(remedy)))

@@ -1,0 +1,1 @@
+"""Collects a node's metrics and serves them to Prometheus."""
