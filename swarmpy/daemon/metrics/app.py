@@ -16,8 +16,8 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response
 from starlette.routing import Route
 
 from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError
+from swarmpy.httpapi.server import CERTIFICATE
 from swarmpy.observe.metrics import exposition
-from swarmpy.rpc.https_server import CERTIFICATE
 from swarmpy.rpc.peer import PeerCertificate, peer_of_certificate
 from swarmpy.security.bearer_tokens import verify_token
 

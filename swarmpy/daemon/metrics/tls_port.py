@@ -16,7 +16,8 @@ import structlog
 
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.metrics.access import ScrapeAccess
-from swarmpy.daemon.roles.threads import LoopThread, wait_for_connection
+from swarmpy.daemon.roles.listeners import wait_for_connection
+from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock
@@ -64,7 +65,7 @@ async def _serve(
     clock: Clock,
 ) -> None:
     from swarmpy.daemon.metrics.app import MetricsApp  # noqa: PLC0415
-    from swarmpy.rpc.https_server import serve_https  # noqa: PLC0415
+    from swarmpy.httpapi.server import ClientCertificateProtocol, serve_http  # noqa: PLC0415
 
     @lru_cache(maxsize=1)
     def context_of(current: NodeIdentity) -> ssl.SSLContext:
@@ -81,7 +82,13 @@ async def _serve(
         lambda: identity().ca_certificate_pem,
         clock.now,
     )
-    await serve_https(listener, context, app.asgi())
+    await serve_http(
+        listener,
+        app.asgi(),
+        http=ClientCertificateProtocol,
+        ssl_context_factory=lambda _config, _default: context,
+        ws="none",
+    )
 
 
 async def obtain_common_name(renewal: Renewal, clock: Clock) -> None:

@@ -18,7 +18,6 @@ Raft runs on one, so that a slow controller cannot cause an election:
 from __future__ import annotations
 
 import asyncio
-import socket
 import threading
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterable, Mapping
@@ -152,16 +151,6 @@ async def _run_on(
             tasks[0].exception()  # mark it as retrieved; the cancellation takes precedence
         raise
     return tasks[0].result()
-
-
-async def wait_for_connection(listener: socket.socket) -> None:
-    """Wait for the first client, so that a server's thread is started only if it is needed."""
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(listener, readable.set)
-    try:
-        await readable.wait()
-    finally:
-        loop.remove_reader(listener)
 
 
 class DnsThread:
