@@ -10,6 +10,7 @@ import signal
 import sys
 from pathlib import Path
 
+from swarmpy.daemon import config
 from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.daemon.lifecycle.overlap import Overlap
 from swarmpy.daemon.lifecycle.processes import stop_previous
@@ -33,6 +34,7 @@ async def run(state_dir: Path) -> None:
     settings = load(state_dir, LocalDisk())
     with contextlib.ExitStack() as lock:
         lock.enter_context(lock_state_dir(settings.state_dir))
+        settings = config.apply(settings, LocalDisk())
 
         def release() -> None:
             lock.close()

@@ -19,12 +19,12 @@ from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, unlocker
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.lifecycle.overlap import Overlap
+from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.backends import create_ingress, create_overlay, create_runtime
 from swarmpy.daemon.roles.data_plane import open_data_plane
 from swarmpy.daemon.roles.docker_socket import DockerApi, DockerSocket
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
-from swarmpy.daemon.roles.metrics_port import serve_metrics
 from swarmpy.daemon.roles.threads import DnsThread
 from swarmpy.daemon.roles.worker import WorkerRole
 from swarmpy.daemon.settings import Settings
@@ -75,6 +75,7 @@ class Node:
         self._renewal: Renewal
         """Set once the TLS key has been decrypted."""
         self._status = NodeStatus(self._clock, [])
+        self._exporter = Exporter(settings, self._status, self._clock)
         self._role_changed = asyncio.Event()
         self._gossip: GossipComponent | None = None
         """Set once the node is unlocked."""
@@ -172,6 +173,7 @@ class Node:
             path_prober=SocketPathProber(),
             connectivity_prober=ContainerProber(),
             published_address=settings.published_on,
+            metrics_address=settings.metrics_address,
             missing_addresses=addresses.missing,
         )
         if settings.address_change_pending:
@@ -189,15 +191,23 @@ class Node:
                 self._control_tasks += [
                     group.create_task(self._finish_takeover(agent), name="takeover"),
                     group.create_task(docker_socket.run(docker_api), name="docker socket"),
-                    group.create_task(
-                        serve_metrics(settings.metrics_port, ingress), name="metrics"
-                    ),
+                    group.create_task(self._export_metrics(agent), name="metrics"),
                     group.create_task(self._run_roles(node_key, seal, gossip), name="role"),
                 ]
                 self._agent, self._data_plane, self._ingress = agent, data_plane, ingress
         finally:
             self._status.forget_agent()
             await runtime.close()
+
+    async def _export_metrics(self, agent: Agent) -> None:
+        await self._exporter.run(
+            runtime=agent.runtime,
+            tasks=agent.tasks,
+            ingress=agent.ingress,
+            renewal=self._renewal,
+            transport=self._transport,
+            managers=self._manager_addresses,
+        )
 
     async def _report_listening(self) -> None:
         while not is_listening(self._settings.socket_path):
@@ -392,6 +402,7 @@ class Node:
             seal,
             gossip,
             self._status,
+            self._exporter,
         )
         self._renewal.sign_locally = manager.sign_locally
         try:
