@@ -120,6 +120,8 @@ class Agent:
     """The address that published ports listen on; empty for all addresses."""
     missing_addresses: Callable[[], Sequence[str]] = tuple
     """Returns the configured addresses that the host has lost."""
+    metrics_address: str = ""
+    """host:port of the TLS metrics listener; empty if it is disabled."""
     session_state: SessionState = field(default_factory=SessionState)
     """Kept up to date by `run`."""
     serving: asyncio.Event = field(default_factory=asyncio.Event)
@@ -199,6 +201,7 @@ class Agent:
                 self.generic_resources,
                 self.overlay,
                 has_ingress=self.ingress is not None,
+                metrics_address=self.metrics_address,
                 missing_addresses=self.missing_addresses,
             ),
             runtime=self.runtime,

@@ -27,6 +27,7 @@ from typing import Any, TypeVar
 from swarmpy.core.dns.zone import Zone
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.interfaces import Leadership
+from swarmpy.observe.metrics import RAFT_COMMIT_DURATION
 from swarmpy.raft.leadership import LeadershipWatch
 from swarmpy.raft.node import RaftNode
 from swarmpy.store.store import Store
@@ -273,7 +274,11 @@ class ConsensusThread:
         return self._node.reachable()
 
     async def propose(self, entry: bytes) -> int:
-        return await self._thread.run(self._node.propose(entry))
+        loop = asyncio.get_running_loop()
+        started_s = loop.time()
+        index = await self._thread.run(self._node.propose(entry))
+        RAFT_COMMIT_DURATION.observe(loop.time() - started_s)
+        return index
 
     async def read_barrier(self) -> None:
         await self._thread.run(self._node.read_barrier())
