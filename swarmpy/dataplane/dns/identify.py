@@ -12,7 +12,8 @@ import dns.rdatatype
 
 from swarmpy.dataplane.dns.responder import IDENTITY_NAME
 
-TIMEOUT_S: Final = 1.0
+TIMEOUT_S: Final = 5.0
+"""Generous, because a container that is created after a timeout never gets the DNS server."""
 
 
 async def identify_server(address: str, port: int) -> str | None:
