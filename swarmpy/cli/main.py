@@ -22,8 +22,12 @@ COMMANDS = {
     "start": "Start the local node, optionally at a new address.",
     "stop": "Stop the local node's daemon.",
     "restart": "Restart the local node's daemon without touching its tasks.",
+    "status": "Show the state of the local node and the problems of the swarm.",
     "rejoin": "Restore the local node after its certificate has expired.",
     "leave": "Leave the swarm.",
+    "daemon": "Show the local daemon's log and settings.",
+    "upgrade": "Upgrade SwarmPy on this host, and go back if that fails.",
+    "uninstall": "Remove SwarmPy from this host.",
     "unlock": "Unlock the local node.",
     "unlock-key": "Display or rotate the unlock key.",
     "backup": "Back up the swarm to an encrypted file.",
@@ -66,7 +70,7 @@ ALIASES = {"net": "network"}
 
 DOCKER_EQUIVALENTS = {
     "join-token": "swarmpy swarm join-token worker|manager",
-    "info": "swarmpy node ls, swarmpy cluster inspect, swarmpy doctor",
+    "info": "swarmpy node ls, swarmpy cluster inspect, swarmpy doctor, swarmpy status",
     "ps": "swarmpy task ls",
     "inspect": "swarmpy service inspect, swarmpy node inspect, swarmpy task inspect, ...",
     "stats": "swarmpy top pods -A",

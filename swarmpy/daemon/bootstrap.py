@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.core.validation.stack import validate_cluster_settings
-from swarmpy.daemon import systemd
+from swarmpy.daemon import config, systemd
 from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.bootstrap_state import BootstrapState
 from swarmpy.daemon.clock import SystemClock
@@ -44,6 +44,8 @@ from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.operator_keys import UNLOCK_KEY
 
 START_TIMEOUT_S = 30.0
+SAFE_PATH = {"PYTHONSAFEPATH": "1"}
+"""Keeps `python -m` from running a checkout in the working directory instead of this version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +135,7 @@ def start(
         TimedOut: the daemon exited or does not respond; the message gives the reason.
         WrongState: the unit cannot be installed.
     """
+    config.check(settings)
     startup_log = StartupLog(settings.state_dir)
     if systemd.is_available():
         systemd.install(settings, environment)
@@ -148,7 +151,7 @@ def start(
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env=environment,
+                env={**environment, **SAFE_PATH},
                 start_new_session=True,
             )
     _wait_for_socket(settings, startup_log)
@@ -156,7 +159,8 @@ def start(
 
 def run_foreground(settings: Settings) -> None:
     """Replace this process with the daemon of a prepared node."""
-    os.execv(sys.executable, [sys.executable, "-m", "swarmpy.daemon", str(settings.state_dir)])
+    argv = [sys.executable, "-m", "swarmpy.daemon", str(settings.state_dir)]
+    os.execve(sys.executable, argv, {**os.environ, **SAFE_PATH})
 
 
 def stored_settings(settings: Settings) -> Settings:
@@ -178,7 +182,7 @@ def leave(settings: Settings) -> None:
     stop_foreground(settings)
     systemd.remove(settings.state_dir)
     wipe = [sys.executable, "-m", "swarmpy.daemon.wipe", str(settings.state_dir)]
-    subprocess.run(wipe, check=False)
+    subprocess.run(wipe, check=False, env={**os.environ, **SAFE_PATH})
     _delete_node_key(settings)
     remove_state(settings.state_dir)
 
