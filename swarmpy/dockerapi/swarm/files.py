@@ -58,7 +58,7 @@ class FileRoutes:
     max_bytes: int
 
     async def list_all(self, request: Request) -> Response:
-        filters = Filters.of(request, "id label name names")
+        filters = Filters.of(request, "id label name" + " names" * (self.kind == "secret"))
         snapshot = await self._read(client_of(request))
         return await respond_list(
             encode(self._encode(row, snapshot))

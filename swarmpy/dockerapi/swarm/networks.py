@@ -7,8 +7,6 @@ import ipaddress
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing, suppress
 
-import re2
-
 from swarmpy.client.client import Client
 from swarmpy.core.allocator.addresses import RESERVED
 from swarmpy.core.model.references import networks_of
@@ -58,20 +56,9 @@ async def list_networks(
         and wanted.allows("type", "custom")
         and wanted.allows("driver", resource["Driver"])
         and wanted.allows_labels(resource["Labels"] or {})
-        and _matches(wanted["name"], resource["Name"])
-        and _matches(wanted["id"], resource["Id"])
+        and wanted.allows_prefix("name", resource["Name"])
+        and wanted.allows_prefix("id", resource["Id"])
     ]
-
-
-def _matches(patterns: Sequence[str], text: str) -> bool:
-    """Docker treats these filters as regular expressions, and an invalid one as no match."""
-    options = re2.Options()
-    options.log_errors = False
-    for pattern in patterns:
-        with suppress(re2.error, UnicodeError):
-            if pattern == text or re2.search(pattern, text, options):
-                return True
-    return not patterns
 
 
 def find_network(snapshot: Snapshot, reference: str) -> Network:

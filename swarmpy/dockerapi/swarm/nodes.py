@@ -97,7 +97,9 @@ def encode_node(node: Node, listing: ListNodesResponse, tls: Json) -> Json:
 def _description(description: NodeDescription) -> Json:
     architecture, resources = description.platform.architecture, description.resources
     plugins = [plugin.partition("/") for plugin in sorted(description.plugins)]
-    labels, generic = description.engine_labels, generic_resources(resources.generic)
+    labels = description.engine_labels
+    # Nodes report their process limit as a generic resource; Docker lists only configured ones.
+    generic = generic_resources({k: n for k, n in resources.generic.items() if k != "pids"})
     return {
         "Hostname": description.hostname,
         "Platform": {

@@ -36,8 +36,10 @@ class Field:
 class Enum:
     """A string that matches in any case. The first value is the default."""
 
-    def __init__(self, *values: str) -> None:
+    def __init__(self, *values: str, message: str = "") -> None:
+        """`message` is Docker's error for another value, with {} in its place."""
         self.values = values
+        self.message = message
 
 
 class Struct:
@@ -85,7 +87,9 @@ def _decode_scalar(value: Any, kind: Any, path: str) -> Any:
     if isinstance(kind, Enum):
         text = _expect(value, str, path).lower() or kind.values[0]
         if text not in kind.values:
-            raise InvalidInput(f"invalid {path} {value!r}: expected {', '.join(kind.values)}")
+            expected = ", ".join(filter(None, kind.values))
+            general = f"invalid {path} {value!r}: expected {expected}"
+            raise InvalidInput(kind.message.format(value) or general)
         return text
     return _decode_number(0 if value is None else value, kind, path)
 
@@ -140,7 +144,7 @@ MOUNT = Struct(
     Target=str,
     ReadOnly=bool,
     BindOptions=Struct(
-        Propagation=always(Enum("rprivate", "private", "rshared", "shared", "rslave", "slave"), ""),
+        Propagation=Field(Enum("", "rprivate", "private", "rshared", "shared", "rslave", "slave")),
         NonRecursive=bool,
         CreateMountpoint=bool,
         ReadOnlyNonRecursive=bool,
@@ -207,7 +211,7 @@ TASK_SPEC = Struct(
         MemorySwappiness=optional(range(-1, 101)),
     ),
     RestartPolicy=Struct(
-        Condition=Enum("any", "on-failure", "none"),
+        Condition=Enum("any", "on-failure", "none", message='invalid RestartCondition: "{}"'),
         Delay=optional(INT),
         MaxAttempts=always(UINT32, 0),
         Window=optional(INT),
@@ -226,10 +230,12 @@ TASK_SPEC = Struct(
 UPDATE_CONFIG = Struct(
     Parallelism=always(UINT, 0),
     Delay=INT,
-    FailureAction=Enum("pause", "continue", "rollback"),
+    FailureAction=Enum(
+        "pause", "continue", "rollback", message="unrecognized update failure action {}"
+    ),
     Monitor=INT,
     MaxFailureRatio=always(float, 0),
-    Order=Enum("stop-first", "start-first"),
+    Order=Enum("stop-first", "start-first", message="unrecognized update order {}"),
 )
 PORT = Struct(
     Name=str,
@@ -317,4 +323,7 @@ def decode_service_spec(value: Any) -> Json:
         mode["Replicated"] = {"Replicas": 1}
     if job := mode.get("ReplicatedJob"):
         job.setdefault("TotalCompletions", job["MaxConcurrent"])
+    for mount in spec["TaskTemplate"].get("ContainerSpec", {}).get("Mounts", ()):
+        if options := mount.pop("BindOptions", None):
+            mount["BindOptions"] = {"Propagation": "rprivate", **options}
     return spec

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
-from swarmpy.dockerapi.errors import rpc_error
+from swarmpy.dockerapi.errors import DockerError, rpc_error
 from swarmpy.dockerapi.swarm.schema import Json
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec
@@ -32,6 +32,9 @@ _MINIMUMS = (
 
 def reject_invalid(spec: Json) -> None:
     """Raise DockerError for the first problem of a decoded spec."""
+    task = spec["TaskTemplate"]
+    if task["Runtime"] == "container" and "ContainerSpec" not in task:
+        raise DockerError(400, "mismatched Runtime and *Spec fields")
     for problem in _problems(spec):
         raise rpc_error("InvalidArgument", problem)
 
@@ -43,7 +46,7 @@ def _problems(spec: Json) -> Iterator[str]:
     if len(name) > NAME_MAX:
         yield f"name must be {NAME_MAX} characters or fewer"
     if task["Runtime"] == "container":
-        yield from _container_problems(task.get("ContainerSpec"))
+        yield from _container_problems(task["ContainerSpec"])
     for part in ("Limits", "Reservations"):
         for field, minimum, message, unit in _MINIMUMS:
             value = task.get("Resources", {}).get(part, {}).get(field, 0)
@@ -54,10 +57,8 @@ def _problems(spec: Json) -> Iterator[str]:
     yield from _endpoint_problems(spec.get("EndpointSpec", {}))
 
 
-def _container_problems(container: Json | None) -> Iterator[str]:
-    if container is None:
-        yield "TaskSpec: missing runtime"
-    elif not (image := container.get("Image", "")):
+def _container_problems(container: Json) -> Iterator[str]:
+    if not (image := container.get("Image", "")):
         yield "ContainerSpec: image reference must be provided"
     elif len(image) > 1000 or not _REFERENCE.fullmatch(image):
         yield f'ContainerSpec: "{image}" is not a valid repository/tag'

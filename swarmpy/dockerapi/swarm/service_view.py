@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from swarmpy.core.model.service import is_current_version, is_job, mode_of
-from swarmpy.core.model.task import is_live, occupies_slot, since_ms
+from swarmpy.core.model.task import has_completed, is_live, occupies_slot, since_ms
 from swarmpy.dockerapi.swarm.exchange import encode, encoded_meta, timestamp
 from swarmpy.dockerapi.swarm.from_native import PROTOCOLS, ports_of
 from swarmpy.dockerapi.swarm.network_view import attached_network
@@ -166,7 +166,7 @@ def _service_status(service: Service, tasks: Iterable[Task]) -> Json:
         if not is_a_job or is_current_version(service, task):
             running += task.status.state == types.TASK_STATE_RUNNING
             completed += is_a_job and task.status.state == types.TASK_STATE_COMPLETE
-            desired += occupies_slot(task) and (not is_a_job or is_live(task))
+            desired += occupies_slot(task) and is_live(task)
     match mode_of(service):
         case "replicated" | "stateful" as mode:
             desired = getattr(service.spec, mode).replicas
@@ -220,9 +220,12 @@ class TaskEncoder:
         return TaskTemplate(view, current.labels, is_job(service))
 
     def desired_state(self, task: Task) -> str:
-        if self.template(task).is_job and occupies_slot(task):
+        """Docker gives up the slot of a task that has ended, unless it has completed a job."""
+        if not occupies_slot(task):
+            return STATES[task.desired_state]
+        if self.template(task).is_job and (is_live(task) or has_completed(task)):
             return "complete"
-        return STATES[task.desired_state]
+        return STATES[task.desired_state] if is_live(task) else "shutdown"
 
     def encode(self, task: Task) -> str:
         template = self.template(task)

@@ -119,7 +119,7 @@ async def create_service(request: Request) -> Response:
         except (Clash, InvalidInput) as error:
             await _wait_for_name(client, spec, error)
             service = await _create(client, result)
-    return respond({"ID": service.id, **_warnings(result)}, 201)
+    return respond({"ID": service.id, "Warnings": _warnings(result)}, 201)
 
 
 async def _create(client: Client, result: Conversion) -> Service:
@@ -182,11 +182,11 @@ async def update_service(request: Request) -> Response:
         except InUse:
             reject_port_conflict(spec, (await read(client, "services")).rows("services"))
             raise
-    return respond({"Warnings": None, **_warnings(result)})
+    return respond({"Warnings": _warnings(result)})
 
 
-def _warnings(result: Conversion) -> Json:
-    return {"Warnings": list(dict.fromkeys(result.warnings))} if result.warnings else {}
+def _warnings(result: Conversion) -> list[str] | None:
+    return list(dict.fromkeys(result.warnings)) or None
 
 
 def _convert(written: Json, snapshot: Snapshot) -> Conversion:

@@ -23,6 +23,7 @@ ACCEPTED = {
     r"\.Engine\.Plugins\b": "only log and volume plugins are reported",
     r"\.ContainerStatus\.PID$": "nodes do not report process IDs",
     r"^invalid JSON.*\.message$": "the wording names the field, and not a Go type",
+    r"^(unknown role|missing network|no streams|bad state)\.status$": "4xx in place of 500",
     r"^init .*\.message$": "the remedy names swarmpy commands",
 }
 """Pattern for "step.path.to.field" -> why it differs. There is also no ingress network."""
@@ -180,8 +181,9 @@ def configs_and_secrets(api):
         api(f"{kind} bad name", "POST", f"{base}/create", {"Name": "a b", "Data": DATA})
         api(f"invalid JSON {kind}", "POST", f"{base}/create", {"Name": "x", "Data": "*"})
         row = api(f"{kind} inspected", "GET", f"{base}/{row_id[:8]}")
-        for key, value in (("name", "fil"), ("names", "file"), ("label", "a=b"), ("id", row_id)):
+        for key, value in (("name", "fil"), ("label", "a=b"), ("id", row_id)):
             api.names_of(f"{kind}s by {key}", base, **{key: {value: True}})
+        api(f"{kind}s by full name", "GET", base, filters={"names": ["file"]})
         path = f"{base}/{row_id}"
         api.update(f"{kind} relabel", path, lambda s: s.update(Labels={"c": "d"}, Data=DATA))
         api.update(f"{kind} new data", path, lambda s: s.update(Data="b3RoZXI="))
@@ -212,7 +214,7 @@ def networks(api):
         api(f"{name} inspected", "GET", f"/networks/{name}")
         api(f"{name} listed", "GET", "/networks", filters={"name": [name]})
     api.names_of("by label", "/networks", label=["com.docker.stack.namespace"], scope=["swarm"])
-    api.names_of("by pattern", "/networks", name=["^pl.*n$"], driver=["overlay"])
+    api.names_of("by prefix", "/networks", name=["pla", "ull"], driver=["overlay"])
     api(
         "user", "POST", "/services/create", service("user", task={"Networks": [{"Target": "full"}]})
     )
