@@ -15,6 +15,7 @@ from swarmpy.kubernetes.machinery.schema import Resource, custom_resources
 from swarmpy.kubernetes.machinery.validation import validate
 from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet
 from swarmpy.pb.objects_pb2 import KubernetesObject
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
 
 DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
@@ -47,14 +48,22 @@ class Backend:
             for one in versions
         )
 
-    def admit(self, obj: Object, old: Object | None, objects: ObjectSet) -> Object:
+    def admit(
+        self, obj: Object, old: Object | None, objects: ObjectSet, *, lenient: bool = False
+    ) -> Object:
         group = obj["apiVersion"].rpartition("/")[0]
         built_in = _BUILT_IN.get((group, obj["kind"]))
         if built_in is not None and obj["apiVersion"] != built_in.api_version:
             raise InvalidInput(f"a {built_in.name} is stored as {built_in.api_version}")
         causes = validate(obj, None if built_in else _custom_resource(obj, objects).schema)
         if not causes and old is not None:
-            causes = check_update(old, obj)
+            causes = check_update(old, obj, lenient=lenient)
+            if lenient and not causes and (accepted := check_update(old, obj)):
+                fields = ", ".join(dict.fromkeys(cause.field for cause in accepted))
+                warn(
+                    f"{obj['kind']} {obj['metadata']['name']!r}: this change to {fields} is "
+                    "accepted, but Kubernetes and kubectl refuse it because the field is immutable"
+                )
         if causes:
             raise InvalidObject.from_causes(obj, causes)
         if (group, obj["kind"]) == DEFINITION:

@@ -2748,6 +2748,7 @@ class KubernetesWrite(_message.Message):
     SUBRESOURCE_FIELD_NUMBER: _builtins.int
     DELETE_FIELD_NUMBER: _builtins.int
     ORPHAN_FIELD_NUMBER: _builtins.int
+    LENIENT_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     kind: _builtins.str
     namespace: _builtins.str
@@ -2762,6 +2763,10 @@ class KubernetesWrite(_message.Message):
     delete: _builtins.bool
     orphan: _builtins.bool
     """for a deletion: keep the objects that this one owns"""
+    lenient: _builtins.bool
+    """Accept, with a warning, what the first release accepted and Kubernetes does not: changes to
+    immutable fields, and a workload whose service account does not exist.
+    """
     def __init__(
         self,
         *,
@@ -2774,10 +2779,11 @@ class KubernetesWrite(_message.Message):
         subresource: _builtins.str = ...,
         delete: _builtins.bool = ...,
         orphan: _builtins.bool = ...,
+        lenient: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_version", b"_version", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_version", b"_version", "delete", b"delete", "group", b"group", "json", b"json", "kind", b"kind", "name", b"name", "namespace", b"namespace", "orphan", b"orphan", "subresource", b"subresource", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_version", b"_version", "delete", b"delete", "group", b"group", "json", b"json", "kind", b"kind", "lenient", b"lenient", "name", b"name", "namespace", b"namespace", "orphan", b"orphan", "subresource", b"subresource", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__version: _TypeAlias = _typing.Literal["version"]  # noqa: Y015
     _WhichOneofArgType__version: _TypeAlias = _typing.Literal["_version", b"_version"]  # noqa: Y015

@@ -2475,6 +2475,7 @@ class KubernetesObject(_message.Message):
     REDACTED_FIELD_NUMBER: _builtins.int
     MIGRATED_FROM_MS_FIELD_NUMBER: _builtins.int
     HAS_MIGRATED_TEMPLATE_FIELD_NUMBER: _builtins.int
+    LENIENT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2514,6 +2515,8 @@ class KubernetesObject(_message.Message):
     """creation time of the native object that it was migrated from"""
     has_migrated_template: _builtins.bool
     """no client has changed its pod template since the migration"""
+    lenient: _builtins.bool
+    """as in the KubernetesWrite that last changed it"""
     @_builtins.property
     def owner_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the uids in its ownerReferences"""
@@ -2558,10 +2561,11 @@ class KubernetesObject(_message.Message):
         redacted: _builtins.bool = ...,
         migrated_from_ms: _builtins.int = ...,
         has_migrated_template: _builtins.bool = ...,
+        lenient: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authors", b"authors", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "derived", b"derived", "derived_hash", b"derived_hash", "field_hashes", b"field_hashes", "format", b"format", "generation", b"generation", "group", b"group", "has_migrated_template", b"has_migrated_template", "id", b"id", "json", b"json", "kind", b"kind", "migrated_from_ms", b"migrated_from_ms", "name", b"name", "namespace", b"namespace", "observed_generation", b"observed_generation", "owner_ids", b"owner_ids", "redacted", b"redacted", "resource", b"resource", "template_hash", b"template_hash", "tombstone", b"tombstone", "updated_at_ms", b"updated_at_ms", "version", b"version", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authors", b"authors", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "derived", b"derived", "derived_hash", b"derived_hash", "field_hashes", b"field_hashes", "format", b"format", "generation", b"generation", "group", b"group", "has_migrated_template", b"has_migrated_template", "id", b"id", "json", b"json", "kind", b"kind", "lenient", b"lenient", "migrated_from_ms", b"migrated_from_ms", "name", b"name", "namespace", b"namespace", "observed_generation", b"observed_generation", "owner_ids", b"owner_ids", "redacted", b"redacted", "resource", b"resource", "template_hash", b"template_hash", "tombstone", b"tombstone", "updated_at_ms", b"updated_at_ms", "version", b"version", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -45,7 +45,9 @@ def change_object(
         return current
 
     resource = replace(ResourcePath.of(kind, obj), uid=obj["metadata"]["uid"])
-    writer = Writer(client.client, resource, WriteOptions(reason=reason), time.now_ms() / 1000)
+    writer = Writer(
+        client.client, resource, WriteOptions(reason=reason, lenient=True), time.now_ms() / 1000
+    )
     client.run(writer.change(changed))
     for warning in writer.warnings:
         render.warn(warning)

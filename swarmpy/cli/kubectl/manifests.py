@@ -89,7 +89,7 @@ def submit(
     client: SyncClient, loaded: Manifests, mode: ApplyMode.ValueType, *, dry_run: bool
 ) -> Applied:
     """Write the objects, and print the warnings that loading them has not printed already."""
-    options, now_s = WriteOptions(dry_run), time.now_ms() / 1000
+    options, now_s = WriteOptions(dry_run, lenient=True), time.now_ms() / 1000
     applied = client.run(apply_documents(client.client, loaded.documents, mode, options, now_s))
     for warning in dict.fromkeys(applied.warnings):
         message = _OCCURRENCES.sub("", warning.rpartition(": ")[2])

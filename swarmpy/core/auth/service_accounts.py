@@ -78,6 +78,14 @@ def file_keys(spec: TaskSpec, account: Account | None) -> set[str]:
     return {file.key for one in containers for file in account_files(spec, one, account)}
 
 
+def drop_account_files(spec: TaskSpec) -> str:
+    """Let a task whose account does not exist run without a token. Return the warning for that."""
+    spec.service_account.automount = False
+    for container in all_containers(spec):
+        container.ClearField("service_account_files")
+    return f'serviceaccount "{spec.service_account.name}" not found, so the pods get no token'
+
+
 def secret_name(task: Task) -> str:
     """Return the name of the secret in which a node gets a task's files. No stored one has it."""
     return f"for service account {task.spec.service_account.name} (task {task.id})"

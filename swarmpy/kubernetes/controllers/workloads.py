@@ -12,10 +12,15 @@ import json
 from collections.abc import Iterator
 from dataclasses import replace
 
-from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT, file_keys
+from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT, drop_account_files, file_keys
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes_index import section_at
-from swarmpy.core.model.kubernetes_object import POD_UID_ANNOTATION, TEMPLATE_ANNOTATION, Object
+from swarmpy.core.model.kubernetes_object import (
+    POD_UID_ANNOTATION,
+    TEMPLATE_ANNOTATION,
+    Object,
+    display_name,
+)
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import JOB_MODES
 from swarmpy.core.model.volumes import mounted_volumes
@@ -66,6 +71,9 @@ def derive_workload(row: KubernetesObject, objects: ObjectSet) -> Derivation:
             request = _resolve_template(row, objects)
         except PermissionDenied as error:
             return Derivation(None, f"pods are forbidden: {error.message}", FAILED_CREATE)
+        if row.lenient and _lacks_account(row, task := _service_spec(request).task, objects):
+            remedy = "to give them one, create the account and run swarmpy rollout restart"
+            warnings = (f"{display_name(row)}: {drop_account_files(task)}; {remedy}",)
         if missing := list(dict.fromkeys(_missing_references(row, request.stacks[0], objects))):
             return Derivation(None, "; ".join(missing), FAILED_CREATE)
     spec = _service_spec(request)
@@ -174,9 +182,8 @@ def _missing_references(
             yield f'{kind.lower()} "{name}" not found'
         elif reference.key and reference.key not in keys:
             yield f'{kind.lower()} "{name}" has no key "{reference.key}"'
-    account = task.service_account.name
-    if file_keys(task, None) and not _has_account(row.namespace, account, objects):
-        yield f'serviceaccount "{account}" not found'
+    if _lacks_account(row, task, objects):
+        yield f'serviceaccount "{task.service_account.name}" not found'
     own_volumes = {volume.name for volume in stack.volumes}
     for source in mounted_volumes(task):
         name = source.removeprefix(prefix)
@@ -205,6 +212,12 @@ def _keys_of(kind: str, namespace: str, name: str, objects: ObjectSet) -> set[st
     if native is None or _is_left_over(native_kind, stored_name, objects):
         return None
     return set(native.spec.entries)
+
+
+def _lacks_account(row: KubernetesObject, task: TaskSpec, objects: ObjectSet) -> bool:
+    """Return whether a task needs the token of an account that does not exist."""
+    name = task.service_account.name
+    return bool(file_keys(task, None)) and not _has_account(row.namespace, name, objects)
 
 
 def _has_account(namespace: str, name: str, objects: ObjectSet) -> bool:

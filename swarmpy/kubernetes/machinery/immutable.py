@@ -28,6 +28,12 @@ _IMMUTABLE: Mapping[str, str] = {
     "ResourceQuota": "spec.scopes",
     "CustomResourceDefinition": "spec.group spec.scope spec.names.plural spec.names.kind",
 }
+_RELEASED_KINDS = frozenset({
+    "Pod", "Deployment", "ReplicaSet", "DaemonSet", "StatefulSet", "Job", "Service", "ConfigMap",
+    "Secret", "PersistentVolumeClaim", "PersistentVolume", "PriorityClass", "RoleBinding",
+    "ClusterRoleBinding",
+})  # fmt: skip
+"""The kinds with immutable fields that the first release could apply. It enforced none of them."""
 _STATEFUL_SET_MUTABLE = (
     "replicas ordinals template updateStrategy revisionHistoryLimit"
     " persistentVolumeClaimRetentionPolicy minReadySeconds"
@@ -38,10 +44,13 @@ _VOLUME_NON_SOURCE = (
 )
 
 
-def check_update(old: Object, new: Object) -> list[Cause]:
-    """Return the changes that Kubernetes rejects. Both objects must be defaulted."""
+def check_update(old: Object, new: Object, *, lenient: bool = False) -> list[Cause]:
+    """Return the changes that Kubernetes rejects. Both objects must be defaulted.
+
+    With `lenient`, leave out those that the first release accepted.
+    """
     is_migrated = MIGRATED in (get_path(old, "metadata.annotations") or {})
-    kind = "" if is_migrated else new["kind"]
+    kind = "" if is_migrated or (lenient and new["kind"] in _RELEASED_KINDS) else new["kind"]
     group = new["apiVersion"].rpartition("/")[0]
     if "." in group and not group.endswith(".k8s.io"):
         kind = ""  # a custom resource may reuse the name of a built-in kind

@@ -59,6 +59,8 @@ class WriteOptions:
     """Whether a server-side apply takes fields from other managers."""
     reason: str = field(default="", kw_only=True)
     """Recorded with the revision of a workload."""
+    lenient: bool = field(default=False, kw_only=True)
+    """As in `KubernetesWrite`. The CLI sets it; the Kubernetes API does not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,7 +197,7 @@ class Preparation:
         if old is not None and self.entry is not None and not causes:
             served = self.entry.object
             old = served if kind.name == "Service" else old | {"status": served.get("status")}
-            causes += check_update(old, new)
+            causes += check_update(old, new, lenient=self.options.lenient)
         if causes:
             raise InvalidObject.from_causes(new, causes)
         for warning in definition_warnings(new) if is_definition else ():
@@ -207,6 +209,7 @@ class Preparation:
             raise InvalidInput("NaN and Infinity are not valid JSON numbers") from None
         write.version = self.entry.row.version if self.entry and self.entry.row else 0
         write.subresource = self.resource.subresource
+        write.lenient = self.options.lenient
         return write
 
 

@@ -9,12 +9,14 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
+from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT, drop_account_files, file_keys
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.core.stack.services import FIELDS, apply_service_policies, keep_service_policies
 from swarmpy.core.validation.stack import validate_network, validate_roles, validate_stack
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound
 from swarmpy.manager.api.stacks import NAME_LABEL, StackChanges
 from swarmpy.manager.api.volumes import find_volume, mark_volume_removing, users_of
+from swarmpy.manager.auth.service_accounts import account_named
 from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     APPLY_MODE_CREATE,
@@ -28,6 +30,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Service, Stack
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -158,7 +161,8 @@ class Objects:
         """
 
         def decide(tx: Transaction) -> list[StackChange]:
-            applied = apply_request(StackChanges(self._ctx, tx, request.reason), request)
+            wanted = _without_missing_accounts(tx.view, request)
+            applied = apply_request(StackChanges(self._ctx, tx, request.reason), wanted)
             _check_mode(request, applied)
             return applied
 
@@ -183,6 +187,27 @@ class Objects:
         if request.dry_run:
             return DeleteObjectsResponse(changes=await self._ctx.dry_run(decide))
         return DeleteObjectsResponse(changes=await self._ctx.write(decide))
+
+
+def _without_missing_accounts(view: View, request: ApplyObjectsRequest) -> ApplyObjectsRequest:
+    """Return a copy in which pods do not wait for an account that does not exist."""
+    copy = ApplyObjectsRequest()
+    copy.CopyFrom(request)
+    created = {account.name for stack in copy.stacks for account in stack.accounts}
+    for stack in copy.stacks:
+        workloads = [(one.name, one.task) for one in stack.services]
+        workloads += ((one.name, one.job.task) for one in stack.cron_jobs)
+        for workload, task in workloads:
+            name = task.service_account.name
+            if (
+                name not in {"", DEFAULT_ACCOUNT}
+                and f"{stack.name}_{name}" not in created
+                and account_named(view, stack.name, name) is None
+                and file_keys(task, None)
+            ):
+                remedy = "to give them one, create the account and apply the workload again"
+                warn(f"{workload}: {drop_account_files(task)}; {remedy}")
+    return copy
 
 
 def apply_request(

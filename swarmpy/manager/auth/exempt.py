@@ -22,7 +22,8 @@ ADMINISTRATORS_ONLY = frozenset(
 EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Checked in manager/kubernetes/; what is derived from it is admitted like a direct write.": {
         "WriteKubernetesObjectsRequest": "writes dry_run reason native_deletes",
-        "KubernetesWrite": "group kind namespace name json version subresource delete orphan",
+        "KubernetesWrite": "group kind namespace name json version subresource delete orphan "
+        "lenient",
     },
     "Checked for the call as a whole, in manager/auth/rbac.py: the objects that it acts on.": {
         "ApplyObjectsRequest": "stacks declared networks care unsized",

@@ -97,8 +97,12 @@ class KubernetesBackend(Protocol):
     def has_status_subresource(self, obj: Object, objects: ObjectSet) -> bool:
         """Return whether a custom resource's status has its own permission."""
 
-    def admit(self, obj: Object, old: Object | None, objects: ObjectSet) -> Object:
+    def admit(
+        self, obj: Object, old: Object | None, objects: ObjectSet, *, lenient: bool = False
+    ) -> Object:
         """Validate an object and return what to store. `objects` does not include it yet.
+
+        `lenient` is the field of `KubernetesWrite`.
 
         Raises:
             InvalidInput, PermissionDenied: it is refused.

@@ -166,12 +166,15 @@ class _Batch:
         require_verb(self._rights, "update" if is_update else "create", identity, write.subresource)
         _check_version(write, old)
         before = None if old is None else object_of(old)
-        obj = self._backend.admit(_written_object(write, before), before, self._objects)
+        obj = self._backend.admit(
+            _written_object(write, before), before, self._objects, lenient=write.lenient
+        )
         is_new_status = (obj.get("status") or None) != ((before or {}).get("status") or None)
         if is_new_status and self._backend.has_status_subresource(obj, self._objects):
             require_verb(self._rights, "update", identity, "status")
         data = encode_object(obj)
-        if old is not None and data == old.json:
+        may_proceed = old is not None and old.waiting and write.lenient and not old.lenient
+        if old is not None and data == old.json and not may_proceed:
             return "unchanged", old
         self._ensure_namespace(write.namespace)
         row = self._create(identity) if old is None else self._edit(old)
@@ -181,6 +184,7 @@ class _Batch:
         self._set_owners(row, obj, is_new=old is None)
         if not write.subresource:
             add_author(row, current_author())
+            row.lenient = write.lenient
         self._objects.written[key_of(row)] = row
         if before is not None and row.deleted_at_ms:
             _reject_new_finalizers(row, before, obj)

@@ -78,12 +78,14 @@ class SimulatedApi:
             service.task.containers[0].labels.update(dict(container_labels))
         await self.client.apply_objects(request)
 
-    async def apply_text(self, text, mode=APPLY_MODE_ANY):
+    async def apply_text(self, text, mode=APPLY_MODE_ANY, *, lenient=True):
         """Do what `swarmpy apply -n shop` does."""
         custom = await fetch_kinds(self.client)
         loaded = read_manifests([("app.yaml", text)], namespace="shop", stored_kinds=lambda: custom)
         now_s = self.swarm.hosts["m1"].clock.now()
-        return await apply_documents(self.client, loaded.documents, mode, WriteOptions(), now_s)
+        return await apply_documents(
+            self.client, loaded.documents, mode, WriteOptions(lenient=lenient), now_s
+        )
 
     async def populate(self):
         """Create the objects called `old` in namespace `shop`, and wait for the store to settle."""

@@ -118,7 +118,7 @@ def test_a_refused_manifest_is_located_and_changes_nothing():
             (widget + "sise: 1\n", r"app.yaml:7:3 spec: unknown key 'sise', did you mean 'size'"),
         ):
             with pytest.raises(InvalidManifest, match=message):
-                await api.apply_text(valid + text)
+                await api.apply_text(valid + text, lenient=False)
         with pytest.raises(AlreadyExists):
             await api.apply_text(valid + retyped, APPLY_MODE_CREATE)
         assert api.state() == before
