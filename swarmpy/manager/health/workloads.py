@@ -106,9 +106,8 @@ def service_findings(view: View, state: ServiceState, now_ms: int) -> Iterator[F
         return
     counts = f"{state.ready} of {state.desired} replicas are ready"
     if failure := next(filter(None, (_failure(task, now_ms) for task in state.tasks)), ""):
-        yield Finding(
-            severity, "TasksFailing", f"{counts}; {failure}", f"swarmpy service logs {name}"
-        )
+        remedy = f"swarmpy service ps {name}, and swarmpy service logs {name}"
+        yield Finding(severity, "TasksFailing", f"{counts}; {failure}", remedy)
     elif (
         state.ready + len(state.pending) < state.desired
         and not service.allocation_error
