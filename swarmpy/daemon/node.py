@@ -222,6 +222,8 @@ class Node:
 
         with self._status.including(conditions):
             await agent.serving.wait()
+            if self._ingress is not None:
+                await self._ingress.wait_for_workers()
             self._overlap.finish_takeover()
 
     async def _hand_over(self) -> None:

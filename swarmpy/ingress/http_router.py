@@ -85,6 +85,11 @@ class HttpRouter:
         await self._open_ports()
         return self._closed
 
+    async def wait_for_workers(self) -> None:
+        """Wait until every worker has started. `install` gives up on that after a while."""
+        for supervisor in self._supervisors:
+            await supervisor.wait_for_worker()
+
     async def answered(self) -> None:
         async with TaskGroup() as tasks:
             for supervisor in self._supervisors:

@@ -78,6 +78,11 @@ class WorkerSupervisor:
         async with self._changed:
             await self._changed.wait_for(lambda: self._version == table.version)
 
+    async def wait_for_worker(self) -> None:
+        """Wait until a worker is running and has applied a table."""
+        async with self._changed:
+            await self._changed.wait_for(lambda: self._version is not None)
+
     async def wait_drained(self) -> None:
         """Wait until no request awaits a response from a removed upstream, or the worker exits."""
         version = self._table.version

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import http.client
+import os
 import socket
 import subprocess
+import time
 
 import psutil
 import pytest
@@ -12,6 +15,7 @@ import pytest
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
+from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.pb.http_pb2 import Upstream
 from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
 from tests.ingress.support import harness
@@ -97,3 +101,41 @@ async def test_removed_upstream_is_awaited_until_its_requests_finish() -> None:
         assert await pending == (200, "slow")
         await waiting
         server.close()
+
+
+async def test_a_successor_takes_over_the_port_without_closing_a_busy_connection() -> None:
+    port, old_sockets, new_sockets = free_port(), ListeningSockets(), ListeningSockets()
+    ports = [Port(port, host="127.0.0.1")]
+    old = HttpRouter(ports, SystemClock(), workers=2, sockets=old_sockets)
+    new = HttpRouter(ports, SystemClock(), sockets=new_sockets)
+
+    def get(connection: http.client.HTTPConnection) -> bool:
+        """Send a request, and return whether the router closes the connection."""
+        connection.request("GET", "/", headers={"Host": "shop.example"})
+        response = connection.getresponse()
+        response.read()
+        assert response.status == 200
+        return response.will_close
+
+    def use_until_closed(connection: http.client.HTTPConnection) -> None:
+        while not get(connection):
+            time.sleep(0.01)
+
+    with backend() as task:
+        routes = table(1, SHOP, [Upstream(id="a", host="127.0.0.1", port=task.port)])
+        await new.start()
+        await old.start()
+        await old.install(routes)
+        busy = http.client.HTTPConnection("127.0.0.1", port, timeout=20)
+        assert not await asyncio.to_thread(get, busy)
+        new_sockets.inherit(socket.socket(fileno=os.dup(fd)) for fd in old_sockets.descriptors())
+        assert await new.install(routes) == {}
+        await new.wait_for_workers()
+        using = asyncio.create_task(asyncio.to_thread(use_until_closed, busy))
+        old.has_successor = True
+        await old.close()
+        await using
+        for _ in range(20):  # the kernel spreads these over both inherited sockets
+            assert not await asyncio.to_thread(get, busy)
+            busy.close()
+        await new.close()

@@ -26,7 +26,7 @@ def exit_reason(lines: Sequence[str]) -> tuple[str, str] | None:
         return None
     start = next((n for n in reversed(range(end)) if lines[n].startswith("error: ")), None)
     if start is not None:
-        message, _, remedy = "\n".join(lines[start:end]).partition("\nhint: ")
+        message, _, remedy = "\n".join(lines[start:end]).partition("\nhint:")
         return message.removeprefix("error: "), remedy.partition("\n")[0].strip()
     texts = [text for line in lines[:end] if (text := line.strip("|+-^ "))]
     return f"{lines[end]}: {texts[-1]}" if texts else lines[end], ""
