@@ -32,6 +32,7 @@ class FaultSchedule:
             self._crash,
             self._crash,
             self._stop,
+            self._restart_as_planned,
             self._crash_all_managers,
             self._isolate,
             self._isolate,
@@ -64,6 +65,9 @@ class FaultSchedule:
 
     async def _stop(self) -> None:
         await self._take_down(self._swarm.stop)
+
+    async def _restart_as_planned(self) -> None:
+        await self._take_down(self._swarm.stop_for_restart)
 
     async def _take_down(self, shut_down: Callable[[str], Awaitable[None]]) -> None:
         node = self._random_node()

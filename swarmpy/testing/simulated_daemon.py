@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Sequence
 from pathlib import Path
@@ -46,6 +47,8 @@ infrequent because raft_sim covers Raft's behaviour under faults.
 """
 ASK_AGAIN_S = 1.0
 CALL_S = 20.0
+TRANSFER_S = 2.0
+ANNOUNCE_S = 5.0
 
 
 class Daemon:
@@ -62,6 +65,7 @@ class Daemon:
         self.raft: RaftNode | None = None
         self._neighbours = FakeNeighbours(FakeGossip(host.clock), host.name, f"{host.name}:7947")
         """It has no keys and is therefore inactive. gossip_sim simulates gossip separately."""
+        self._running_agent: Agent | None = None
         self._known_managers = [f"{name}:{API_PORT}" for name in world.managers]
 
     async def run(self, *, found: bool) -> None:
@@ -75,7 +79,21 @@ class Daemon:
         async with contextlib.AsyncExitStack() as cleanup, TaskGroup() as group:
             if host.is_manager:
                 await self._start_manager(group, cleanup, transport, found=found)
-            group.create_task(self._agent(transport).run(), name=f"{host.name}/agent")
+            self._running_agent = self._agent(transport)
+            group.create_task(self._running_agent.run(), name=f"{host.name}/agent")
+
+    async def prepare_restart(self) -> None:
+        """Transfer leadership, end the session and announce the restart, as a real daemon does."""
+        raft, agent = self.raft, self._running_agent
+        if raft is not None and raft.leadership.is_self and len(raft.members()) > 1:
+            with contextlib.suppress(SwarmPyError, TimeoutError):
+                async with asyncio.timeout(TRANSFER_S):
+                    await raft.transfer_leadership()
+        if agent is not None:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(ANNOUNCE_S):
+                    await agent.detach()
+                    await agent.announce_restart()
 
     def _agent(self, transport: MemoryTransport) -> Agent:
         host = self._host

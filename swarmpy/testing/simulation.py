@@ -140,6 +140,14 @@ class Swarm:
         self.story.tell("FAULT stop", node=node)
         await self.hosts[node].stop_daemon()
 
+    async def stop_for_restart(self, node: str) -> None:
+        """Stop a host's daemon after it has announced a restart. `restart` starts the next one."""
+        self.story.tell("FAULT planned restart", node=node)
+        host = self.hosts[node]
+        if host.daemon is not None:
+            await host.daemon.prepare_restart()
+        await host.stop_daemon()
+
     def restart(self, node: str) -> None:
         """Boot a host that crashed, or start a daemon that was stopped."""
         self.story.tell("FAULT restart", node=node)

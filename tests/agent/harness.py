@@ -80,7 +80,7 @@ class AgentHarness:
         await self._servers.pop(name).stop(0)
 
     def start_agent(self) -> None:
-        agent = Agent(
+        self.agent = agent = Agent(
             node_id="n1",
             runtime=self.runtime,
             data_plane=self.data_plane,

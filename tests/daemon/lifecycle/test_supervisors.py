@@ -1,0 +1,86 @@
+"""supervise.py and unit_main.sh treat the daemon alike, and its failures are explained."""
+
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from swarmpy.daemon import bootstrap
+from swarmpy.daemon.lifecycle import processes
+from swarmpy.daemon.lifecycle.startup_log import exit_reason
+from swarmpy.daemon.supervise import RESTART_SIGNAL, pid_file
+from swarmpy.daemon.systemd import UNIT_MAIN
+
+SUPERVISE = (
+    "import sys; from swarmpy.daemon.supervise import Supervisor;"
+    "sys.exit(Supervisor(sys.argv[1:]).run())"
+)
+SUPERVISORS = {"python": [sys.executable, "-c", SUPERVISE], "shell": ["/bin/sh", str(UNIT_MAIN)]}
+DAEMON = """
+import os, pathlib, signal, sys
+from swarmpy.daemon.lifecycle.processes import registered_as_previous
+from swarmpy.daemon.lifecycle.supervisor_link import SupervisorLink
+link = SupervisorLink(os.environ)
+signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGUSR2})
+print(os.getpid(), flush=True)
+if signal.sigwait({signal.SIGTERM, signal.SIGUSR2}) == signal.SIGTERM:
+    sys.exit(7)
+with registered_as_previous(pathlib.Path(sys.argv[1])):
+    link.release()
+    signal.sigwait({signal.SIGTERM})
+"""
+
+
+@pytest.fixture(params=SUPERVISORS)
+def supervised(request, tmp_path):
+    """The supervisor's process and the daemon's pid, once both handle signals."""
+    argv = [*SUPERVISORS[request.param], sys.executable, "-c", DAEMON, str(tmp_path)]
+    with subprocess.Popen(argv, stdout=subprocess.PIPE) as supervisor:
+        yield supervisor, int(supervisor.stdout.readline())
+
+
+def test_a_supervisor_waits_for_a_stopping_daemon_and_returns_its_code(supervised):
+    supervisor, daemon = supervised
+    supervisor.send_signal(signal.SIGTERM)
+    assert supervisor.wait() == 7
+    assert not processes.is_alive(daemon)
+
+
+def test_a_supervisor_exits_while_a_restarting_daemon_lives_on(supervised, tmp_path):
+    supervisor, daemon = supervised
+    assert processes.handles(supervisor.pid, RESTART_SIGNAL)
+    supervisor.send_signal(RESTART_SIGNAL)
+    assert supervisor.wait() == 0
+    assert processes.previous_pids(tmp_path) == [daemon]
+    processes.stop_previous(tmp_path)
+    assert not processes.is_alive(daemon)
+
+
+def test_pids_from_before_a_reboot_are_not_trusted(tmp_path):
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
+        pid_file(tmp_path).write_text(str(other.pid))
+        (tmp_path / f"previous-{other.pid}.lock").touch()
+        assert bootstrap.running_pid(tmp_path) is None
+        assert processes.previous_pids(tmp_path) == []
+    assert os.listdir(tmp_path) == ["daemon.pid"]  # noqa: PTH208
+
+
+EXITED = "the daemon exited with code 1"
+
+
+@pytest.mark.parametrize(
+    ("lines", "reason"),
+    [
+        (['{"event": "node_started"}'], None),
+        ([EXITED], (EXITED, "")),
+        (["error: no key", "hint: restore it", EXITED, "error: later"], ("no key", "restore it")),
+        (["error: one", "two", "hint: ", EXITED], ("one\ntwo", "")),
+        (["error: no key", "hint:", EXITED], ("no key", "")),
+        (["Traceback", "ImportError: x", EXITED], (f"{EXITED}: ImportError: x", "")),
+        (["    | KeyError: 'x'", "    +------", EXITED], (f"{EXITED}: KeyError: 'x'", "")),
+    ],
+)
+def test_the_reason_for_an_exit_is_found_in_the_log(lines, reason):
+    assert exit_reason(lines) == reason
