@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.core.validation.stack import validate_cluster_settings
-from swarmpy.daemon import systemd
+from swarmpy.daemon import config, systemd
 from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.bootstrap_state import BootstrapState
 from swarmpy.daemon.clock import SystemClock
@@ -133,6 +133,7 @@ def start(
         TimedOut: the daemon exited or does not respond; the message gives the reason.
         WrongState: the unit cannot be installed.
     """
+    config.check(settings)
     startup_log = StartupLog(settings.state_dir)
     if systemd.is_available():
         systemd.install(settings, environment)
