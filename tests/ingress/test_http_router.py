@@ -111,7 +111,7 @@ async def test_a_successor_takes_over_the_port_without_closing_a_busy_connection
 
     def get(connection: http.client.HTTPConnection) -> bool:
         """Send a request, and return whether the router closes the connection."""
-        connection.request("GET", "/", headers={"Host": "shop.example"})
+        connection.request("GET", "/cart", headers={"Host": "shop.example"})
         response = connection.getresponse()
         response.read()
         assert response.status == 200

@@ -34,16 +34,16 @@ def reasons(swarm):
     return [event.reason for event in view(swarm).events]
 
 
-async def one_task_per_node(swarm):
+async def spread_tasks(swarm):
     await create(swarm, TASKS)
     await until_running(swarm, TASKS, within_s=2)
-    assert set(running(swarm).values()) == set(swarm.hosts)
+    assert set(running(swarm).values()) >= {"m1", "m2", "m3", "w1"}
     return running(swarm)
 
 
 def test_restarting_every_node_in_turn_moves_no_task():
     async def scenario(swarm):
-        before = await one_task_per_node(swarm)
+        before = await spread_tasks(swarm)
         for node in [leader_of(swarm), "m2", "w1"]:
             await swarm.stop_for_restart(node)
             assert leader_of(swarm) != node
@@ -61,10 +61,10 @@ def test_restarting_every_node_in_turn_moves_no_task():
 
 def test_a_node_that_does_not_return_is_down_after_the_grace_period():
     async def scenario(swarm):
-        await one_task_per_node(swarm)
+        replaced = list((await spread_tasks(swarm)).values()).count("w1")
         await swarm.stop_for_restart("w1")
         announced_s = now()
-        await until_running(swarm, TASKS + 1, within_s=RESTART_GRACE_S + 5)
+        await until_running(swarm, TASKS + replaced, within_s=RESTART_GRACE_S + 5)
         assert now() - announced_s >= RESTART_GRACE_S
         assert status(swarm, "w1").state == NODE_STATE_DOWN
         assert status(swarm, "w1").message == "did not return within 60 s of announcing a restart"
@@ -75,7 +75,7 @@ def test_a_node_that_does_not_return_is_down_after_the_grace_period():
 
 def test_the_announcement_survives_a_leader_with_another_clock():
     async def scenario(swarm):
-        await one_task_per_node(swarm)
+        await spread_tasks(swarm)
         leader = leader_of(swarm)
         swarm.skew(leader, -600)
         await swarm.stop_for_restart("w1")
