@@ -49,6 +49,8 @@ class LocalPort(NamedTuple):
     target: int
     addresses: tuple[str, ...]
     """The container's own addresses, where it listens on `target`."""
+    bound_address: str = ""
+    """The one of `addresses` to which the engine forwards the port."""
 
 
 class Peer(NamedTuple):
@@ -94,6 +96,7 @@ def local_ports(tasks: Iterable[Task], networks: Mapping[str, Network]) -> Itera
                 any_encrypted(networks.get(address.network_id) for address in task.addresses),
                 binding.target,
                 tuple(sorted(addresses - {""})),
+                binding.address,
             )
 
 

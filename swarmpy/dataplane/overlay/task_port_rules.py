@@ -41,6 +41,7 @@ SETS: Final = {
     "set direct_macs": "ether_addr",
     "set remote_plain": _ADDRESS_PORT,
     "set remote_encrypted": _ADDRESS_PORT,
+    "map bindings": f"{_PORT} : ipv4_addr . inet_service",
     "map from_plain": "ether_addr : mark",
     "map from_encrypted": "ether_addr : mark",
     "map to_plain": "ipv4_addr : mark",
@@ -75,6 +76,12 @@ def elements_of(ports: TaskPorts, address: str) -> Elements:
             for port in private
             for container_address in port.addresses
         ],
+        "bindings": {
+            (port.protocol, port.port): f"{port.protocol} . {port.port} : "
+            f"{port.bound_address} . {port.target}"
+            for port in sorted(private)
+            if _is_ipv4(port.bound_address)
+        }.values(),
         "direct": direct,
         "direct_macs": map(mac_of, direct),
         "remote_plain": remote[False],
@@ -137,6 +144,15 @@ def _chains(address: str) -> Mapping[str, tuple[str, Sequence[str]]]:
                 "ip saddr @direct accept",
                 f'iifname "{TUNNEL}" ether saddr @direct_macs accept',
                 f"{port} @private drop",
+            ],
+        ),
+        # Comes after Docker's own DNAT rules, which are missing while the engine restarts. The
+        # chain "arriving" has admitted only other nodes.
+        "engine_fallback": (
+            f"nat hook prerouting priority {AFTER_DSTNAT}",
+            [
+                f"ip daddr {address} meta l4proto {{ tcp, udp, sctp }} "
+                f"dnat ip to {port} map @bindings"
             ],
         ),
         "choose_tunnel": (
