@@ -1,0 +1,245 @@
+"""Three hosts are upgraded with `swarmpy restart`: from the release, and to the next version."""
+
+import contextlib
+import itertools
+import json
+import re
+import shutil
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+
+import swarmpy
+from swarmpy.errors import SwarmPyError
+from tests.e2e.cluster import until
+from tests.e2e.hosts import FABRIC, run
+from tests.release.checkout import environment_for, release_tree
+from tests.release.mixed_cluster import WAIT_S, MixedCluster, containers
+
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
+
+STACK = """
+services:
+  web:
+    image: swarmpy/hello:1
+    ports: ["8080:80"]
+    networks: [front]
+    stop_grace_period: 1s
+    x-swarmpy: {ingress: {host: shop.example}}
+    deploy: {replicas: 3}
+networks:
+  front: {driver: overlay}
+"""
+NEXT_VERSION = "99.0.0"
+# Only SwarmPy's DNS server knows this name. The engine's own would answer for "web".
+CONTAINER_LOAD = """
+rm -f /tmp/stop
+while [ ! -e /tmp/stop ]; do
+  timeout 15 wget -qO- http://tasks.web/ http://web/ 2>&1 || echo "FAILED $(date +%X)"
+  sleep 0.3
+done
+"""
+NUMBERS = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def cluster(make_hosts, tmp_path_factory):
+    """Three managers of the release with the default heartbeat, each with one task."""
+    release_tree()
+    cluster = MixedCluster(make_hosts(3))
+    first, *others = cluster.hosts
+    cluster.init(first)
+    for host in others:
+        cluster.join(host, "manager")
+    until(lambda: cluster.all_ready(first), WAIT_S, "three nodes are ready")
+    file = tmp_path_factory.mktemp("rolling") / "stack.yaml"
+    file.write_text(STACK)
+    cluster.swarmpy(first, "stack", "deploy", "-c", str(file), "shop")
+    assert [len(containers(host)) for host in cluster.hosts] == [1, 1, 1]
+    return cluster
+
+
+@pytest.fixture(scope="module")
+def next_version(tmp_path_factory):
+    """The environment that runs a copy of this code with another version number."""
+    tree = tmp_path_factory.mktemp("next")
+    shutil.copytree(Path(swarmpy.__file__).parent, tree / "swarmpy")
+    init = tree / "swarmpy" / "__init__.py"
+    init.write_text(init.read_text().replace(f'"{swarmpy.__version__}"', f'"{NEXT_VERSION}"'))
+    return environment_for(tree)
+
+
+def restart(cluster, host, environment=None):
+    cluster.upgraded.add(host)
+    state_dir = str(cluster.state_dir(host))
+    cluster.swarmpy(host, "restart", "--state-dir", state_dir, environment=environment)
+
+
+def upgrade_remaining(cluster):
+    for host in cluster.hosts:
+        if host not in cluster.upgraded:
+            restart(cluster, host)
+
+
+def workload(cluster):
+    """Return the running containers and every task that was ever created."""
+    tasks = {task.id for task in cluster.rows(cluster.hosts[0]).task}
+    return tasks, {host.name: containers(host) for host in cluster.hosts}
+
+
+def events(cluster):
+    return [event.reason for event in cluster.rows(cluster.hosts[0]).event]
+
+
+def swarmpy_processes(host):
+    """Return the command line by pid, for the processes of SwarmPy on a host."""
+    found = {}
+    for pid in run("ip", "netns", "pids", host.namespace).split():
+        with contextlib.suppress(OSError):
+            command = Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ")
+            if re.search(r"-m swarmpy\.(daemon|gossip|ingress)", command):
+                found[int(pid)] = command
+    return found
+
+
+@contextlib.contextmanager
+def writes_are_kept(cluster):
+    """Write through each manager in turn during the block; then find each acknowledged write."""
+    acknowledged, stop = set(), threading.Event()
+
+    def write():
+        for host in itertools.cycle(cluster.hosts):
+            if stop.wait(0.1):
+                return
+            with contextlib.suppress(SwarmPyError), cluster.client(host) as client:
+                acknowledged.add(client.create_config(f"config-{next(NUMBERS)}", b"x").id)
+
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        writer.join()
+    assert len(acknowledged) >= 10
+    for host in cluster.hosts:
+        assert acknowledged <= {row.id for row in cluster.rows(host).config}
+
+
+def start_load(enter, targets):
+    argv = [*enter, sys.executable, str(Path(__file__).with_name("load.py")), *targets]
+    return subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+
+def external_load(targets):
+    return start_load(["nsenter", f"--net=/run/netns/{FABRIC}"], targets)
+
+
+def check_load(process):
+    results = json.loads(process.communicate(timeout=WAIT_S)[0])
+    assert {name: item["failed"][:5] for name, item in results.items() if item["failed"]} == {}
+    assert min(item["succeeded"] for item in results.values()) >= 10
+
+
+@contextlib.contextmanager
+def no_request_fails(cluster):
+    """Load every host's ingress, published port, userspace proxy, DNS server and overlay."""
+    hosts = cluster.hosts
+    targets = [f"shop.example@{host.address}:80" for host in hosts]
+    targets += [f"{host.address}:8080" for host in hosts]
+    clients = [external_load(targets)]
+    clients += [start_load(host.inside(), ["127.0.0.1:8080"]) for host in hosts]
+    execs = [
+        ["docker", "-H", host.docker_host, "exec", host.docker("ps", "-q").strip()]
+        for host in hosts
+    ]
+    loops = [
+        subprocess.Popen([*argv, "sh", "-c", CONTAINER_LOAD], stdout=subprocess.PIPE, text=True)
+        for argv in execs
+    ]
+    try:
+        yield
+    finally:
+        for argv in execs:
+            run(*argv, "touch", "/tmp/stop")
+        outputs = [loop.communicate(timeout=WAIT_S)[0] for loop in loops]
+    for client in clients:
+        check_load(client)
+    for output in outputs:
+        assert [line for line in output.splitlines() if "FAILED" in line or "wget" in line] == []
+        assert output.count("hello from") >= 10
+
+
+def test_an_upgrade_from_the_release_restarts_no_container_and_loses_no_write(cluster):
+    before = workload(cluster)
+    leader = cluster.leader(cluster.hosts[0])
+    follower = next(host for host in cluster.hosts if host != leader)
+    with writes_are_kept(cluster):
+        restart(cluster, follower)  # under a leader that knows no announcements
+        restart(cluster, leader)
+        upgrade_remaining(cluster)
+    nodes = cluster.json(leader, "node", "ls")
+    assert [node["description"]["swarmpy_version"] for node in nodes] == [swarmpy.__version__] * 3
+    assert all(node["description"]["protocols"] for node in nodes)
+    assert "NodeDown" not in events(cluster)
+    assert workload(cluster) == before
+
+
+def test_an_upgrade_to_the_next_version_fails_no_request(cluster, next_version):
+    upgrade_remaining(cluster)
+    before, announced = workload(cluster), events(cluster).count("NodeRestarting")
+    old = {host: swarmpy_processes(host).keys() for host in cluster.hosts}
+    leader = cluster.leader(cluster.hosts[0])
+    with no_request_fails(cluster), writes_are_kept(cluster):
+        for host in sorted(cluster.hosts, key=lambda host: host != leader):
+            restart(cluster, host, next_version)
+        until(
+            lambda: not any(old[host] & swarmpy_processes(host).keys() for host in old),
+            WAIT_S,
+            "no process runs the previous version",
+        )
+    nodes = cluster.json(leader, "node", "ls")
+    assert [node["description"]["swarmpy_version"] for node in nodes] == [NEXT_VERSION] * 3
+    assert "NodeDown" not in events(cluster)
+    assert events(cluster).count("NodeRestarting") == announced + 3
+    assert workload(cluster) == before
+
+
+def test_a_restart_of_the_engine_fails_no_request_on_other_nodes(cluster):
+    upgrade_remaining(cluster)
+    before = workload(cluster)
+    host, *others = cluster.hosts
+    targets = [f"{other.address}:8080" for other in others]
+    client = external_load([*targets, *(f"shop.example@{other.address}:80" for other in others)])
+    host.stop_engine()
+    host.start_engine()
+    assert workload(cluster) == before
+    check_load(client)
+
+
+def test_the_previous_daemon_serves_while_the_next_one_fails_and_ends_with_stop(cluster, tmp_path):
+    upgrade_remaining(cluster)
+    host, state_dir = cluster.hosts[2], str(cluster.state_dir(cluster.hosts[2]))
+    shutil.copytree(Path(swarmpy.__file__).parent, tmp_path / "swarmpy")
+    (tmp_path / "swarmpy/daemon/__main__.py").write_text("raise RuntimeError('a broken build')")
+
+    def fail_to_restart():
+        argv = ("restart", "--state-dir", state_dir)
+        result = cluster.swarmpy(host, *argv, environment=environment_for(tmp_path), check=False)
+        assert result.returncode == 5
+        assert "RuntimeError: a broken build" in result.stderr
+
+    before = workload(cluster)
+    client = external_load([f"shop.example@{host.address}:80"])
+    fail_to_restart()
+    restart(cluster, host)
+    check_load(client)
+    assert workload(cluster) == before
+
+    fail_to_restart()
+    cluster.swarmpy(host, "stop", "--state-dir", state_dir)
+    until(lambda: not swarmpy_processes(host), 10, "no process is left")
+    assert containers(host) == before[1][host.name]
