@@ -71,12 +71,21 @@ class Log:
                 self._size = 0
 
 
+def reset_oom_score() -> None:
+    """Give up the daemon's protection from the OOM killer, which a task would inherit."""
+    path = "/proc/self/oom_score_adj"
+    with contextlib.suppress(OSError), open(path, "r+b", buffering=0) as file:  # noqa: PTH123
+        if int(file.read()) < 0:
+            os.pwrite(file.fileno(), b"0", 0)
+
+
 def launch(parameters: dict[str, object]) -> subprocess.Popen[bytes]:
     """Start the process in a session of its own, within its control groups and limits."""
 
     def enter() -> None:
         for number in CAUGHT_SIGNALS:
             signal.signal(number, signal.SIG_DFL)
+        reset_oom_score()
         for procs in parameters["cgroups"]:  # type: ignore[attr-defined]
             with open(procs, "w", encoding="ascii") as file:  # noqa: PTH123
                 file.write("0")
