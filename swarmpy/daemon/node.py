@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 import shutil
 from collections.abc import Callable, Iterator, Sequence
@@ -48,6 +49,7 @@ from swarmpy.task_group import TaskGroup, cancel_and_wait
 log = structlog.get_logger()
 
 ADDRESS_WAIT_S = 1.0
+ANNOUNCE_TIMEOUT_S = 3.0
 LISTENING_POLL_S = 0.05
 STOP_GRACE_S = 0.5
 
@@ -243,12 +245,16 @@ class Node:
             return
         if agent.session_state.is_connected:
             await self._overlap.wait_for_takeover()
-        if self._overlap.is_taking_over:
-            return  # the previous daemon still serves, and the next one takes over from it
         log.info("restarting")
         # A leader transfers its leadership here, so the announcement reaches the next leader.
         await cancel_and_wait(self._control_tasks)
         await agent.detach()
+        if self._overlap.is_taking_over:
+            # The previous daemon still serves, and the next one takes over from it.
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(ANNOUNCE_TIMEOUT_S):
+                    await agent.announce_restart()
+            return
         gossip.detach()
         async with TaskGroup() as group:
             announcing = group.create_task(agent.announce_restart(), name="announcement")
