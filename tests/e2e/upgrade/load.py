@@ -18,6 +18,7 @@ def send(target, keep_alive, stop, result):
     host, _, address = target.rpartition("@")
     connection = http.client.HTTPConnection(address, timeout=TIMEOUT_S)
     while not stop.wait(PAUSE_S):
+        began_s = time.monotonic()
         try:
             connection.request("GET", "/", headers={"Host": host or address})
             response = connection.getresponse()
@@ -28,6 +29,7 @@ def send(target, keep_alive, stop, result):
         except (OSError, http.client.HTTPException) as error:
             result["failed"].append(f"{time.strftime('%X')} {error!r}")
             connection.close()
+        result["slowest_s"] = max(result.get("slowest_s", 0), round(time.monotonic() - began_s, 2))
         if not keep_alive:
             connection.close()
 

@@ -51,7 +51,7 @@ def cluster(make_hosts, tmp_path_factory):
     file = tmp_path_factory.mktemp("mixed") / "stack.yaml"
     file.write_text(STACK)
     cluster.swarmpy(first, "stack", "deploy", "-c", str(file), "shop")
-    # As docs/operations/upgrades.md advises, so that a restarting node is not declared down.
+    # The tests stop and start daemons, which must not be declared down meanwhile.
     cluster.swarmpy(first, "cluster", "update", "--dispatcher-heartbeat", "60s")
     return cluster
 

@@ -140,6 +140,7 @@ def external_load(targets):
 
 def check_load(process):
     results = json.loads(process.communicate(timeout=WAIT_S)[0])
+    print(results)
     assert {name: item["failed"][:5] for name, item in results.items() if item["failed"]} == {}
     assert min(item["succeeded"] for item in results.values()) >= 10
 
