@@ -14,6 +14,7 @@ from swarmpy.core.model.service import (
     GLOBAL,
     is_job,
     is_job_finished,
+    may_complete,
     mode_of,
     recorded_job_status,
 )
@@ -28,7 +29,7 @@ from swarmpy.core.model.task import (
     should_run,
 )
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies
-from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS, may_complete
+from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.manager.api.service_changes import MANUAL_ROLLBACK
 from swarmpy.manager.api.services import tally_of
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING, Severity
