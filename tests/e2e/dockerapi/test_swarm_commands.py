@@ -92,7 +92,7 @@ def test_a_failed_update_is_reported_and_a_job_completes(swarm):
     assert '"task: non-zero exit (1)"' in column(docker, "{{.Error}}", "service", "ps", "bad")
     docker("service", "rm", "bad")
     job = ("--name", "job", "--mode", "replicated-job", "--replicas", "2")
-    assert "2 out of 2 complete" in docker(*create, *job, IMAGE, "true")
+    assert "job complete" in docker(*create, *job, IMAGE, "true")
     assert column(docker, "{{.Replicas}}", "service", "ls") == ["0/2 (2/2 completed)"]
     docker("service", "rm", "job")
 
@@ -105,7 +105,7 @@ def test_a_stack_is_deployed_twice_and_removed(docker, swarm, tmp_path):
     until(lambda: swarm.nodes[0].get(8091), 30, "the port responds")
     assert column(docker, "{{.Name}} {{.Services}}", "stack", "ls") == ["shop 1"]
     assert "shop" in swarm.must("stack", "ls")
-    read = ("exec", "shop_web.1", "--", "cat", "/run/secrets/word", "/etc/page")
+    read = ("task", "exec", "shop_web.1", "cat", "/run/secrets/word", "/etc/page")
     assert swarm.must(*read) == "hushtext"
 
     before = docker("stack", "ps", "-q", "shop")
