@@ -195,6 +195,15 @@ def test_status_of_a_healthy_swarm(healthy):
     assert manager["swarm"]["totals"]["replicas_ready"] == 4
     code, worker = healthy.status(WORKER)
     assert (code, worker["node"]["state"], worker["swarm"]) == (0, "ready", None)
+    remote = healthy.swarm.swarmpy(
+        1,
+        *("status", "--format", "json"),
+        host=f"{healthy.swarm.address(3)}:2378",
+        environment={"SWARMPY_IDENTITY": str(healthy.identity)},
+    )
+    report = json.loads(remote.stdout)
+    assert report["node"] is None
+    assert set(report["swarm"]["totals"].values()) == {0}, "this account may read no object"
 
 
 def test_stopping_a_host_fires_an_alert_and_fails_status(healthy):
