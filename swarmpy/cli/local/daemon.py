@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import sys
 from collections import deque
 from collections.abc import Iterable
@@ -58,18 +59,26 @@ def logs(
     try:
         directory = local_state_dir(state_dir, default_state_dir())
         if systemd.is_available() and (unit := systemd.unit_of(directory)).exists():
-            os.execvp("journalctl", journal_command(unit.name, count, since_s, follow=follow))
+            os.execvp("journalctl", _journal_command(unit.name, count, since_s, follow=follow))
         _print_file(directory, count, since_s, follow=follow)
     except PermissionError as error:
         raise _unreadable(error) from None
 
 
-def journal_command(
+def _journal_command(
     unit: str, count: int | None, since_s: float | None, *, follow: bool
 ) -> list[str]:
     """Return the journalctl command that prints the same as `logs` does from a file."""
-    command = ["journalctl", f"--unit={unit}", "--output=cat", "--all", "--no-pager"]
-    command.append("--no-tail" if count is None else f"--lines={count}")
+    command = ["journalctl", f"--unit={unit}", "--all", "--no-pager", "--quiet"]
+    if count is not None and since_s is not None:
+        # With both limits, journalctl prints the first lines instead of the last. Use the tighter.
+        probe = [*command, f"--lines={count}", "--output=short-unix"]
+        oldest = subprocess.run(probe, capture_output=True, check=False).stdout.split(maxsplit=1)
+        if oldest and float(oldest[0]) < since_s:
+            count = None
+        else:
+            since_s = None
+    command += ["--output=cat", "--no-tail" if count is None else f"--lines={count}"]
     if since_s is not None:
         command.append(f"--since=@{max(since_s, 0):.3f}")
     return [*command, "--follow"] if follow else command
