@@ -35,9 +35,9 @@ def network_to_native(docker: Json) -> tuple[NetworkSpec, list[str]]:
         name=docker["Name"],
         labels=docker["Labels"],
         driver=docker.get("Driver", "bridge"),
-        internal=docker.get("Internal"),
-        attachable=docker.get("Attachable"),
-        ipv6=docker.get("EnableIPv6"),
+        internal=docker.get("Internal", False),
+        attachable=docker.get("Attachable", False),
+        ipv6=docker.get("EnableIPv6", False),
         docker=to_record({key: docker[key] for key in ("IPAM", "Options") if key in docker}),
     )
     warnings = _set_pools(docker.get("IPAM", {}), spec)

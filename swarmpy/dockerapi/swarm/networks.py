@@ -56,7 +56,7 @@ async def list_networks(
         and wanted.allows("type", "custom")
         and wanted.allows("driver", resource["Driver"])
         and wanted.allows_labels(resource["Labels"] or {})
-        and wanted.allows_prefix("name", resource["Name"])
+        and any(part in resource["Name"] for part in wanted["name"] or [""])
         and wanted.allows_prefix("id", resource["Id"])
     ]
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cache, lru_cache
 
 from swarmpy.core.model.service import is_current_version, is_job, mode_of
 from swarmpy.core.model.task import has_completed, is_live, occupies_slot, since_ms
@@ -173,6 +173,8 @@ def _service_status(service: Service, tasks: Iterable[Task]) -> Json:
         case "replicated_job":
             job = service.spec.replicated_job
             desired = job.parallelism or job.completions
+        case _:
+            pass
     return {"RunningTasks": running, "DesiredTasks": desired, "CompletedTasks": completed}
 
 
@@ -196,9 +198,10 @@ class TaskEncoder:
     def __init__(self, snapshot: Snapshot) -> None:
         self._snapshot = snapshot
         self._templates: dict[tuple[str, int], TaskTemplate] = {}
-        self._networks = {
-            row.id: encode(attached_network(row, snapshot)) for row in snapshot.rows("networks")
-        }
+        self._networks = snapshot.tables["networks"]
+        self._network_json = cache(
+            lambda row_id: encode(attached_network(self._networks[row_id], snapshot))
+        )
 
     def template(self, task: Task) -> TaskTemplate:
         key = (task.service_id, task.spec_version)
@@ -240,7 +243,7 @@ class TaskEncoder:
             text += f',"NodeID":"{task.node_id}"'
         text += f',"Status":{_task_status(task)},"DesiredState":"{self.desired_state(task)}"'
         attachments = [
-            f'{{"Network":{self._networks[item.network_id]},"Addresses":["{item.address}"]}}'
+            f'{{"Network":{self._network_json(item.network_id)},"Addresses":["{item.address}"]}}'
             for item in task.addresses
             if item.address and item.network_id in self._networks
         ]

@@ -131,13 +131,13 @@ def _set_container(source: Json, container: ContainerSpec, result: Conversion) -
     command = source.get("Command", [])
     container.MergeFrom(
         ContainerSpec(
-            image=source.get("Image"),
+            image=source.get("Image", ""),
             command=None if command == [""] else command,
             no_entrypoint=command == [""],
             args=source.get("Args"),
-            working_dir=source.get("Dir"),
-            user=source.get("User"),
-            hostname=source.get("Hostname"),
+            working_dir=source.get("Dir", ""),
+            user=source.get("User", ""),
+            hostname=source.get("Hostname", ""),
             labels=source.get("Labels"),
             mounts=[_mount(mount, result) for mount in source.get("Mounts", ())],
             secrets=list(_files(source, "Secret", SECRETS_DIRECTORY, result)),
@@ -145,10 +145,10 @@ def _set_container(source: Json, container: ContainerSpec, result: Conversion) -
             stop_signal=source.get("StopSignal", "").upper(),
             stop_grace_s=_seconds(source, "StopGracePeriod"),
             no_stop_grace=source.get("StopGracePeriod") == 0,
-            read_only=source.get("ReadOnly"),
-            init=source.get("Init"),
-            tty=source.get("TTY"),
-            stdin_open=source.get("OpenStdin"),
+            read_only=source.get("ReadOnly", False),
+            init=source.get("Init", False),
+            tty=source.get("TTY", False),
+            stdin_open=source.get("OpenStdin", False),
             cap_add=[_capability(name) for name in source.get("CapabilityAdd", ())],
             cap_drop=[_capability(name) for name in source.get("CapabilityDrop", ())],
             extra_hosts=list(_extra_hosts(source.get("Hosts", []), result)),
@@ -170,7 +170,7 @@ def _set_container(source: Json, container: ContainerSpec, result: Conversion) -
     host = HostOptions(
         groups=source.get("Groups"),
         sysctls=source.get("Sysctls"),
-        oom_score=source.get("OomScoreAdj"),
+        oom_score=source.get("OomScoreAdj", 0),
         security_options=list(_security_options(source.get("Privileges", {}), result)),
         ulimits=[
             Ulimit(name=limit["Name"], soft=limit["Soft"], hard=limit["Hard"])
@@ -205,7 +205,7 @@ def _health_check(source: Json, result: Conversion) -> types.HealthCheck | None:
         test=test[:1] if test[:1] == ["NONE"] else test,
         interval_s=_seconds(source, "Interval"),
         timeout_s=_seconds(source, "Timeout"),
-        retries=source.get("Retries"),
+        retries=source.get("Retries", 0),
         start_period_s=_seconds(source, "StartPeriod"),
         start_interval_s=_seconds(source, "StartInterval"),
     )
@@ -255,9 +255,9 @@ def _mount(source: Json, result: Conversion) -> types.Mount:
     propagation = bind.get("Propagation", "")
     return types.Mount(
         type=MOUNT_TYPES[kind],
-        source=source.get("Source"),
-        target=source.get("Target"),
-        read_only=source.get("ReadOnly"),
+        source=source.get("Source", ""),
+        target=source.get("Target", ""),
+        read_only=source.get("ReadOnly", False),
         propagation="" if propagation == "rprivate" else propagation,
         create=bind.get("CreateMountpoint"),
         no_copy=volume.get("NoCopy"),
@@ -355,7 +355,7 @@ def _set_swap(source: Json, task: TaskSpec) -> None:
 
 def _set_placement(source: Json, task: TaskSpec, result: Conversion) -> None:
     placement = Placement(
-        constraints=source.get("Constraints"), max_replicas_per_node=source.get("MaxReplicas")
+        constraints=source.get("Constraints"), max_replicas_per_node=source.get("MaxReplicas", 0)
     )
     for preference in source.get("Preferences", ()):
         key = preference.get("Spread", {}).get("SpreadDescriptor", "")

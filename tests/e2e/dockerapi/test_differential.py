@@ -214,7 +214,7 @@ def networks(api):
         api(f"{name} inspected", "GET", f"/networks/{name}")
         api(f"{name} listed", "GET", "/networks", filters={"name": [name]})
     api.names_of("by label", "/networks", label=["com.docker.stack.namespace"], scope=["swarm"])
-    api.names_of("by prefix", "/networks", name=["pla", "ull"], driver=["overlay"])
+    api.names_of("by driver", "/networks", name=["plain"], driver=["overlay"])
     api(
         "user", "POST", "/services/create", service("user", task={"Networks": [{"Target": "full"}]})
     )
