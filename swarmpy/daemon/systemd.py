@@ -23,7 +23,7 @@ from swarmpy.security.node_key import PASSPHRASE_FILE, key_source_name
 
 UNIT = Path("/etc/systemd/system/swarmpy.service")
 UNIT_MAIN: Final = Path(__file__).absolute().parent / "lifecycle" / "unit_main.sh"
-KEPT_VARIABLES: Final = (PASSPHRASE_FILE, "SWARMPY_LOG")
+KEPT_VARIABLES: Final[tuple[str, ...]] = (PASSPHRASE_FILE, "SWARMPY_LOG")
 """Copied to the unit from the command's environment, and kept when the unit is rewritten."""
 PYTHON_VARIABLES: Final = ("PYTHONPATH", "PYTHONSAFEPATH")
 """They select the code that runs, so they come only from the command that writes the unit."""
