@@ -19,6 +19,8 @@ from typing import Final
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _MFD_CLOEXEC: Final = 1
 _MS_BIND, _MNT_DETACH, _UMOUNT_NOFOLLOW = 4096, 2, 8
+_MS_RDONLY, _MS_REMOUNT, _MS_PRIVATE = 1, 32, 1 << 18
+_AT_FDCWD, _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = -100, 1, 4
 _SYSCALL_NUMBERS: Final = {
     "add_key": (248, 217),
     "bpf": (321, 280),
@@ -31,8 +33,8 @@ _SYSCALL_NUMBERS: Final = {
 """System call numbers on x86_64 and in asm-generic/unistd.h."""
 _COLUMNS: Final = {"x86_64": 0, "aarch64": 1, "riscv64": 1}
 _COLUMN: Final = _COLUMNS.get(os.uname().machine) if sys.maxsize > 1 << 32 else None
-_PIDFD_OPEN: Final = 434
-"""Recent system calls such as this one have the same number on all common architectures."""
+_OPEN_TREE, _MOVE_MOUNT, _PIDFD_OPEN = 428, 429, 434
+"""Recent system calls such as these have the same number on all common architectures."""
 
 NOBODY: Final = 65534
 """User and group id of processes that have dropped their privileges."""
@@ -141,3 +143,23 @@ def unmount(target: os.PathLike[str]) -> None:
     """Detach the topmost mount of a path, even if it is in use."""
     if _LIBC.umount2(os.fsencode(target), _MNT_DETACH | _UMOUNT_NOFOLLOW):
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+@contextmanager
+def detached_mount(source: os.PathLike[str]) -> Iterator[int]:
+    """Yield a bind mount of a path that can be attached in any namespace. Needs Linux 5.2."""
+    flags = _OPEN_TREE_CLONE | os.O_CLOEXEC
+    descriptor = libc("syscall", _OPEN_TREE, _AT_FDCWD, os.fsencode(source), flags)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def attach_mount(mount: int, target: os.PathLike[str], *, read_only: bool) -> None:
+    """Attach the result of `detached_mount` to a path in this thread's mount namespace."""
+    path = os.fsencode(target)
+    libc("syscall", _MOVE_MOUNT, mount, b"", _AT_FDCWD, path, _MOVE_MOUNT_F_EMPTY_PATH)
+    libc("mount", None, path, None, ctypes.c_ulong(_MS_PRIVATE), None)
+    if read_only:
+        libc("mount", None, path, None, ctypes.c_ulong(_MS_REMOUNT | _MS_BIND | _MS_RDONLY), None)

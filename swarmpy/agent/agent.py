@@ -56,6 +56,7 @@ from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.objects_pb2 import ManagerStatus, Network, Task
+from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup, cancel_and_wait
@@ -135,6 +136,10 @@ class Agent:
         """Return the local tasks, each with its last reported status."""
         return [] if self._worker is None else self._worker.tasks()
 
+    def tasks_matching(self, matches: Callable[[TaskSpec], bool]) -> list[Task]:
+        """Like `tasks`, for those whose spec matches."""
+        return [] if self._worker is None else self._worker.tasks_matching(matches)
+
     def networks(self) -> list[Network]:
         """Return the networks of the local tasks."""
         return [] if self._worker is None else self._worker.networks()
@@ -200,7 +205,7 @@ class Agent:
                 self.hostname,
                 self.generic_resources,
                 self.overlay,
-                has_ingress=self.ingress is not None,
+                ingress_ports=() if self.ingress is None else self.ingress.port_numbers,
                 metrics_address=self.metrics_address,
                 missing_addresses=self.missing_addresses,
             ),

@@ -33,7 +33,7 @@ class NodeDescriber:
         generic: Mapping[str, int],
         overlay: Overlay,
         *,
-        has_ingress: bool = False,
+        ingress_ports: Sequence[int] = (),
         metrics_address: str = "",
         missing_addresses: Callable[[], Sequence[str]] = tuple,
     ) -> None:
@@ -45,7 +45,7 @@ class NodeDescriber:
         self._hostname = hostname
         self._generic = generic
         self._overlay = overlay
-        self._has_ingress = has_ingress
+        self._ingress_ports = ingress_ports
         self._metrics_address = metrics_address
         self._missing_addresses = missing_addresses
         self._current: NodeDescription | None = None
@@ -86,7 +86,8 @@ class NodeDescriber:
         description.protocols.extend(to_wire(SUPPORTED))
         description.no_overlay = self._overlay.unable
         description.encryption = self._overlay.encryption
-        description.has_ingress = self._has_ingress
+        description.has_ingress = bool(self._ingress_ports)
+        description.ingress_ports.extend(self._ingress_ports)
         description.metrics_address = self._metrics_address
         description.missing_addresses.extend(self._missing_addresses())
         description.subnets.extend(await self._overlay.subnets())

@@ -37,6 +37,7 @@ COMMANDS = {
     "token": "Manage join tokens.",
     "credential": "Manage account credentials.",
     "kubeconfig": "Write a kubeconfig for kubectl and helm.",
+    "docker-context": "Create a context for the docker CLI.",
     "node": "Manage nodes.",
     "stack": "Manage stacks.",
     "service": "Manage services.",

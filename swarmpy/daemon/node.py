@@ -23,7 +23,7 @@ from swarmpy.daemon.lifecycle.overlap import Overlap
 from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.backends import create_ingress, create_overlay, create_runtime
 from swarmpy.daemon.roles.data_plane import open_data_plane
-from swarmpy.daemon.roles.docker_socket import DockerApi, DockerSocket
+from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
 from swarmpy.daemon.roles.threads import DnsThread
@@ -76,6 +76,8 @@ class Node:
         self._known = KnownManagers(self._disk, settings.state_dir)
         self._renewal: Renewal
         """Set once the TLS key has been decrypted."""
+        self._docker_api: DockerApi
+        """Set before a role runs."""
         self._status = NodeStatus(self._clock, [])
         self._exporter = Exporter(settings, self._status, self._clock)
         self._role_changed = asyncio.Event()
@@ -132,7 +134,6 @@ class Node:
     ) -> None:
         settings, rng, node_id = self._settings, random.SystemRandom(), self._identity.node_id
         dns_server = self._dns_server()
-        docker_socket = DockerSocket(settings, self._clock)
         runtime = create_runtime(settings, node_id, self._clock, dns_server)
         data_plane, choice = await asyncio.to_thread(
             open_data_plane, settings, self._disk, self._clock, rng, self._overlap.sockets
@@ -182,7 +183,7 @@ class Node:
             agent.apply_address_change()
             addresses.change_applied()
         self._status.watch_agent(agent.session_state, runtime)
-        docker_api = DockerApi(settings, agent, self._is_manager)
+        self._docker_api = docker_api = DockerApi(settings, agent, self._is_manager)
         log.info("node_started", node=node_id, role=self._role_name())
         try:
             async with TaskGroup() as group:
@@ -192,7 +193,7 @@ class Node:
                 group.create_task(gossip.run(), name="gossip")
                 self._control_tasks += [
                     group.create_task(self._finish_takeover(agent), name="takeover"),
-                    group.create_task(docker_socket.run(docker_api), name="docker socket"),
+                    group.create_task(docker_api.run(), name="docker socket"),
                     group.create_task(self._export_metrics(agent), name="metrics"),
                     group.create_task(self._run_roles(node_key, seal, gossip), name="role"),
                 ]
@@ -278,6 +279,7 @@ class Node:
             raft_address=self._settings.raft_address,
             api_address=self._settings.api_address,
             kubernetes_address=self._settings.kubernetes_address,
+            docker_address=self._settings.docker_address,
         )
 
     async def _on_managers(self, api_addresses: Sequence[str]) -> None:
@@ -410,6 +412,7 @@ class Node:
             seal,
             gossip,
             self._status,
+            self._docker_api,
             self._exporter,
         )
         self._renewal.sign_locally = manager.sign_locally

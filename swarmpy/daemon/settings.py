@@ -24,6 +24,9 @@ CLUSTER_PORT = 2377
 """Raft and the join protocol, over TLS."""
 GOSSIP_PORT = 7947
 """UDP and TCP between all nodes. Docker Swarm uses 7946."""
+DOCKER_PORT = 2374
+"""The engine itself may use 2375 and 2376."""
+DEFAULT_ENGINE = "unix:///var/run/docker.sock"
 DOMAIN_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
                          r"(\.[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?)*")  # fmt: skip
 DOMAIN_MAX = 128
@@ -35,7 +38,14 @@ A version that converts the state so that its predecessor cannot open it raises 
 first writes it to `node.json` as `state_format`. Formats 1 and 2 have no such key.
 """
 REQUIRED_PORTS = ("cluster_port", "api_port", "gossip_port")
-OPTIONAL_PORTS = ("http_port", "https_port", "metrics_port", "metrics_tls_port", "kubernetes_port")
+OPTIONAL_PORTS = (
+    "http_port",
+    "https_port",
+    "metrics_port",
+    "metrics_tls_port",
+    "kubernetes_port",
+    "docker_port",
+)
 RUNTIMES = ("auto", "docker", "process")
 DATA_PLANES = ("auto", "nftables", "ipvs", "mesh")
 IPVS_SCHEDULERS = ("wrr", "rr", "wlc", "lc", "sh", "mh")
@@ -103,6 +113,8 @@ class Settings:
     """The port for Prometheus on other hosts, with TLS and RBAC; 0 disables it."""
     kubernetes_port: int = 6443
     """The Kubernetes API port of a manager; 0 disables it."""
+    docker_port: int = DOCKER_PORT
+    """The Docker API's TLS port on a manager; 0 disables it."""
     hostname: str = ""
     """The node's name. Defaults to the hostname of the host."""
     generic_resources: dict[str, int] = field(default_factory=dict)
@@ -130,6 +142,13 @@ class Settings:
         return self.socket_path.with_name("docker.sock")
 
     @property
+    def engine_host(self) -> str | None:
+        """`docker_host`, unless an inherited DOCKER_HOST points at this node's own Docker API."""
+        is_default = self.socket_path == socket_path_of(self.state_dir)
+        is_own = os.environ.get("DOCKER_HOST") == f"unix://{self.docker_socket_path}"
+        return self.docker_host or (DEFAULT_ENGINE if is_default and is_own else None)
+
+    @property
     def raft_dir(self) -> Path:
         """The directory of a manager's Raft log."""
         return self.state_dir / "raft"
@@ -147,6 +166,11 @@ class Settings:
         """Empty if the Kubernetes API is disabled."""
         port = self.kubernetes_port
         return join_address(self.advertise_address, port) if port else ""
+
+    @property
+    def docker_address(self) -> str:
+        """Empty if the Docker API's TLS port is disabled."""
+        return join_address(self.advertise_address, self.docker_port) if self.docker_port else ""
 
     @property
     def metrics_address(self) -> str:
@@ -202,6 +226,8 @@ def _check_ports(settings: Settings) -> None:
         minimum = 1 if name in REQUIRED_PORTS else 0
         if not minimum <= port <= 65535:
             raise InvalidInput(f"invalid {name} {port}: expected a number from {minimum} to 65535")
+        if name == "docker_port" and port == DOCKER_PORT:
+            continue  # nodes from before this setting may use its default for something else
         if port and port in used:
             raise InvalidInput(
                 f"{used[port]} and {name} are both {port}", remedy="use a different port for each"

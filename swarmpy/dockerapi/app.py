@@ -10,7 +10,7 @@ from starlette.applications import Starlette
 from starlette.datastructures import MutableHeaders
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
-from starlette.routing import BaseRoute, Match
+from starlette.routing import BaseRoute
 from starlette.types import Message, Receive, Scope, Send
 
 from swarmpy import __version__
@@ -83,10 +83,6 @@ class DockerApp:
             api_version=target.version,
             node_id=node.id,
         )
-        if not node.is_manager():
-            if target.is_swarm:
-                raise not_a_manager()
-            return self._engine
-        if target.is_swarm or any(r.matches(scope)[0] is Match.FULL for r in SWARM_ROUTES):
-            return self._swarm
-        return self._engine
+        if target.is_swarm and not node.is_manager():
+            raise not_a_manager()
+        return self._swarm if target.is_swarm else self._engine

@@ -78,6 +78,11 @@ class DockerConnection(ClientCertificateProtocol):
             reader.feed_eof()
         return reader, asyncio.StreamWriter(self.transport, protocol, reader, self.loop)
 
+    def break_response(self) -> None:
+        """Close the connection in the middle of a response, which signals a failure."""
+        self.cycle.disconnected = True
+        self.transport.close()
+
     def _cancel_closing(self) -> None:
         if self._closing is not None:
             self._closing.cancel()

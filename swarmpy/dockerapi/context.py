@@ -11,10 +11,20 @@ from starlette.requests import Request
 from swarmpy.client.client import Client
 from swarmpy.dockerapi.engine.client import Engine
 from swarmpy.dockerapi.errors import DockerError
+from swarmpy.pb.dispatcher_pb2 import AttachNetworkRequest, AttachNetworkResponse
 from swarmpy.pb.objects_pb2 import Network
 
 SWARM_TIMEOUT_S = 5.0
 """How long a merged route waits for the managers. It must work while they have no leader."""
+
+
+@dataclass(frozen=True, slots=True)
+class Attachments:
+    """The node's attachments for standalone containers. See daemon/roles/attachments.py."""
+
+    attach: Callable[[AttachNetworkRequest], Awaitable[AttachNetworkResponse]]
+    settle: Callable[[Sequence[str]], Awaitable[None]]
+    reconcile: Callable[[], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +34,7 @@ class LocalNode:
     id: str
     address: str
     engine: Engine
+    attachments: Attachments
     is_manager: Callable[[], bool]
     managers: Callable[[], Awaitable[Sequence[str]]]
     """Returns the managers' addresses."""
@@ -39,6 +50,9 @@ class EngineAccess(Protocol):
     async def require(self, request: Request) -> None:
         """Call this before a request is passed to the engine. Raises PermissionDenied."""
 
+    def on_hijack(self, request: Request) -> None:
+        """Called when the engine has taken over the connection of a request."""
+
 
 class FullAccess:
     """The access of the local socket's clients."""
@@ -48,6 +62,9 @@ class FullAccess:
 
     async def require(self, request: Request) -> None:
         """Allow every request: the socket's file mode controls access."""
+
+    def on_hijack(self, request: Request) -> None:
+        """Local use of the engine is not audited."""
 
 
 @dataclass(frozen=True, slots=True)

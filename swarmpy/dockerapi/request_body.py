@@ -44,7 +44,7 @@ def parse_object(body: bytes) -> dict[str, Any]:
     return value
 
 
-def field(parent: dict[str, Any], name: str, kind: type) -> Any:
+def value_of(parent: dict[str, Any], name: str, kind: type) -> Any:
     """Return a field, or the empty value of `kind`. Raises DockerError if it has another type.
 
     Like the engine, this ignores the case of keys. The field is stored again under `name`, so that
@@ -61,8 +61,8 @@ def field(parent: dict[str, Any], name: str, kind: type) -> Any:
 
 
 def strings(parent: dict[str, Any], name: str) -> list[str]:
-    """Like `field`, for a list of strings."""
-    values: list[str] = field(parent, name, list)
+    """Like `value_of`, for a list of strings."""
+    values: list[str] = value_of(parent, name, list)
     if not all(isinstance(value, str) for value in values):
         raise DockerError(400, f"invalid JSON: {name} must be a list of strings")
     return values

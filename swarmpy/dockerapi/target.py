@@ -84,6 +84,12 @@ def format_version(version: Version) -> str:
 
 
 def engine_target(version: Version, path: str, query: str = "") -> str:
-    """Return the request target for the engine."""
+    """Return the request target for the engine. `path` may contain names from a request body.
+
+    Raises:
+        DockerError: the engine would resolve the path to another route.
+    """
+    if ".." in path.split("/"):
+        raise DockerError(400, "invalid name: it must not contain a '..' segment")
     target = f"/v{format_version(version)}{quote(path, safe='/:@')}"
     return f"{target}?{query}" if query else target

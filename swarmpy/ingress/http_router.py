@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import AsyncExitStack
 from typing import Final
 
@@ -51,6 +51,7 @@ class HttpRouter:
         """The next daemon accepts on the same sockets, so `close` can take more time."""
         self._registry = sockets
         self._ports = ports
+        self._excluded: Collection[int] = ()
         self._clock = clock
         self._workers = workers
         self._log_every = log_every
@@ -61,8 +62,13 @@ class HttpRouter:
         self._health_checker = HealthChecker(clock, self._set_unhealthy)
         self._running = AsyncExitStack()
 
-    async def start(self) -> None:
+    @property
+    def port_numbers(self) -> Sequence[int]:
+        return [port.number for port in self._ports]
+
+    async def start(self, excluded: Collection[int] = ()) -> None:
         """Start the workers. Ports are opened when the first table is installed."""
+        self._excluded = excluded
         tasks = await self._running.enter_async_context(TaskGroup())
         tls_port = next((port.number for port in self._ports if port.is_tls), 443)
         self._supervisors = [
@@ -106,7 +112,7 @@ class HttpRouter:
         """Open the ports that are still closed, including those that were in use last time."""
         self._closed = {}
         for port in self._ports:
-            if port in self._sockets:
+            if port in self._sockets or port.number in self._excluded:
                 continue
             try:
                 sockets = open_listeners(port, len(self._supervisors), self._registry)

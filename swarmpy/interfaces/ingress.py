@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
 from swarmpy.core.routes.table import IngressTable
@@ -12,7 +12,12 @@ from swarmpy.pb.http_pb2 import IngressReport
 class Ingress(Protocol):
     """Serves HTTP and HTTPS on this node according to an ingress table."""
 
-    async def start(self) -> None: ...
+    @property
+    def port_numbers(self) -> Sequence[int]:
+        """The configured ports."""
+
+    async def start(self, excluded: Collection[int] = ()) -> None:
+        """Start the router. It does not open the `excluded` ports."""
 
     async def install(self, table: IngressTable) -> Mapping[str, str]:
         """Route new requests by this table. Requests in flight are not affected.

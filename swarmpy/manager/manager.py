@@ -26,6 +26,7 @@ from swarmpy.manager.auth.permission import require_manager
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.dispatcher.agents import SessionHandler
+from swarmpy.manager.dispatcher.attachments import Attachments
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.dispatcher.streams import AgentStreams
 from swarmpy.manager.forwarding import ControlForwarder
@@ -103,6 +104,7 @@ class Manager:
             SessionHandler(self._ctx, self.leader_state),
             Membership(self._ctx, self.leader_state),
             AgentStreams(self._ctx, self.leader_state),
+            Attachments(self._ctx),
         ]
         add_to_server(
             server, dispatcher, bind_methods(dispatcher, agents), self._dispatcher_behaviour

@@ -75,6 +75,16 @@ class DispatcherStub:
                 request_serializer=swarmpy_dot_pb_dot_join__pb2.JoinRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_join__pb2.JoinResponse.FromString,
                 _registered_method=True)
+        self.AttachNetwork = channel.unary_unary(
+                '/swarmpy.v1.Dispatcher/AttachNetwork',
+                request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.AttachNetworkRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.AttachNetworkResponse.FromString,
+                _registered_method=True)
+        self.DetachNetwork = channel.unary_unary(
+                '/swarmpy.v1.Dispatcher/DetachNetwork',
+                request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkResponse.FromString,
+                _registered_method=True)
 
 
 class DispatcherServicer:
@@ -137,6 +147,20 @@ class DispatcherServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AttachNetwork(self, request, context):
+        """Reserves an address on an attachable network for a standalone container on the calling node.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DetachNetwork(self, request, context):
+        """Releases such an address.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_DispatcherServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -179,6 +203,16 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.Join,
                     request_deserializer=swarmpy_dot_pb_dot_join__pb2.JoinRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_join__pb2.JoinResponse.SerializeToString,
+            ),
+            'AttachNetwork': grpc.unary_unary_rpc_method_handler(
+                    servicer.AttachNetwork,
+                    request_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.AttachNetworkRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.AttachNetworkResponse.SerializeToString,
+            ),
+            'DetachNetwork': grpc.unary_unary_rpc_method_handler(
+                    servicer.DetachNetwork,
+                    request_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -397,6 +431,60 @@ class Dispatcher:
             '/swarmpy.v1.Dispatcher/Join',
             swarmpy_dot_pb_dot_join__pb2.JoinRequest.SerializeToString,
             swarmpy_dot_pb_dot_join__pb2.JoinResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AttachNetwork(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Dispatcher/AttachNetwork',
+            swarmpy_dot_pb_dot_dispatcher__pb2.AttachNetworkRequest.SerializeToString,
+            swarmpy_dot_pb_dot_dispatcher__pb2.AttachNetworkResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DetachNetwork(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Dispatcher/DetachNetwork',
+            swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkRequest.SerializeToString,
+            swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkResponse.FromString,
             options,
             channel_credentials,
             insecure,

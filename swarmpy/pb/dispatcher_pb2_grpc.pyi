@@ -50,6 +50,10 @@ class DispatcherStub:
     """Adds a new manager, whose Raft server is already listening, as a member."""
     Join: _grpc.UnaryUnaryMultiCallable[_join_pb2.JoinRequest, _join_pb2.JoinResponse]
     """Forwards a join request from another manager's cluster port to the leader. Managers only."""
+    AttachNetwork: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.AttachNetworkRequest, _dispatcher_pb2.AttachNetworkResponse]
+    """Reserves an address on an attachable network for a standalone container on the calling node."""
+    DetachNetwork: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.DetachNetworkRequest, _dispatcher_pb2.DetachNetworkResponse]
+    """Releases such an address."""
 
 @_typing.type_check_only
 class DispatcherAsyncStub(DispatcherStub):
@@ -72,6 +76,10 @@ class DispatcherAsyncStub(DispatcherStub):
     """Adds a new manager, whose Raft server is already listening, as a member."""
     Join: _aio.UnaryUnaryMultiCallable[_join_pb2.JoinRequest, _join_pb2.JoinResponse]  # type: ignore[assignment]
     """Forwards a join request from another manager's cluster port to the leader. Managers only."""
+    AttachNetwork: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.AttachNetworkRequest, _dispatcher_pb2.AttachNetworkResponse]  # type: ignore[assignment]
+    """Reserves an address on an attachable network for a standalone container on the calling node."""
+    DetachNetwork: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.DetachNetworkRequest, _dispatcher_pb2.DetachNetworkResponse]  # type: ignore[assignment]
+    """Releases such an address."""
 
 class DispatcherServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -139,5 +147,21 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_join_pb2.JoinResponse, _abc.Awaitable[_join_pb2.JoinResponse]]:
         """Forwards a join request from another manager's cluster port to the leader. Managers only."""
+
+    @_abc_1.abstractmethod
+    def AttachNetwork(
+        self,
+        request: _dispatcher_pb2.AttachNetworkRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dispatcher_pb2.AttachNetworkResponse, _abc.Awaitable[_dispatcher_pb2.AttachNetworkResponse]]:
+        """Reserves an address on an attachable network for a standalone container on the calling node."""
+
+    @_abc_1.abstractmethod
+    def DetachNetwork(
+        self,
+        request: _dispatcher_pb2.DetachNetworkRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dispatcher_pb2.DetachNetworkResponse, _abc.Awaitable[_dispatcher_pb2.DetachNetworkResponse]]:
+        """Releases such an address."""
 
 def add_DispatcherServicer_to_server(servicer: DispatcherServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -346,6 +346,7 @@ class NodeDescription(_message.Message):
     PROTOCOLS_FIELD_NUMBER: _builtins.int
     MISSING_ADDRESSES_FIELD_NUMBER: _builtins.int
     METRICS_ADDRESS_FIELD_NUMBER: _builtins.int
+    INGRESS_PORTS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine: _builtins.str
     """"docker 20.10.24" or "process" """
@@ -380,6 +381,10 @@ class NodeDescription(_message.Message):
     def missing_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """configured addresses that the host had and has lost"""
 
+    @_builtins.property
+    def ingress_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """it leaves these to a service that publishes them"""
+
     def __init__(
         self,
         *,
@@ -397,10 +402,11 @@ class NodeDescription(_message.Message):
         protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
         missing_addresses: _abc.Iterable[_builtins.str] | None = ...,
         metrics_address: _builtins.str = ...,
+        ingress_ports: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -505,22 +511,26 @@ class ManagerStatus(_message.Message):
     RAFT_ADDRESS_FIELD_NUMBER: _builtins.int
     API_ADDRESS_FIELD_NUMBER: _builtins.int
     KUBERNETES_ADDRESS_FIELD_NUMBER: _builtins.int
+    DOCKER_ADDRESS_FIELD_NUMBER: _builtins.int
     raft_address: _builtins.str
     """host:port of the cluster port"""
     api_address: _builtins.str
     """host:port of the gRPC port"""
     kubernetes_address: _builtins.str
     """host:port of the Kubernetes API; empty if it is disabled"""
+    docker_address: _builtins.str
+    """host:port of the Docker API; empty if it is disabled"""
     def __init__(
         self,
         *,
         raft_address: _builtins.str = ...,
         api_address: _builtins.str = ...,
         kubernetes_address: _builtins.str = ...,
+        docker_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_address", b"api_address", "kubernetes_address", b"kubernetes_address", "raft_address", b"raft_address"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_address", b"api_address", "docker_address", b"docker_address", "kubernetes_address", b"kubernetes_address", "raft_address", b"raft_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1383,6 +1393,7 @@ class Task(_message.Message):
     SERVICE_LABELS_FIELD_NUMBER: _builtins.int
     POD_FIELD_NUMBER: _builtins.int
     PREVIOUS_FIELD_NUMBER: _builtins.int
+    STACK_NAME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1418,6 +1429,8 @@ class Task(_message.Message):
     """greater than that of any task stored at its creation, regardless of clocks"""
     pod_security: _builtins.str
     """copied from its service at creation; if set, it runs only in a container"""
+    stack_name: _builtins.str
+    """copied from its service at creation; empty if that has no stack"""
     @_builtins.property
     def spec(self) -> _specs_pb2.TaskSpec: ...
     @_builtins.property
@@ -1490,10 +1503,11 @@ class Task(_message.Message):
         service_labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         pod: Global___PodIdentity | None = ...,
         previous: Global___PreviousAttempt | None = ...,
+        stack_name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["eviction", b"eviction", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "previous", b"previous", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "previous", b"previous", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

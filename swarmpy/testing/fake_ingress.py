@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from swarmpy.core.routes.matcher import Matcher, compile_rules
 from swarmpy.core.routes.table import IngressTable
@@ -21,6 +21,8 @@ class FakeIngress:
         self.closed: dict[str, str] = {}
         """Maps each "address:port" that cannot be opened to the reason. Set by tests."""
         self.running = False
+        self.port_numbers = (80, 443)
+        self.excluded: set[int] = set()
         self.may_follow = asyncio.Event()
         """Tests clear it to block `install`."""
         self.may_follow.set()
@@ -31,8 +33,8 @@ class FakeIngress:
         self._status_counts: dict[str, Counter[int]] = {}
         self._request_counts: Counter[str] = Counter()
 
-    async def start(self) -> None:
-        self.running = True
+    async def start(self, excluded: Collection[int] = ()) -> None:
+        self.running, self.excluded = True, set(excluded)
 
     async def install(self, table: IngressTable) -> Mapping[str, str]:
         assert self.running, "a table was installed before start() or after close()"

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 import structlog
 
 from swarmpy.core.model.protocol import TCP
 from swarmpy.core.routes.table import IngressTable, TableBuilder
+from swarmpy.core.routes.takeover import host_ports, mesh_ports
 from swarmpy.interfaces import Ingress
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.http_pb2 import IngressReport, ServerCertificate
-from swarmpy.pb.objects_pb2 import Route
+from swarmpy.pb.objects_pb2 import Route, Task
 
 log = structlog.get_logger()
 
@@ -34,12 +35,15 @@ class HttpRoutes:
         self.certificates: dict[str, ServerCertificate] = {}
         self.closed: Closed = {}
         self.on_closed: Callable[[], None] = lambda: None
-        """Called when `closed` has changed."""
+        """Called when `closed` has changed, or the router has released its ports."""
         self.serving = asyncio.Event()
         """Set once the first table is installed, or at once without a router."""
         if ingress is None:
             self.serving.set()
         self._services: Collection[ServiceEndpoints] = ()
+        self._host_ports: set[int] = set()
+        self._taken: set[int] = set()
+        """The ports that the router leaves to services."""
         self._assigned_index = 0
         self._index = 0
         """The store index of the installed table."""
@@ -52,6 +56,14 @@ class HttpRoutes:
         """Route to the tasks of these services, which reflect the store at `index`."""
         self._services, self._assigned_index = services, index
         self._changed.set()
+
+    def set_tasks(self, tasks: Iterable[Task]) -> None:
+        """Set the local tasks, which may publish a port of the router in host mode."""
+        ports = host_ports(tasks) if self._ingress is not None else set()
+        if ports != self._host_ports:
+            self._host_ports = ports
+            if self.routes:
+                self._changed.set()
 
     async def wait_for_index(self, index: int) -> None:
         """Wait until new requests are routed by the state at `index` or later."""
@@ -94,14 +106,18 @@ class HttpRoutes:
 
     async def _install(self, ingress: Ingress) -> Closed:
         """Install the current table and return the ports that could not be opened."""
-        if not self.routes:
-            if self._installed is not None:
-                self._installed = None
-                await ingress.close()
+        ports = set(ingress.port_numbers)
+        taken = ports & (mesh_ports(self._services) | self._host_ports) if self.routes else ports
+        if self._installed is not None and taken != self._taken:
+            self._installed = None
+            await ingress.close()
+            self.on_closed()  # the data plane may be waiting for a port
+        self._taken = taken
+        if taken == ports:
             return {}
         table = self._tables.build(self.routes, self._services, self.certificates.values())
         if self._installed is None:
-            await ingress.start()
+            await ingress.start(taken)
             self._installed = IngressTable()
         if table is self._installed and not self.closed:
             return {}

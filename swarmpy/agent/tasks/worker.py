@@ -7,7 +7,7 @@ diff       applies only to the current version; otherwise the session is restart
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
 import structlog
@@ -20,6 +20,7 @@ from swarmpy.core.container.state import Container
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, AssignmentRemoval, AssignmentSet
 from swarmpy.pb.objects_pb2 import Network, Task, TaskStatus
+from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_READY
 from swarmpy.task_group import TaskGroup
 
@@ -72,6 +73,9 @@ class Worker:
     def tasks(self) -> list[Task]:
         """Return all local tasks, each with its last reported status."""
         return [runner.task for runner in self._runners.values()]
+
+    def tasks_matching(self, matches: Callable[[TaskSpec], bool]) -> list[Task]:
+        return [runner.task for runner in self._runners.values() if matches(runner.assigned.spec)]
 
     def networks(self) -> list[Network]:
         return list(self._context.dependencies.networks.values())

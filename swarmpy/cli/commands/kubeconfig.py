@@ -11,20 +11,22 @@ import typer
 import yaml
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.parse import duration_s
+from swarmpy.cli.account_credential import (
+    DEFAULT_DURATION,
+    AccountOption,
+    CredentialRequest,
+    DurationOption,
+)
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.yaml_text import as_yaml
-from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
 from swarmpy.kubernetes.kubeconfig import api_address, is_kubeconfig, kubeconfig, merged
-from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.rpc.address import split_address
 
 app = command_app()
 
-ADMIN_NAMESPACE, ADMIN_NAME = "kube-system", "swarmpy-admin"
 STDOUT = "-"
 
 
@@ -38,17 +40,8 @@ def write_kubeconfig(
             show_default=False,
         ),
     ] = "",
-    account: Annotated[
-        str,
-        typer.Option(
-            metavar="NAMESPACE:NAME",
-            help="Existing service account to act as. Default: a cluster administrator, "
-            f"{ADMIN_NAMESPACE}:{ADMIN_NAME}, which is created if needed.",
-        ),
-    ] = "",
-    duration: Annotated[
-        str, typer.Option(metavar="DURATION", help="Lifetime of the credential; at most a year.")
-    ] = "2160h",
+    account: AccountOption = "",
+    duration: DurationOption = DEFAULT_DURATION,
     server: Annotated[
         str,
         typer.Option(metavar="HOST:PORT", help="Address of the API. Default: a ready manager's."),
@@ -61,40 +54,23 @@ def write_kubeconfig(
 
     Other contexts in the file are kept. Revoke the credential with swarmpy credential revoke.
     """
-    namespace, colon, name = account.removeprefix(USER_PREFIX).partition(":")
-    if account and not (namespace and colon and name):
-        raise InvalidInput(f"invalid account {account!r}: expected NAMESPACE:NAME")
+    credential = CredentialRequest.parse(account, duration)
     if not context:
         raise InvalidInput("--context is empty: expected a name")
-    ttl_s = duration_s(duration)
-    if not 0 < ttl_s <= 365 * 86400:
-        raise InvalidInput(f"invalid duration {duration!r}: expected more than 0, at most 8760h")
     if server:
         split_address(server)
     path = None if file == STDOUT else _destination(file)
     existing = {} if path is None else _read(path)
     with SyncClient.connect() as client:
         server = server or api_address(client.nodes().nodes)
-        if not account:
-            namespace, name = ADMIN_NAMESPACE, ADMIN_NAME
-            client.apply_objects(_administrator())
-        identity = client.certify_account(f"{USER_PREFIX}{namespace}:{name}", ttl_s=ttl_s)
-    config = kubeconfig(
-        server, context, namespace if account else DEFAULT_NAMESPACE, identity, name=context
-    )
+        identity = credential.issue(client)
+    namespace = credential.namespace if account else DEFAULT_NAMESPACE
+    config = kubeconfig(server, context, namespace, identity, name=context)
     if path is None:
         typer.echo(as_yaml(config), nl=False)
         return
     _write(path, as_yaml(merged(existing, config)))
-    render.echo(f"✔ wrote context {context} to {path}: {namespace}:{name} at https://{server}")
-
-
-def _administrator() -> ApplyObjectsRequest:
-    request = ApplyObjectsRequest()
-    request.stacks.add(name=ADMIN_NAMESPACE).accounts.add(name=f"{ADMIN_NAMESPACE}_{ADMIN_NAME}")
-    user = f"{USER_PREFIX}{ADMIN_NAMESPACE}:{ADMIN_NAME}"
-    request.role_bindings.add(name=ADMIN_NAME, role="cluster-admin", users=[user])
-    return request
+    render.echo(f"✔ wrote context {context} to {path}: {credential.account} at https://{server}")
 
 
 def _destination(file: str) -> Path:

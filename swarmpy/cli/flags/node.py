@@ -130,6 +130,9 @@ class NodeFlags:
     kubernetes_port: Annotated[
         int, typer.Option(help="Kubernetes API port on a manager; 0 disables it.")
     ] = 6443
+    docker_port: Annotated[
+        int, typer.Option(help="Docker API port (TLS) on a manager; 0 disables it.")
+    ] = 2374
     hostname: Annotated[str, typer.Option(help="Hostname of the node.")] = ""
     generic_resource: Annotated[
         list[str],
@@ -194,6 +197,7 @@ class NodeFlags:
             metrics_port=self.metrics_port,
             metrics_tls_port=self.metrics_tls_port,
             kubernetes_port=self.kubernetes_port,
+            docker_port=self.docker_port,
             hostname=self.hostname,
             generic_resources=counts(self.generic_resource),
             cluster_domain=self.cluster_domain,

@@ -164,5 +164,6 @@ def init(flags: InitFlags) -> None:
         "Add more nodes with swarmpy token create --role manager|worker, then run "
         "swarmpy stack deploy."
     )
+    render.echo("To use the docker CLI, run swarmpy docker-context.")
     if settings.kubernetes_port:
         render.echo("To use kubectl and helm, run swarmpy kubeconfig.")

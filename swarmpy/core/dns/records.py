@@ -17,6 +17,8 @@ class ClientScope:
     """Network ids. If a task is reachable on several, the first is used."""
     stack: str = ""
     """The client's stack, or empty if it has none."""
+    forwards: bool = True
+    """False if the client has a second DNS server for the names that the swarm does not have."""
 
 
 @dataclass(frozen=True, slots=True, order=True)

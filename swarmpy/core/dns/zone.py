@@ -12,6 +12,7 @@ from typing import NamedTuple, TypeAlias, TypeVar
 
 from swarmpy.core.dns.records import ClientScope
 from swarmpy.core.model.task import is_terminated
+from swarmpy.core.network.attachments import connected_container, owner_of
 from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
@@ -161,7 +162,7 @@ class Zone:
             _scopes_by_address(task.addresses, stacks.get(task.service_id, ""))
             for task in self._tasks
         )
-        return dict(chain.from_iterable(per_task))
+        return dict(chain(*per_task, _standalone_scopes(self._tasks)))
 
     @cached_property
     def _scopes(self) -> dict[str, ClientScope]:
@@ -251,6 +252,19 @@ def _scopes_by_address(
 ) -> Iterator[tuple[str, ClientScope]]:
     scope = ClientScope(tuple(entry.network_id for entry in addresses), stack)
     return ((bare_address(entry.address), scope) for entry in addresses)
+
+
+def _standalone_scopes(tasks: Iterable[Task]) -> Iterator[tuple[str, ClientScope]]:
+    """Yield the scopes of attachments. Each has all the networks of its container."""
+    by_owner: dict[str, list[Task]] = defaultdict(list)
+    for task in tasks:
+        if owner := owner_of(task.spec):
+            by_owner[owner].append(task)
+    for attachments in by_owner.values():
+        networks = tuple(entry.network_id for task in attachments for entry in task.addresses)
+        for task in attachments:
+            scope = ClientScope(networks, forwards=not connected_container(task.spec))
+            yield from ((bare_address(entry.address), scope) for entry in task.addresses)
 
 
 def _sample_addresses(addresses: Iterable[NetworkAddress]) -> dict[str, str]:

@@ -80,7 +80,7 @@ def _python() -> Finding:
 
 def _engine(settings: Settings) -> Finding:
     try:
-        return Finding("docker", ok=True, what=engine_version(settings.docker_host))
+        return Finding("docker", ok=True, what=engine_version(settings.engine_host))
     except SwarmPyError as error:
         remedy = error.remedy or "start it: systemctl start docker"
         return Finding("docker", ok=False, what=error.message, remedy=remedy)

@@ -66,7 +66,6 @@ async def _describe(settings: Settings, node_id: str) -> NodeDescription:
     clock = SystemClock()
     overlay = await asyncio.to_thread(create_overlay, settings, node_id, clock)
     runtime = create_runtime(settings, node_id, clock)
-    has_ingress = bool(settings.http_port or settings.https_port)
     try:
         description = await NodeDescriber(
             runtime,
@@ -74,7 +73,7 @@ async def _describe(settings: Settings, node_id: str) -> NodeDescription:
             settings.hostname,
             settings.generic_resources,
             overlay,
-            has_ingress=has_ingress,
+            ingress_ports=[port for port in (settings.http_port, settings.https_port) if port],
         ).query()
     finally:
         await runtime.close()

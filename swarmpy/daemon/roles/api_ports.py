@@ -18,6 +18,7 @@ from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.client.dialing import dial_local
 from swarmpy.core.network.kubernetes_service import HOST_NAMES, pod_network, service_address
+from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.listeners import wait_for_connection
 from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
@@ -67,6 +68,14 @@ class ApiPorts:
             await serve(listener, tls, self._accounts(thread))
 
         await self._serve("kubernetes", self._settings.kubernetes_port, start)
+
+    async def serve_docker(self, api: DockerApi) -> None:
+        async def start(listener: socket.socket, tls: ssl.SSLContext, thread: LoopThread) -> None:
+            from swarmpy.dockerapi.remote import serve_remote  # noqa: PLC0415
+
+            await serve_remote(listener, tls, api.local_node(thread), self._accounts(thread))
+
+        await self._serve("docker", self._settings.docker_port, start)
 
     async def _serve(
         self,

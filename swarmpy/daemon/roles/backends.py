@@ -26,7 +26,7 @@ def check_engine(settings: Settings) -> None:
     if settings.runtime != "process":
         from swarmpy.runtime.docker.client import engine_version  # noqa: PLC0415
 
-        engine_version(settings.docker_host)
+        engine_version(settings.engine_host)
 
 
 def create_runtime(
@@ -41,7 +41,7 @@ def create_runtime(
         return ProcessRuntime(node_id, address, directory, clock)
     from swarmpy.runtime.docker.runtime import DockerRuntime  # noqa: PLC0415
 
-    return DockerRuntime(node_id, address, settings.docker_host, directory, clock, dns_server)
+    return DockerRuntime(node_id, address, settings.engine_host, directory, clock, dns_server)
 
 
 def create_ingress(

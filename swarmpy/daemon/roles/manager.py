@@ -20,6 +20,7 @@ from swarmpy.daemon.keys.self_signing import sign_from_log
 from swarmpy.daemon.known_managers import KnownManagers, host_of
 from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.api_ports import ApiPorts
+from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.gossip import GossipComponent, advertise_manager
 from swarmpy.daemon.roles.locked import NotLocked, serve_lock
 from swarmpy.daemon.roles.raft_port import RaftPort
@@ -76,6 +77,7 @@ class ManagerRole:
         seal: FileCipher,
         gossip: GossipComponent,
         status: NodeStatus,
+        docker_api: DockerApi,
         exporter: Exporter,
     ) -> None:
         self._settings = settings
@@ -88,6 +90,7 @@ class ManagerRole:
         self._seal = seal
         self._neighbours = gossip.neighbours
         self._node_status = status
+        self._docker_api = docker_api
         self._exporter = exporter
         self._removed_ids = frozenset(gossip.removed_node_ids)
         """Replaced as a whole, because Raft's thread reads it."""
@@ -113,7 +116,7 @@ class ManagerRole:
         )
         self._raft = ConsensusThread(self._node, self._raft_loop)
         self._store.connect(self._raft.propose)
-        self._images = DockerImageResolver(settings.docker_host)
+        self._images = DockerImageResolver(settings.engine_host)
         self._audit = AuditLog(settings.state_dir / "audit")
         self._manager = Manager(
             store=self._store,
@@ -227,6 +230,7 @@ class ManagerRole:
                 self._settings, self._identity, self._store, self._clock, self._manager.record
             )
             group.create_task(ports.serve_kubernetes(), name="kubernetes")
+            group.create_task(ports.serve_docker(self._docker_api), name="docker")
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:
@@ -315,4 +319,5 @@ class ManagerRole:
             raft_address=self._settings.raft_address,
             api_address=self._settings.api_address,
             kubernetes_address=self._settings.kubernetes_address,
+            docker_address=self._settings.docker_address,
         )

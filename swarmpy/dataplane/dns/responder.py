@@ -48,7 +48,9 @@ class Responder:
         if scope is None:
             return encode_error(question, dns.rcode.REFUSED)
         result = answer(zone, scope, question.name, question.record_type)
-        return question if result is None else _encode(question, result, max_bytes)
+        if result is None:
+            return question if scope.forwards else encode_error(question, dns.rcode.REFUSED)
+        return _encode(question, result, max_bytes)
 
     def _identify(self, question: Question, max_bytes: int) -> bytes:
         if question.name.lower() != IDENTITY_NAME or question.record_type != "TXT":

@@ -18,6 +18,7 @@ from swarmpy.dockerapi.errors import DockerError
 from swarmpy.dockerapi.target import MAX_VERSION, MIN_VERSION, Version, engine_target, parse_version
 
 Json: TypeAlias = dict[str, Any]
+Head: TypeAlias = h11.Response | h11.InformationalResponse
 HeaderList: TypeAlias = list[tuple[bytes, bytes]]
 
 CHUNK_BYTES = 256 << 10
@@ -74,7 +75,7 @@ class Exchange:
             self.writer.write(self._http.send(h11.EndOfMessage()))
             await self.writer.drain()
 
-    async def head(self) -> h11.Response | h11.InformationalResponse:
+    async def head(self) -> Head:
         """Return the head of the final response, or of "101 Switching Protocols"."""
         while True:
             event = await self._next_event()

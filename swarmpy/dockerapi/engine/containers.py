@@ -1,4 +1,7 @@
-"""Lists and inspects containers, with the names of their swarm networks."""
+"""Lists and inspects containers, with the names of their swarm networks.
+
+The list omits the placeholders of attachments.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,7 @@ import json
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
+from swarmpy.core.network.attachments import ATTACHMENT_LABEL
 from swarmpy.dockerapi.context import context_of
 from swarmpy.dockerapi.engine.client import Json
 from swarmpy.dockerapi.engine.filters import filters_of
@@ -23,7 +27,8 @@ async def list_all(request: Request) -> Response:
     if wanted := filters.get("network"):
         found = [network_name(item.id) for item in map(names.find, wanted) if item is not None]
         query["filters"] = json.dumps({**filters, "network": [*wanted, *found]})
-    containers: list[Json] = await engine_json(request, query)
+    listed: list[Json] = await engine_json(request, query)
+    containers = [item for item in listed if ATTACHMENT_LABEL not in (item["Labels"] or {})]
     for container in containers:
         names.rename_in_container(container)
     return JSONResponse(containers)

@@ -10,6 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from swarmpy.dockerapi.connection import connection_of
 from swarmpy.dockerapi.context import context_of
 from swarmpy.dockerapi.engine.client import EngineDown, Exchange, Json, error_of
 from swarmpy.dockerapi.engine.filters import filters_of
@@ -37,7 +38,7 @@ class _EventStream(Response):
             sources = await _open_sources(request, stack)
             headers = [(b"content-type", b"application/json")]
             await send({"type": "http.response.start", "status": 200, "headers": headers})
-            await first_of(_merge(sources, send), disconnected(receive))
+            await first_of(_merge(sources, scope, send), disconnected(receive))
             await send({"type": "http.response.body"})
 
 
@@ -82,7 +83,7 @@ async def _engine_events(request: Request, exchange: Exchange) -> AsyncIterator[
             yield without_legacy_fields(event, LEGACY_EVENT_FIELDS, request.state.api_version)
 
 
-async def _merge(sources: list[AsyncIterator[Json]], send: Send) -> None:
+async def _merge(sources: list[AsyncIterator[Json]], scope: Scope, send: Send) -> None:
     async def forward(source: AsyncIterator[Json]) -> None:
         async for event in source:
             line = json.dumps(event, separators=(",", ":")).encode() + b"\n"
@@ -93,4 +94,4 @@ async def _merge(sources: list[AsyncIterator[Json]], send: Send) -> None:
             for source in sources:
                 group.create_task(forward(source))
     except* (DockerError, SwarmPyError):
-        pass
+        connection_of(scope).break_response()

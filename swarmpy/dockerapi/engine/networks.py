@@ -1,25 +1,29 @@
 """/networks: the engine's local networks together with the swarm's.
 
-A worker shows the swarm networks that its tasks use, as in Docker Swarm.
+A worker shows the swarm networks that its tasks use, as in Docker Swarm. So does a manager while
+the swarm has no leader.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
-from swarmpy.dockerapi.context import Context, context_of, not_a_manager
+from swarmpy.dockerapi.context import SWARM_TIMEOUT_S, Context, context_of, not_a_manager
 from swarmpy.dockerapi.engine.client import EngineDown, Json
 from swarmpy.dockerapi.engine.filters import filters_of
 from swarmpy.dockerapi.engine.network_names import is_local
 from swarmpy.dockerapi.engine.proxy import engine_json, pass_through
 from swarmpy.dockerapi.errors import DockerError, to_docker_error
-from swarmpy.dockerapi.request_body import field, parse_object, read_body
+from swarmpy.dockerapi.request_body import parse_object, read_body, value_of
 from swarmpy.dockerapi.swarm import networks as swarm
+from swarmpy.dockerapi.swarm.network_view import network_resource
+from swarmpy.dockerapi.swarm.snapshot import Snapshot
 from swarmpy.dockerapi.target import Version
-from swarmpy.errors import SwarmPyError
+from swarmpy.errors import Locked, SwarmPyError, Unavailable
 from swarmpy.runtime.docker.network_config import network_name
 
 
@@ -30,8 +34,17 @@ async def list_all(request: Request) -> Response:
         with contextlib.suppress(EngineDown):
             found += filter(is_local, await engine_json(request))
     if context.node.is_manager():
-        found += await swarm.list_networks(context.client, filters, version)
-    return JSONResponse(found)
+        with contextlib.suppress(TimeoutError, Unavailable, Locked):
+            async with asyncio.timeout(SWARM_TIMEOUT_S):
+                shared = await swarm.list_networks(context.client, filters, version)
+            return JSONResponse([*found, *shared])
+    return JSONResponse([*found, *swarm.select_networks(await _known_here(context), filters)])
+
+
+async def _known_here(context: Context) -> Snapshot:
+    """Return the networks of the node's tasks."""
+    networks = await context.node.networks() if await context.access.is_allowed() else ()
+    return Snapshot({"networks": {row.id: row for row in networks}, "stacks": {}})
 
 
 async def inspect(request: Request) -> Response:
@@ -52,11 +65,11 @@ async def inspect(request: Request) -> Response:
 async def create(request: Request) -> Response:
     context, raw = context_of(request), await read_body(request)
     body = parse_object(raw)
-    if field(body, "Driver", str) != "overlay" and field(body, "Scope", str) != "swarm":
+    if value_of(body, "Driver", str) != "overlay" and value_of(body, "Scope", str) != "swarm":
         return await pass_through(request, raw)
     if not context.node.is_manager():
         raise not_a_manager()
-    name = field(body, "Name", str)
+    name = value_of(body, "Name", str)
     local = await find_local(context, name, request.state.api_version)
     if local is not None and local["Name"] == name:
         raise DockerError(409, f"network with name {name} already exists")
@@ -71,6 +84,7 @@ async def remove(request: Request) -> Response:
         raise DockerError(404, f"network {name} not found")
     if not context.node.is_manager():
         raise not_a_manager()
+    await context.node.attachments.reconcile()  # a container may just have been removed
     await swarm.remove_network(context.client, name)
     return Response(status_code=204)
 
@@ -89,10 +103,11 @@ async def find_local(context: Context, name: str, version: Version) -> Json | No
 
 
 async def _find_in_swarm(context: Context, name: str, version: Version) -> Json | None:
-    if not context.node.is_manager():
-        return None
     try:
-        return await swarm.inspect_network(context.client, name, version)
+        if context.node.is_manager():
+            return await swarm.inspect_network(context.client, name, version)
+        known = await _known_here(context)
+        return network_resource(swarm.find_network(known, name), known)
     except (DockerError, SwarmPyError) as error:
         if to_docker_error(error).status == 404:
             return None

@@ -8,14 +8,20 @@ import re
 from collections.abc import Coroutine, Iterable, Mapping
 from typing import Any
 
-import h11
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from swarmpy.dockerapi.connection import connection_of
 from swarmpy.dockerapi.context import context_of
-from swarmpy.dockerapi.engine.client import CHUNK_BYTES, Engine, EngineDown, Exchange, HeaderList
+from swarmpy.dockerapi.engine.client import (
+    CHUNK_BYTES,
+    Engine,
+    EngineDown,
+    Exchange,
+    Head,
+    HeaderList,
+)
 from swarmpy.dockerapi.request_body import read_body
 from swarmpy.dockerapi.target import engine_target
 from swarmpy.task_group import TaskGroup
@@ -68,8 +74,10 @@ class _PassThrough(Response):
                 else:
                     await first_of(
                         self._upload(request, exchange, target, headers),
-                        self._download(exchange, send),
+                        self._download(request, exchange, send),
                     )
+        if self.background is not None:
+            await self.background()
 
     async def _upload(
         self, request: Request, exchange: Exchange, target: str, headers: HeaderList
@@ -84,20 +92,19 @@ class _PassThrough(Response):
             await exchange.send(request.method, target, headers, self._body or b"")
         await disconnected(request.receive)
 
-    async def _download(self, exchange: Exchange, send: Send) -> None:
-        await self._respond(await exchange.head(), exchange, send)
+    async def _download(self, request: Request, exchange: Exchange, send: Send) -> None:
+        await self._respond(request, await exchange.head(), exchange, send)
 
-    async def _respond(
-        self, head: h11.Response | h11.InformationalResponse, exchange: Exchange, send: Send
-    ) -> None:
+    async def _respond(self, request: Request, head: Head, exchange: Exchange, send: Send) -> None:
         self._engine.observe(head.headers)
         headers = [item for item in head.headers if item[0] not in NOT_RETURNED]
         await send({"type": "http.response.start", "status": head.status_code, "headers": headers})
-        # If the engine fails now, the response stays incomplete, and the connection is closed.
-        with contextlib.suppress(EngineDown):
+        try:
             async for chunk in exchange.chunks():
                 await send({"type": "http.response.body", "body": chunk, "more_body": True})
-            await send({"type": "http.response.body"})
+        except EngineDown:
+            connection_of(request.scope).break_response()
+        await send({"type": "http.response.body"})
 
     async def _hijack(
         self, request: Request, exchange: Exchange, target: str, headers: HeaderList, send: Send
@@ -108,9 +115,11 @@ class _PassThrough(Response):
         head = await exchange.head()
         is_raw = head.status_code == 200 and FRAMING.isdisjoint(name for name, _ in head.headers)
         if head.status_code != 101 and not is_raw:
-            await first_of(self._respond(head, exchange, send), disconnected(request.receive))
+            await first_of(
+                self._respond(request, head, exchange, send), disconnected(request.receive)
+            )
             return
-        request.state.is_hijacked = True
+        context_of(request).access.on_hijack(request)
         with contextlib.suppress(OSError):
             reader, writer = connection_of(request.scope).hijack()
             with contextlib.closing(writer):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from starlette.routing import Route
 
-from swarmpy.dockerapi.engine import containers, events, networks, system
+from swarmpy.dockerapi.engine import attaching, containers, events, networks, system
 from swarmpy.dockerapi.engine.proxy import pass_through
 
 METHODS = ["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH"]
@@ -19,6 +19,11 @@ ROUTES = [
     Route("/networks/create", networks.create, methods=["POST"]),
     Route("/networks/{name:path}", networks.inspect),
     Route("/networks/{name:path}", networks.remove, methods=["DELETE"]),
+    Route("/networks/{name:path}/connect", attaching.connect, methods=["POST"]),
+    Route("/networks/{name:path}/disconnect", attaching.disconnect, methods=["POST"]),
+    Route("/containers/create", attaching.create, methods=["POST"]),
+    Route("/containers/{name:path}/start", attaching.start, methods=["POST"]),
+    Route("/containers/{name:path}/restart", attaching.start, methods=["POST"]),
     Route("/containers/json", containers.list_all),
     Route("/containers/{name:path}/json", containers.inspect),
     Route("/{path:path}", pass_through, methods=METHODS),

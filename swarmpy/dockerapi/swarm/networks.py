@@ -39,9 +39,13 @@ STATUS_VERSION = (1, 52)
 async def list_networks(
     client: Client, filters: Mapping[str, Sequence[str]], _api_version: tuple[int, int]
 ) -> list[Json]:
+    tables = ("networks", "stacks", *(["services"] if filters.get("dangling") else []))
+    return select_networks(await read(client, *tables), filters)
+
+
+def select_networks(snapshot: Snapshot, filters: Mapping[str, Sequence[str]]) -> list[Json]:
     wanted = Filters(filters, FILTERS)
     dangling = {text in {"1", "true"} for text in wanted["dangling"]}
-    snapshot = await read(client, "networks", "stacks", *(["services"] if dangling else []))
     used = networks_of(row.spec for row in snapshot.rows("services"))
     resources = (
         network_resource(row, snapshot)

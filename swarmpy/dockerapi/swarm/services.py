@@ -15,6 +15,7 @@ from starlette.responses import Response
 
 from swarmpy.client.client import Client
 from swarmpy.core.container.images import registry_name, registry_of, resolvable_images
+from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.validation.stack import validate_service
 from swarmpy.dockerapi.errors import DockerError, rpc_error
 from swarmpy.dockerapi.swarm.exchange import (
@@ -73,7 +74,8 @@ async def list_services(request: Request) -> Response:
     return await respond_list(
         encode_service(service, snapshot, tasks[service.id] if with_status else None)
         for service in snapshot.rows("services")
-        if not service.removing and _matches(filters, service, snapshot)
+        if not (service.removing or is_attachment(service.spec.task))
+        and _matches(filters, service, snapshot)
     )
 
 

@@ -12,6 +12,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
 from swarmpy.client.client import Client
+from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.dockerapi.errors import DockerError
 from swarmpy.dockerapi.swarm.exchange import (
@@ -49,6 +50,8 @@ async def list_tasks(request: Request) -> Response:
     states = {state.lower() for state in filters["desired-state"]}
     encoder, services = TaskEncoder(snapshot), snapshot.tables["services"]
     tasks: list[Task] = snapshot.rows("tasks") if filters.allows("runtime", "container") else []
+    if attachments := {row.id for row in services.values() if is_attachment(row.spec.task)}:
+        tasks = [task for task in tasks if task.service_id not in attachments]
     if node_ids:
         tasks = [task for task in tasks if task.node_id in node_ids]
     if filters["id"] or filters["name"]:

@@ -9,6 +9,7 @@ from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to, r
 from swarmpy.core.model.references import file_references, task_spec
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.stack.objects import KINDS
 from swarmpy.errors import Ambiguous, Conflict, InUse, NotFound
 from swarmpy.manager.auth.admission import CALLER, NAME_LABEL
@@ -70,6 +71,7 @@ def reject_if_network_used(view: View, row: Network) -> None:
         if any(
             attachment.network in {row.id, row.spec.name} for attachment in task_spec(user).networks
         )
+        and not (user.removing and is_attachment(task_spec(user)))
     ]
     _reject_if_used("network", row.spec.name, users)
 

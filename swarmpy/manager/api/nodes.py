@@ -16,6 +16,7 @@ from swarmpy.manager.api.lookup import find_node, reject_stale
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.quorum import require_quorum_without
+from swarmpy.manager.dispatcher.attachments import remove_attachments
 from swarmpy.manager.events import node_display_name, record_node_event
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.selectors import scheduling_context
@@ -168,6 +169,7 @@ class Nodes:
                 self._ctx, tx, node, "NodeRemoved", f"{node_display_name(node)} was removed"
             )
             tx.nodes.delete(node.id)
+            remove_attachments(tx, node.id)
             with tx.clusters.edit(tx.view.cluster.id) as cluster:
                 record_node_removal(cluster, node.id)
 

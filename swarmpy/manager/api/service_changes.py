@@ -19,6 +19,7 @@ from swarmpy.core.container.images import (
 )
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.service import is_job, with_current_scale
+from swarmpy.core.routes.takeover import takeover_notice
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
 from swarmpy.pb.objects_pb2 import (
@@ -31,7 +32,9 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PortConfig
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.table import Table
+from swarmpy.store.view import View
 
 MANUAL_ROLLBACK = "rollback requested"
 """The rollout message of a rollback that no failure caused."""
@@ -65,6 +68,13 @@ def reject_taken_ports(
 
 def _mesh_ports(ports: Iterable[PortConfig]) -> Iterator[PortConfig]:
     return (port for port in ports if port.published and port.mode == PUBLISH_MODE_MESH)
+
+
+def warn_of_takeover(view: View, spec: ServiceSpec) -> None:
+    """Warn the caller if writing `spec` takes ports over from the built-in ingress."""
+    old = next((row.spec for row in view.services.by("name", spec.name)), None)
+    if notice := takeover_notice(old, spec, view.nodes):
+        warn(notice)
 
 
 def init_service(service: Service, resolved: Mapping[str, str] = NO_DIGESTS) -> Service:

@@ -32,6 +32,7 @@ from swarmpy.manager.api.service_changes import (
     reject_taken_ports,
     replace_spec,
     set_spec,
+    warn_of_takeover,
 )
 from swarmpy.manager.api.volumes import remove_service_volumes
 from swarmpy.manager.context import ManagerContext
@@ -104,6 +105,7 @@ class Services:
                 raise AlreadyExists.named("service", request.spec.name)
             spec = resolve_references(request.spec, names_for(request.spec, tx.view))
             reject_taken_ports(spec, tx.view.services, ())
+            warn_of_takeover(tx.view, spec)
             reject_invalid_slot_mounts([(spec.name, spec)], volume_finder(tx.view))
             reject_dependency_cycle([spec], tx.view.services)
             service = tx.services.create(init_service(Service(id=service_id, spec=spec)))
@@ -125,6 +127,7 @@ class Services:
             validate_service_update(service.spec, request.spec)
             spec = resolve_references(request.spec, names_for(request.spec, tx.view))
             reject_taken_ports(spec, tx.view.services, (service.id,))
+            warn_of_takeover(tx.view, spec)
             reject_invalid_slot_mounts([(spec.name, spec)], volume_finder(tx.view))
             reject_dependency_cycle([spec], tx.view.services)
             tasks, digests = tx.view.tasks.by("service_id", service.id), request.image_digests

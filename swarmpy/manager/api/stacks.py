@@ -16,7 +16,12 @@ from swarmpy.errors import Clash, InUse
 from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.file_versions import update_followers
 from swarmpy.manager.api.lookup import relevant_files
-from swarmpy.manager.api.service_changes import init_service, reject_taken_ports, set_spec
+from swarmpy.manager.api.service_changes import (
+    init_service,
+    reject_taken_ports,
+    set_spec,
+    warn_of_takeover,
+)
 from swarmpy.manager.api.services import tally_of
 from swarmpy.manager.api.volumes import remove_stack_volumes
 from swarmpy.manager.context import ManagerContext
@@ -219,6 +224,7 @@ def _check_ports(view: View, planned: StackPlan) -> None:
     specs.extend(spec for _, spec in planned.update_services)
     for spec in specs:
         reject_taken_ports(spec, view.services, ignored_ids)
+        warn_of_takeover(view, spec)
 
 
 class Stacks:

@@ -6,6 +6,7 @@ Assigning a task to a node also binds its volumes to that node, in the same tran
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from typing import TypeVar, assert_never
 
 from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
@@ -46,8 +47,9 @@ from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
 from swarmpy.core.model.service import resize
-from swarmpy.core.model.task import is_valid_transition
+from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import VolumeLookup, new_volume, volume_uses
+from swarmpy.core.routes.traefik_drain import traefik_drain_s
 from swarmpy.ids import IdSource
 from swarmpy.manager.queries.service_revisions import revert_to_revision
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
@@ -186,6 +188,7 @@ def _create(tx: Transaction, action: CreateTask | CreateRun | RecordEvent, ids: 
     match action:
         case CreateTask(task):
             task.sequence = tx.view.index
+            _copy_stack_name(tx, task)
             _copy_service_labels(tx, task)
             _set_pod_identity(tx, _with_id(task, ids))
             tx.tasks.create(task)
@@ -198,14 +201,26 @@ def _create(tx: Transaction, action: CreateTask | CreateRun | RecordEvent, ids: 
             tx.events.create(_with_id(event, ids))
 
 
+def _extend_drain(tx: Transaction, task: Task, desired_state: int) -> None:
+    is_stopping = desired_state > task.desired_state and is_serving(task)
+    if is_stopping and (service := tx.view.services.find(task.service_id)) is not None:
+        siblings = partial(tx.view.tasks.by, "service_id", service.id)
+        task.drain_s = max(task.drain_s, traefik_drain_s(task, service, siblings, tx.view.services))
+
+
+def _copy_stack_name(tx: Transaction, task: Task) -> None:
+    service = tx.view.services.find(task.service_id)
+    stack = None if service is None else tx.view.stacks.find(service.stack_id)
+    task.stack_name = "" if stack is None else stack.name
+
+
 def _copy_service_labels(tx: Transaction, task: Task) -> None:
     """Give a new task its service's current labels, if its templates could refer to them."""
     service = tx.view.services.find(task.service_id) if may_use_service_labels(task) else None
     if service is not None:
-        stack = tx.view.stacks.find(service.stack_id)
         task.service_labels.update(service.spec.labels)
-        if stack is not None:
-            task.service_labels[STACK_LABEL] = stack.name
+        if task.stack_name:
+            task.service_labels[STACK_LABEL] = task.stack_name
 
 
 def _set_pod_identity(tx: Transaction, task: Task) -> None:
@@ -335,6 +350,7 @@ def _edit_task(
         match action:
             case SetDesiredState(_, state):
                 assert task.desired_state <= state, "a desired state never decreases"
+                _extend_drain(tx, task, state)
                 task.desired_state = state
             case StartAt(_, at_ms):
                 task.start_after_ms = at_ms

@@ -16,6 +16,7 @@ import contextlib
 import json
 import os
 import socket
+import ssl
 import threading
 from collections.abc import AsyncGenerator, Callable
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -166,6 +167,19 @@ REMEDY = "run `docker version` to check that the engine is running and this user
 
 def engine_url(docker_host: str | None) -> str:
     return docker_host or os.environ.get("DOCKER_HOST") or DEFAULT_SOCKET
+
+
+def engine_tls(url: str) -> ssl.SSLContext | None:
+    """Return the TLS settings of DOCKER_CERT_PATH and DOCKER_TLS_VERIFY for a TCP engine."""
+    settings = kwargs_from_env().get("tls") if url and not url.startswith("unix:") else None
+    if not settings:
+        return None
+    context = ssl.create_default_context(cafile=settings.ca_cert)
+    if not settings.verify:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if settings.cert:
+        context.load_cert_chain(*settings.cert)
+    return context
 
 
 class Engine:

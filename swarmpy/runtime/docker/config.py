@@ -15,8 +15,10 @@ from typing import Any, TypeAlias
 
 from swarmpy.core.container.devices import parse_device
 from swarmpy.core.container.step import stop_grace_period_s
+from swarmpy.core.container.template import STACK_LABEL
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.model.requests import limits_of
+from swarmpy.core.network.attachments import is_attachment
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
 from swarmpy.pb.specs_pb2 import BlockIo, ContainerSpec, DeviceRate, DeviceRequest, HostOptions
@@ -171,9 +173,10 @@ def plan_container(
     if len(task.spec.containers) != 1:
         raise TaskRefused("the docker runtime expects exactly one container in a plain task")
     spec = task.spec.containers[0]
-    endpoints = _endpoints(task, networks)
+    is_placeholder = is_attachment(task.spec)  # a standalone container uses its address
+    endpoints = {} if is_placeholder else _endpoints(task, networks)
     on_host = any(is_host(network) for network in networks.values())
-    first = next(iter(endpoints), "none" if spec.host.no_network else "bridge")
+    first = next(iter(endpoints), "none" if spec.host.no_network or is_placeholder else "bridge")
     body: Json = {
         "Image": spec.image,
         "Entrypoint": list(spec.command) or ([] if spec.no_entrypoint else None),
@@ -186,7 +189,7 @@ def plan_container(
         "User": spec.user,
         "Tty": spec.tty,
         "StopTimeout": ceil(stop_grace_period_s(spec)),
-        "Labels": {**spec.labels, **_labels(task, node_id)},
+        "Labels": {**spec.labels, **swarm_labels(task, node_id), **_labels(task, node_id)},
         "HostConfig": {
             "NetworkMode": "host" if on_host else first,
             "RestartPolicy": {"Name": "no"},
@@ -253,6 +256,22 @@ def use_image(plan: ContainerPlan, spec: ContainerSpec, reference: str, digest: 
     plan.body["Image"] = reference
     if digest:
         plan.body["Labels"] |= {IMAGE_LABEL: spec.image, DIGEST_LABEL: digest}
+
+
+def swarm_labels(task: Task, node_id: str) -> dict[str, str]:
+    """Return the labels by which Docker's tools recognize the container of a task.
+
+    Neither SwarmPy nor Docker Swarm adopts or removes a container because of these. Docker Swarm
+    goes by its own node and task ids.
+    """
+    return {
+        "com.docker.swarm.node.id": node_id,
+        "com.docker.swarm.service.id": task.service_id,
+        "com.docker.swarm.service.name": task.service_name,
+        "com.docker.swarm.task": "",
+        "com.docker.swarm.task.id": task.id,
+        "com.docker.swarm.task.name": container_name(task),
+    } | ({STACK_LABEL: task.stack_name} if task.stack_name else {})
 
 
 def _labels(task: Task, node_id: str) -> dict[str, str]:

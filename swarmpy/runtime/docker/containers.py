@@ -19,6 +19,7 @@ from docker.errors import APIError, ImageNotFound, NotFound
 from swarmpy.core.auth.pod_security import RESTRICTED, non_root_user
 from swarmpy.core.container.messages import describe_start_error
 from swarmpy.core.model.pod import SANDBOX, all_containers, is_pod
+from swarmpy.core.network.attachments import is_attachment
 from swarmpy.errors import EngineUnavailable, TaskRefused
 from swarmpy.interfaces import Clock, Dependencies, NameServer
 from swarmpy.pb.objects_pb2 import Task
@@ -38,6 +39,7 @@ from swarmpy.runtime.docker.images.records import PullRecords
 from swarmpy.runtime.docker.networks import Networks, connect, creates_with_all_networks
 from swarmpy.runtime.docker.pod_volumes import PodVolumes
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL, ORDER_LABEL, Pods, files_root
+from swarmpy.runtime.docker.socket_mounts import use_node_socket
 from swarmpy.runtime.docker.state import was_started
 from swarmpy.runtime.docker.volumes import with_volumes
 from swarmpy.runtime.task_files import memory_directory, refresh_files, remove_trees, write_files
@@ -125,6 +127,8 @@ class Containers:
         self, engine: Engine, node_id: str, address: str, directory: Path, clock: Clock,
         dns_server: NameServer | None,
     ) -> None:  # fmt: skip
+        self.docker_socket: Path | None = None
+        """The socket that replaces the engine's in mounts; None to leave those unchanged."""
         self._engine = engine
         self._clock = clock
         self._node_id = node_id
@@ -177,6 +181,8 @@ class Containers:
             await self._networks.ensure_all(task.id, dependencies)
             await self._pods.prepare(task, dependencies, self._ensure_container)
             return
+        if is_attachment(task.spec):
+            self._networks.hold(task.id, dependencies.networks)
         inspected = await self.inspect(task.id)
         if inspected is not None and was_started(inspected):
             return
@@ -256,7 +262,7 @@ class Containers:
         inspected = [await self.inspect(task_id, name) for name in names]
         for name in names:
             await self._remove(task_id, name)
-        await self._networks.release(inspected)
+        await self._networks.release(task_id, inspected)
         if SANDBOX in names:
             await self._pod_volumes.remove(task_id)
             await self._pods.remove_volumes(task_id)
@@ -351,6 +357,8 @@ class Containers:
                 else self._images.ensure(task.id, spec, task.image_digests, dependencies.registries)
             )
             use_image(plan, spec, image.reference, image.digest)
+            if self.docker_socket is not None:
+                use_node_socket(plan.body, self.docker_socket)
             if task.pod_security == RESTRICTED and spec.run_as_non_root:
                 user = await self._engine.call(
                     "inspect an image", lambda c: image_user(c, image.reference)

@@ -138,6 +138,8 @@ class Networks:
         self._requested: dict[str, tuple[Network, Bridge | None]] = {}
         """Every network ever requested, by the engine's network name."""
 
+        self._held: dict[str, set[str]] = {}
+        """Task id -> the engine's names of the networks that it holds."""
         self._waiting: dict[str, str] = {}
         """Task id -> the subnet that it waits for, as a message."""
 
@@ -220,14 +222,19 @@ class Networks:
         """Clear the cache of existing networks."""
         self._existing_ids.clear()
 
-    async def release(self, inspected: Iterable[Json | None]) -> None:
-        """Remove the overlay networks of removed containers, unless another container is attached.
+    def hold(self, task_id: str, network_ids: Iterable[str]) -> None:
+        """Keep networks until a task is removed, although its container is not attached to them."""
+        self._held[task_id] = {network_name(network_id) for network_id in network_ids}
+
+    async def release(self, task_id: str, inspected: Iterable[Json | None]) -> None:
+        """Remove the overlay networks of a removed task, unless another container is attached.
 
         The overlay driver can then remove their bridges.
         """
-        for name in {
+        names = self._held.pop(task_id, set()) | {
             name for item in inspected if item for name in item["NetworkSettings"]["Networks"]
-        }:
+        }
+        for name in names.difference(*self._held.values()):
             _, bridge = self._requested.get(name, (None, UNKNOWN))
             if name.startswith(PREFIX) and bridge is not None:
                 await self._engine.call("leave a network", partial(_release, name=name))

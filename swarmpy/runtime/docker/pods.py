@@ -28,6 +28,7 @@ from swarmpy.runtime.docker.config import (
     Json,
     container_name,
     plan_container,
+    swarm_labels,
 )
 from swarmpy.runtime.docker.images.local import ensure_pause_image
 from swarmpy.runtime.docker.networks import Networks
@@ -84,6 +85,8 @@ def plan_sandbox(
     single.spec.ClearField("limits")
     plan = plan_container(single, networks, [], node_id, address)
     plan.body["HostConfig"]["IpcMode"] = "shareable"
+    for label in swarm_labels(task, node_id):  # tools must find the pod's own containers
+        del plan.body["Labels"][label]
     plan.body["Labels"] |= {CONTAINER_LABEL: SANDBOX, ORDER_LABEL: "-1"}
     return plan
 

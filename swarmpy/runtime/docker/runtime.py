@@ -70,6 +70,10 @@ class DockerRuntime:
         self._events = EventWatch(self._engine, node_id, clock)
         self._exits = ExitCauses(self._engine, clock)
 
+    def use_docker_socket(self, path: Path) -> None:
+        """Give this socket to new containers that mount the engine's."""
+        self._containers.docker_socket = path
+
     async def describe(self) -> NodeDescription:
         info = await self._engine.call("describe itself", lambda client: client.info())
         disk = await self.disk()

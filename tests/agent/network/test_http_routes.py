@@ -5,9 +5,10 @@ from __future__ import annotations
 from functools import partial
 
 from swarmpy.core.container.step import DRAIN_MAX_S
-from swarmpy.pb.dispatcher_pb2 import IngressQuestion, ManagerMessage
+from swarmpy.pb.dispatcher_pb2 import Frontend, IngressQuestion, ManagerMessage, ServiceEndpoints
 from swarmpy.pb.http_pb2 import HttpMatch
-from tests.agent.harness import AgentHarness, agent_test
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
+from tests.agent.harness import AgentHarness, agent_test, task
 from tests.core.routes.test_http_table import route, service_endpoints, to
 
 SHOP = route("shop", HttpMatch(hosts=["shop.example"]), backends=[to("web")])
@@ -102,3 +103,22 @@ async def test_the_ingress_report_is_sent_on_request(harness: AgentHarness) -> N
     await harness.until(lambda: harness.manager.ingress)
     (answer,) = harness.manager.ingress
     assert (answer.question_id, answer.report.routes[0].route_id) == ("q", "shop")
+
+
+@agent_test
+async def test_the_router_leaves_its_ports_to_services_that_publish_them(
+    harness: AgentHarness,
+) -> None:
+    await with_a_route(harness)
+    assert harness.manager.hellos[0].description.ingress_ports == [80, 443]
+    mesh = ServiceEndpoints(id="proxy", frontends=[Frontend(port=PortConfig(published=80))])
+    harness.manager.assign(mesh)
+    await harness.until(lambda: harness.ingress.running and harness.ingress.excluded == {80})
+    on_host = task("proxy")
+    on_host.ports.add(target=443, published=443, mode=PUBLISH_MODE_HOST)
+    harness.manager.assign(on_host)
+    await harness.until(lambda: not harness.ingress.running)
+    harness.manager.unassign("tasks", "proxy")
+    harness.manager.unassign("service_endpoints", "proxy")
+    await harness.until(lambda: harness.ingress.running and not harness.ingress.excluded)
+    await harness.until(lambda: harness.ingress.answer("shop.example")[0] == 200)

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import json
 import os
+import ssl
+import time
+from contextlib import closing
+from http.client import HTTPSConnection
 
 import pytest
 
+from tests.e2e.account_access import get
 from tests.e2e.cluster import until
-from tests.e2e.dockerapi.docker_cli import CLI_VERSIONS, IMAGE, docker_cli
+from tests.e2e.dockerapi.docker_cli import CLI_VERSIONS, IMAGE, DockerCli, docker_cli
 from tests.e2e.local_swarm import docker as engine
 from tests.e2e.local_swarm import local_swarm
 
@@ -24,13 +29,6 @@ def swarm():
 @pytest.fixture(params=CLI_VERSIONS)
 def docker(request, swarm):
     return docker_cli(swarm.dir(1), request.param)
-
-
-@pytest.fixture(scope="module")
-def container(swarm):
-    [container_id] = engine("run", "-d", IMAGE)
-    yield container_id
-    engine("rm", "-f", container_id)
 
 
 def test_ps_logs_and_inspect(docker, container):
@@ -74,6 +72,87 @@ def test_info_shows_the_engine_in_swarm_mode(docker, swarm):
     state = info["Swarm"]
     assert (state["NodeID"], state["LocalNodeState"]) == (swarm.nodes[0].node_id, "active")
     assert (state["ControlAvailable"], state["Nodes"]) == (True, 2)
+
+
+def test_events_of_the_engine_and_the_swarm_arrive_in_one_stream(docker, swarm, container):
+    since = str(int(time.time()))
+    name = f"events-{time.time_ns()}"
+    with docker.start("events", "--since", since, "--format", "{{json .}}") as stream:
+        try:
+            docker("volume", "create", name)
+            docker("config", "create", name, "-", stdin="content")
+            seen = set()
+            while len(seen) < 2:
+                event = json.loads(stream.stdout.readline())
+                if name in {event["Actor"]["ID"], event["Actor"]["Attributes"].get("name")}:
+                    seen.add((event["Type"], event["Action"], event["scope"]))
+        finally:
+            stream.terminate()
+            engine("volume", "rm", "-f", name)
+    assert seen == {("volume", "create", "local"), ("config", "create", "swarm")}
+
+
+def context_cli(swarm, directory, *flags, version="29"):
+    """Return a CLI that knows the swarm only from `swarmpy docker-context`."""
+    environment = {"DOCKER_CONFIG": str(directory)}
+    swarm.swarmpy(1, "docker-context", "--use", *flags, environment=environment)
+    return DockerCli(docker_cli(swarm.dir(1), version).program, environment)
+
+
+def audit(swarm, *flags):
+    return [
+        (row["api"], row["verb"], *row["objects"], row["outcome"])
+        for row in swarm.rows("audit", *flags)
+    ]
+
+
+def test_a_local_context(swarm, tmp_path):
+    docker = context_cli(swarm, tmp_path)
+    assert docker("info", "--format", "{{.Swarm.NodeID}}").strip() == swarm.nodes[0].node_id
+
+
+@pytest.mark.parametrize("version", CLI_VERSIONS)
+def test_a_remote_administrator_uses_the_engine_and_is_audited(swarm, container, tmp_path, version):
+    docker = context_cli(swarm, tmp_path, "--manager", "n1", version=version)
+    assert docker("context", "ls", "--format", "{{.DockerEndpoint}}").count("tcp://") == 1
+    text = "0123456789abcdef\n" * 100_000
+    assert (
+        docker("exec", "-i", container, "sh", "-c", "cat; echo end", stdin=text) == text + "end\n"
+    )
+    entries = audit(swarm, "--user", "swarmpy-admin")
+    assert ("docker", "post", f"/containers/{container}/exec", "succeeded") in entries
+    assert [entry[-1] for entry in entries[-3:]] == ["started", "succeeded", "succeeded"]
+
+
+def test_a_remote_account_has_only_the_rights_of_its_roles(swarm, container, tmp_path):
+    swarm.must("kubectl", "create", "serviceaccount", "viewer")
+    binding = ("--clusterrole=view", "--serviceaccount=default:viewer")
+    swarm.must("kubectl", "create", "clusterrolebinding", "viewer", *binding)
+    docker = context_cli(swarm, tmp_path, "--account", "default:viewer")
+    for command in (("ps",), ("logs", container), ("run", IMAGE), ("network", "create", "local")):
+        assert "requires cluster-admin" in docker.run(*command).stderr
+    info = docker.json("info", "--format", "{{json .}}")
+    assert (info["Swarm"]["ControlAvailable"], info["DockerRootDir"]) == (True, "")
+    assert "bridge" not in docker("network", "ls", "--format", "{{.Name}}").split()
+    docker("service", "ls")
+    assert "may not" in docker.run("config", "create", "mine", "-", stdin="text").stderr
+    entries = audit(swarm, "--user", "viewer")
+    assert ("docker", "get", "/containers/json", "denied") in entries
+    assert entries[-1][0] == "docker"
+    assert entries[-1][-1] == "denied"
+
+    [credential] = swarm.rows("credential", "ls", "--account", "default:viewer")
+    swarm.must("credential", "revoke", credential["id"])
+    assert "revoked" in docker.run("service", "ls").stderr
+
+
+def test_a_remote_client_without_a_certificate_is_refused(swarm):
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with closing(HTTPSConnection(swarm.address(1), 2374, context=context, timeout=60)) as remote:
+        status, body = get(remote, "/containers/json")
+    assert status == 401
+    assert "swarmpy docker-context" in json.loads(body)["message"]
 
 
 def test_a_worker_refuses_swarm_routes_until_it_is_promoted(swarm):

@@ -7,7 +7,6 @@ import json
 import re
 import shutil
 import subprocess
-import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -21,30 +20,12 @@ from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE
 from tests.e2e.cluster import until
 from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
+from tests.e2e.program_image import build_image
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
 
 MANIFESTS = Path(__file__).parent / "in_cluster"
 WAIT_S = 90
-
-
-def build_image(name: str, program: str | None, directory: Path) -> None:
-    """Import an image that has one program of this machine, its libraries, and a shell."""
-    if program is None:
-        pytest.skip(f"{name} is not installed: run scripts/test as root")
-    # A Go program may need the dynamic loader although ldd lists nothing for it.
-    argv = ["ldd", program, "/bin/true"]
-    linked = subprocess.run(argv, capture_output=True, text=True, check=False).stdout
-    archive = directory / f"{name}.tar"
-    with tarfile.open(archive, "w", dereference=True) as tar:
-        tar.add(program, f"bin/{name}")
-        for library in sorted(set(re.findall(r"(/\S+) \(", linked))):
-            tar.add(library)
-        for applet in ("sh", "cat", "sleep"):
-            tar.add(shutil.which("busybox"), f"bin/{applet}")
-    entrypoint = f'ENTRYPOINT ["/bin/{name}"]'
-    docker("import", "-c", entrypoint, "-c", "ENV PATH=/bin", str(archive), f"test/{name}:1")
-    archive.unlink()
 
 
 @pytest.fixture(scope="module")

@@ -80,6 +80,12 @@ def test_ownership_labels_cannot_be_overridden() -> None:
         "swarmpy.service": "shop_web",
         "swarmpy.slot": "2",
         "swarmpy.ports": "",
+        "com.docker.swarm.node.id": "n1",
+        "com.docker.swarm.service.id": "",
+        "com.docker.swarm.service.name": "shop_web",
+        "com.docker.swarm.task": "",
+        "com.docker.swarm.task.id": "t1",
+        "com.docker.swarm.task.name": "shop_web.2.t1",
     }
 
 

@@ -10,6 +10,7 @@ x-swarmpy:
   cron: {schedule: "30 3 * * *"}      # see cron.py
   priority: 100
   never_preempts: true
+  docker_socket: engine               # what a mount of /var/run/docker.sock gives; default: swarm
   disruption: {max_unavailable: 1}    # or {min_available: 80%}
   placement:
     strategy: binpack
@@ -30,6 +31,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from swarmpy.core.container.docker_socket import ENGINE, SOCKET_LABEL, SWARM
+from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import AUTOSCALABLE_MODES, resize
 from swarmpy.core.scheduler.constraint import HOSTNAME
 from swarmpy.core.scheduler.score import STRATEGIES
@@ -179,6 +182,7 @@ def read_extension(
     if section.has("revisions_kept"):
         spec.revisions_kept = section.integer("revisions_kept")
     read_pod(section, spec.task, read_container)
+    _read_docker_socket(section, spec)
     read_placement(section, spec.task.placement, services)
     _read_priority_and_disruption(section, spec)
     if section.has("reserve_disk"):
@@ -189,6 +193,12 @@ def read_extension(
     section.value("ingress")  # becomes a route
     section.value("cron")  # read by cron.py
     section.done()
+
+
+def _read_docker_socket(section: Reader, spec: ServiceSpec) -> None:
+    if section.choice("docker_socket", {SWARM: SWARM, ENGINE: ENGINE}, SWARM) == ENGINE:
+        for container in all_containers(spec.task):
+            container.labels[SOCKET_LABEL] = ENGINE
 
 
 def _read_update(update: Reader, config: UpdateConfig) -> None:

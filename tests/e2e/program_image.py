@@ -1,0 +1,32 @@
+"""Builds an image from a program that is installed on this machine."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.local_swarm import docker
+
+
+def build_image(name: str, program: str | None, directory: Path) -> None:
+    """Import an image that has one program of this machine, its libraries, and a shell."""
+    if program is None:
+        pytest.skip(f"{name} is not installed: run scripts/test as root")
+    # A Go program may need the dynamic loader although ldd lists nothing for it.
+    argv = ["ldd", program, "/bin/true"]
+    linked = subprocess.run(argv, capture_output=True, text=True, check=False).stdout
+    archive = directory / f"{name}.tar"
+    with tarfile.open(archive, "w", dereference=True) as tar:
+        tar.add(program, f"bin/{name}")
+        for library in sorted(set(re.findall(r"(/\S+) \(", linked))):
+            tar.add(library)
+        for applet in ("sh", "cat", "sleep"):
+            tar.add(shutil.which("busybox"), f"bin/{applet}")
+    entrypoint = f'ENTRYPOINT ["/bin/{name}"]'
+    docker("import", "-c", entrypoint, "-c", "ENV PATH=/bin", str(archive), f"test/{name}:1")
+    archive.unlink()
