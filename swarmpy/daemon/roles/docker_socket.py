@@ -127,7 +127,7 @@ def _listen(path: Path, engine_path: Path | None) -> socket.socket | None:
     try:
         path.unlink(missing_ok=True)
         listener.bind(os.fspath(path))
-        path.chmod(0o600)  # nobody can connect before `listen`
+        path.chmod(0o600)  # connections are refused until `listen`
         listener.listen(BACKLOG)
     except OSError as error:
         log.warning("docker_socket_not_opened", path=str(path), error=str(error))
