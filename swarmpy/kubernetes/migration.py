@@ -55,6 +55,8 @@ KINDS_OF_TABLE: Final[Mapping[str, tuple[str, ...]]] = {
 
 Secrets are not migrated, because their values were written on the promise of being write-only.
 """
+DOCKER_STACK_LABEL: Final = "com.docker.stack.namespace"
+"""The Docker API creates objects with this label through ApplyObjects too."""
 FIELD_MANAGER: Final = "kubectl-client-side-apply"
 """kubectl moves this manager's fields to its own on the first server-side apply."""
 
@@ -95,7 +97,8 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
         name = name_of(row)
         if getattr(row, "removing", False) or name in deployed or is_further_part(name, deployed):
             return False
-        if stack is not None and not name.startswith(f"{stack.name}_"):
+        is_from_docker = DOCKER_STACK_LABEL in getattr(row.spec, "labels", ())
+        if is_from_docker or (stack is not None and not name.startswith(f"{stack.name}_")):
             return False
         if table == "volumes":  # a stack's volumes outlive the revisions that defined them
             return not (is_deployed or is_retained(row) or row.spec.scope == VOLUME_SCOPE_SLOT)
