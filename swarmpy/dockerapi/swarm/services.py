@@ -42,7 +42,7 @@ from swarmpy.dockerapi.swarm.snapshot import (
     stack_name,
 )
 from swarmpy.dockerapi.swarm.stored import to_record, write_spec
-from swarmpy.dockerapi.swarm.to_native import Conversion, attachments_of, to_native
+from swarmpy.dockerapi.swarm.to_native import STACK_LABEL, Conversion, attachments_of, to_native
 from swarmpy.errors import Clash, InUse, InvalidInput, NotFound, PermissionDenied, SwarmPyError
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, VolumeSpec
@@ -247,6 +247,9 @@ async def _missing_volumes(client: Client, result: Conversion) -> list[VolumeSpe
     """Return the volumes to create. As on an engine, an existing one keeps its settings."""
     if not result.volumes:
         return []
+    if stack := stack_name(result.spec.labels):  # the label tells it from a Kubernetes claim
+        for declared in result.volumes:
+            declared.labels.setdefault(STACK_LABEL, stack)
     stored = {row.spec.name: row.spec for row in (await read(client, "volumes")).rows("volumes")}
 
     def missing() -> Iterator[VolumeSpec]:

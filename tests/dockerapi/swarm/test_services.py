@@ -228,3 +228,18 @@ async def test_an_account_sees_and_changes_only_its_namespace():
         status, _ = await ed.update("a_web", lambda spec: container_of(spec).update(Secrets=[file]))
         assert status == 403
         assert await ed("DELETE", "/services/a_web") == (200, None)
+
+
+@simulated
+async def test_a_stacks_configs_and_volumes_do_not_become_kubernetes_objects(docker, api):
+    await docker.create({"Name": "shop_page", "Data": DATA, "Labels": SHOP}, "configs")
+    options = {"Labels": {"a": "b"}}
+    mount = {"Type": "volume", "Source": "shop_data", "Target": "/v", "VolumeOptions": options}
+    await docker.create(service("shop_web", container={"Mounts": [mount]}, Labels=SHOP))
+    await api.swarm.run_for(5)
+    assert [row.kind for row in api.store.view.kubernetes_objects] == []
+    await docker("DELETE", "/services/shop_web")
+    await docker("DELETE", "/configs/shop_page")
+    await api.swarm.run_for(15)
+    assert list(api.store.view.stacks) == []
+    assert [row.spec.name for row in api.store.view.volumes] == ["shop_data"]

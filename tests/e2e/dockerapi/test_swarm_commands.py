@@ -13,7 +13,6 @@ from tests.e2e.local_swarm import local_swarm
 pytestmark = pytest.mark.engine
 
 QUICK = ("--stop-signal", "SIGKILL", "--update-monitor", "1s", "--rollback-monitor", "1s")
-KINDS = ("stacks", "services", "configs", "secrets", "networks")
 STACK = """
 version: "3.8"
 services:
@@ -116,7 +115,7 @@ def test_a_stack_is_deployed_twice_and_removed(docker, swarm, tmp_path):
     until(lambda: column(docker, *images) == ["swarmpy/hello:2"] * 2, 60, "it is updated")
 
     docker("stack", "rm", "shop")
-    until(lambda: not any(v for k, v in swarm.objects().items() if k in KINDS), 30, "it is gone")
+    until(lambda: "shop" not in str(swarm.objects().values()), 30, "its objects are gone")
 
 
 def test_a_stack_from_swarmpy_is_managed_with_docker(swarm, tmp_path):
