@@ -27,9 +27,17 @@ def is_installed() -> bool:
 
 @contextlib.contextmanager
 def pebble(
-    directory: Path, tls_port: int, address: str = "127.0.0.1", *, http_port: int = 1
+    directory: Path,
+    tls_port: int,
+    address: str = "127.0.0.1",
+    *,
+    http_port: int = 1,
+    external_accounts: dict[str, str] | None = None,
 ) -> Iterator[AcmeSettings]:
-    """Run Pebble and yield its ACME settings. It validates on these ports of `address`."""
+    """Run Pebble and yield its ACME settings. It validates on these ports of `address`.
+
+    With `external_accounts`, HMAC keys by key id, it requires external account binding.
+    """
     api, admin, dns, dns_admin = _free_ports(4)
     authority = Authority.create("pebble", time.time())
     chain, key = authority.sign_host("localhost", ttl_s=3600, now_s=time.time())
@@ -42,6 +50,8 @@ def pebble(
         "privateKey": str(directory / "pebble.key"),
         "httpPort": http_port,
         "tlsPort": tls_port,
+        "externalAccountBindingRequired": bool(external_accounts),
+        "externalAccountMACKeys": external_accounts or {},
     }
     (directory / "pebble.json").write_text(json.dumps({"pebble": config}))
     servers = [

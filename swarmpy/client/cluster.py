@@ -13,7 +13,7 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest, Health
 from swarmpy.pb.objects_pb2 import Cluster
-from swarmpy.pb.specs_pb2 import ClusterSpec
+from swarmpy.pb.specs_pb2 import AcmeExternalAccount, ClusterSpec
 
 
 class ClusterCalls(Calls):
@@ -31,16 +31,23 @@ class ClusterCalls(Calls):
         *,
         autolock: bool | None = None,
         unlock_key: str = "",
+        acme_external_account: AcmeExternalAccount | None = None,
     ) -> Cluster:
         """Update only the settings that are set, and return the updated cluster.
 
         `unlock_key` is the initial key when autolock is enabled. A caller that generates the key
         still has it if the response is lost. By default the managers generate it.
+        `acme_external_account` needs `settings.acme`; its key is never returned.
 
         Raises:
             InvalidInput: a setting is invalid.
         """
-        request = UpdateClusterRequest(settings=settings, autolock=autolock, unlock_key=unlock_key)
+        request = UpdateClusterRequest(
+            settings=settings,
+            autolock=autolock,
+            unlock_key=unlock_key,
+            acme_external_account=acme_external_account,
+        )
         return await self._connection.write(lambda c: c.UpdateCluster, request)
 
     async def unlock_key(self) -> str:

@@ -35,6 +35,11 @@ def require_upgraded(nodes: Iterable[Node], operation: str) -> None:
         )
 
 
+def require_upgraded_managers(view: View, leader_id: str, operation: str) -> None:
+    """Raise WrongState if a node that receives the Raft log runs the first release."""
+    require_upgraded(_other_managers(view, leader_id), operation)
+
+
 def can_store_kubernetes_objects(view: View, leader_id: str) -> bool:
     """Return whether every manager knows their table. One that does not would fail on a row."""
     return bool(view.cluster.kubernetes_format) or all(
@@ -52,10 +57,12 @@ def enable_kubernetes_objects(tx: Transaction, leader_id: str) -> None:
 
 def require_can_manage(view: View, name: str, protocols: Iterable[ProtocolVersions]) -> None:
     """Raise WrongState if a node that is to become a manager could not read the swarm's state."""
-    if view.cluster.kubernetes_format and not is_upgraded(protocols):
+    has_new_state = view.cluster.kubernetes_format or view.cluster.HasField("acme_external_account")
+    if has_new_state and not is_upgraded(protocols):
+        what = "Kubernetes objects" if view.cluster.kubernetes_format else "its ACME account"
         raise WrongState(
             f"{name} cannot become a manager: it runs an older version or has never connected, "
-            "and this swarm stores Kubernetes objects in a newer format",
+            f"and this swarm stores {what} in a newer format",
             remedy="upgrade and start it first (docs/operations/upgrades.md)",
         )
 

@@ -73,6 +73,7 @@ class UpdateClusterRequest(_message.Message):
     AUTOLOCK_FIELD_NUMBER: _builtins.int
     UNLOCK_KEY_FIELD_NUMBER: _builtins.int
     SETTINGS_FIELD_NUMBER: _builtins.int
+    ACME_EXTERNAL_ACCOUNT_FIELD_NUMBER: _builtins.int
     autolock: _builtins.bool
     unlock_key: _builtins.str
     """key for enabling autolock, in text form; empty: generate one"""
@@ -80,16 +81,21 @@ class UpdateClusterRequest(_message.Message):
     def settings(self) -> _specs_pb2.ClusterSpec:
         """only fields that are set change; autolock is set above"""
 
+    @_builtins.property
+    def acme_external_account(self) -> _specs_pb2.AcmeExternalAccount:
+        """Needs settings.acme. If unset, the stored one is kept unless the directory changes."""
+
     def __init__(
         self,
         *,
         autolock: _builtins.bool | None = ...,
         unlock_key: _builtins.str = ...,
         settings: _specs_pb2.ClusterSpec | None = ...,
+        acme_external_account: _specs_pb2.AcmeExternalAccount | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_autolock", b"_autolock", "autolock", b"autolock", "settings", b"settings"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_autolock", b"_autolock", "acme_external_account", b"acme_external_account", "autolock", b"autolock", "settings", b"settings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_autolock", b"_autolock", "autolock", b"autolock", "settings", b"settings", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_autolock", b"_autolock", "acme_external_account", b"acme_external_account", "autolock", b"autolock", "settings", b"settings", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__autolock: _TypeAlias = _typing.Literal["autolock"]  # noqa: Y015
     _WhichOneofArgType__autolock: _TypeAlias = _typing.Literal["_autolock", b"_autolock"]  # noqa: Y015

@@ -1220,17 +1220,31 @@ class NodeProbe(_message.Message):
     PORTS_FIELD_NUMBER: _builtins.int
     MTU_BYTES_FIELD_NUMBER: _builtins.int
     UNTRIED_FIELD_NUMBER: _builtins.int
+    USED_MTU_BYTES_FIELD_NUMBER: _builtins.int
+    PRIVATE_ADDRESS_FIELD_NUMBER: _builtins.int
+    WRONG_SYSCTLS_FIELD_NUMBER: _builtins.int
+    SOURCE_ADDRESS_FIELD_NUMBER: _builtins.int
     from_id: _builtins.str
     to_id: _builtins.str
     datagram_s: _builtins.float
     stream_s: _builtins.float
     mtu_bytes: _builtins.int
     """path MTU, as far as reported; 0: unknown"""
+    used_mtu_bytes: _builtins.int
+    """the largest packet that the node sends on this path; 0: unknown"""
+    private_address: _builtins.str
+    """local: the host's own address, if the node is behind NAT"""
+    source_address: _builtins.str
+    """local: the source of the node's session, as the leader sees it"""
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___PortProbe]: ...
     @_builtins.property
     def untried(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """local checks that were skipped, with the reason"""
+
+    @_builtins.property
+    def wrong_sysctls(self) -> _containers.RepeatedCompositeFieldContainer[Global___WrongSysctl]:
+        """local"""
 
     def __init__(
         self,
@@ -1242,10 +1256,14 @@ class NodeProbe(_message.Message):
         ports: _abc.Iterable[Global___PortProbe] | None = ...,
         mtu_bytes: _builtins.int = ...,
         untried: _abc.Iterable[_builtins.str] | None = ...,
+        used_mtu_bytes: _builtins.int = ...,
+        private_address: _builtins.str = ...,
+        wrong_sysctls: _abc.Iterable[Global___WrongSysctl] | None = ...,
+        source_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_datagram_s", b"_datagram_s", "_stream_s", b"_stream_s", "datagram_s", b"datagram_s", "stream_s", b"stream_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_datagram_s", b"_datagram_s", "_stream_s", b"_stream_s", "datagram_s", b"datagram_s", "from_id", b"from_id", "mtu_bytes", b"mtu_bytes", "ports", b"ports", "stream_s", b"stream_s", "to_id", b"to_id", "untried", b"untried"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_datagram_s", b"_datagram_s", "_stream_s", b"_stream_s", "datagram_s", b"datagram_s", "from_id", b"from_id", "mtu_bytes", b"mtu_bytes", "ports", b"ports", "private_address", b"private_address", "source_address", b"source_address", "stream_s", b"stream_s", "to_id", b"to_id", "untried", b"untried", "used_mtu_bytes", b"used_mtu_bytes", "wrong_sysctls", b"wrong_sysctls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__datagram_s: _TypeAlias = _typing.Literal["datagram_s"]  # noqa: Y015
     _WhichOneofArgType__datagram_s: _TypeAlias = _typing.Literal["_datagram_s", b"_datagram_s"]  # noqa: Y015
@@ -1257,6 +1275,34 @@ class NodeProbe(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__stream_s) -> _WhichOneofReturnType__stream_s | None: ...
 
 Global___NodeProbe: _TypeAlias = NodeProbe  # noqa: Y015
+
+@_typing.final
+class WrongSysctl(_message.Message):
+    """A kernel parameter whose value breaks the data plane."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    EXPECTED_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """"net.ipv4.ip_forward" """
+    value: _builtins.str
+    expected: _builtins.str
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        value: _builtins.str = ...,
+        expected: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expected", b"expected", "name", b"name", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WrongSysctl: _TypeAlias = WrongSysctl  # noqa: Y015
 
 @_typing.final
 class ProbeReport(_message.Message):

@@ -156,6 +156,7 @@ class Cluster(_message.Message):
     ACME_KEY_PEM_FIELD_NUMBER: _builtins.int
     CA_ROTATION_FIELD_NUMBER: _builtins.int
     KUBERNETES_FORMAT_FIELD_NUMBER: _builtins.int
+    ACME_EXTERNAL_ACCOUNT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -183,6 +184,10 @@ class Cluster(_message.Message):
     def ca_rotation(self) -> Global___CaRotation:
         """set while the CA is being rotated"""
 
+    @_builtins.property
+    def acme_external_account(self) -> _specs_pb2.AcmeExternalAccount:
+        """valid for the directory in spec.acme"""
+
     def __init__(
         self,
         *,
@@ -199,10 +204,11 @@ class Cluster(_message.Message):
         acme_key_pem: _builtins.bytes = ...,
         ca_rotation: Global___CaRotation | None = ...,
         kubernetes_format: _builtins.int = ...,
+        acme_external_account: _specs_pb2.AcmeExternalAccount | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["ca_rotation", b"ca_rotation", "gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2374,6 +2380,8 @@ class Certificate(_message.Message):
     FAILURES_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     CHALLENGE_FIELD_NUMBER: _builtins.int
+    DIRECTORY_FIELD_NUMBER: _builtins.int
+    RENEWAL_INFO_AT_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2393,6 +2401,10 @@ class Certificate(_message.Message):
     """consecutive failed attempts to obtain the next certificate"""
     error: _builtins.str
     """why the last attempt failed"""
+    directory: _builtins.str
+    """the ACME directory that issued chain_pem; empty if it was not recorded"""
+    renewal_info_at_ms: _builtins.int
+    """when to request the CA's renewal window (RFC 9773) next"""
     @_builtins.property
     def challenge(self) -> _http_pb2.ServerCertificate:
         """served while the ACME server validates the host"""
@@ -2413,10 +2425,12 @@ class Certificate(_message.Message):
         failures: _builtins.int = ...,
         error: _builtins.str = ...,
         challenge: _http_pb2.ServerCertificate | None = ...,
+        directory: _builtins.str = ...,
+        renewal_info_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["challenge", b"challenge"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "chain_pem", b"chain_pem", "challenge", b"challenge", "created_at_ms", b"created_at_ms", "error", b"error", "expires_at_ms", b"expires_at_ms", "failures", b"failures", "host", b"host", "id", b"id", "key_pem", b"key_pem", "renew_at_ms", b"renew_at_ms", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "chain_pem", b"chain_pem", "challenge", b"challenge", "created_at_ms", b"created_at_ms", "directory", b"directory", "error", b"error", "expires_at_ms", b"expires_at_ms", "failures", b"failures", "host", b"host", "id", b"id", "key_pem", b"key_pem", "renew_at_ms", b"renew_at_ms", "renewal_info_at_ms", b"renewal_info_at_ms", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

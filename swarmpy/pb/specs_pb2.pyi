@@ -2133,6 +2133,33 @@ class AcmeSettings(_message.Message):
 Global___AcmeSettings: _TypeAlias = AcmeSettings  # noqa: Y015
 
 @_typing.final
+class AcmeExternalAccount(_message.Message):
+    """The credentials with which a CA links the swarm's ACME account to one of its own accounts
+    (external account binding: RFC 8555, 7.3.4).
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_ID_FIELD_NUMBER: _builtins.int
+    HMAC_KEY_FIELD_NUMBER: _builtins.int
+    key_id: _builtins.str
+    hmac_key: _builtins.str
+    """base64url; never returned by the control API"""
+    def __init__(
+        self,
+        *,
+        key_id: _builtins.str = ...,
+        hmac_key: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hmac_key", b"hmac_key", "key_id", b"key_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AcmeExternalAccount: _TypeAlias = AcmeExternalAccount  # noqa: Y015
+
+@_typing.final
 class StatefulMode(_message.Message):
     """Runs tasks with stable names: "db-0", "db-1", ... At most one task per name runs at any time."""
 

@@ -31,6 +31,8 @@ class FakeCluster(FakeSwarm):
         if request.HasField("autolock"):
             self.cluster.spec.autolock = request.autolock
             self.key = request.unlock_key if request.autolock else ""
+        if request.HasField("acme_external_account"):
+            self.cluster.acme_external_account.CopyFrom(request.acme_external_account)
         merge_settings(self.cluster.spec, request.settings)
         return self.cluster
 

@@ -20,10 +20,11 @@ from swarmpy.core.model.events import task_name
 from swarmpy.core.routes.entry import weighted_backends
 from swarmpy.core.routes.explain import describe_match
 from swarmpy.core.routes.stats import merge_reports
+from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.control_pb2 import GetIngressResponse, RouteSummary, UrlExplanation
 from swarmpy.pb.http_pb2 import RouteSpec, UpstreamReport
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.pb.specs_pb2 import AcmeSettings, ClusterSpec
+from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings, ClusterSpec
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,12 +245,54 @@ def acme(
             show_default=False,
         ),
     ] = None,
+    eab_key_id: Annotated[
+        str,
+        typer.Option(metavar="ID", help="Key ID for external account binding.", show_default=False),
+    ] = "",
+    eab_hmac_key_file: Annotated[
+        str,
+        typer.Option(
+            metavar="FILE",
+            help="File with the HMAC key for external account binding; - reads stdin.",
+            show_default=False,
+        ),
+    ] = "",
 ) -> None:
-    """Configure the ACME issuer for routes with `tls: acme`."""
+    """Configure the ACME issuer for routes with `tls: acme`.
+
+    A new directory replaces all certificates; the old ones are served until then. An external
+    account binding is kept until the directory changes.
+    """
+    external = _external_account(eab_key_id, eab_hmac_key_file)
     settings = AcmeSettings(directory=directory, email=email)
     if ca_file is not None:
         settings.ca_certificates_pem = read_input_file(str(ca_file))
     with SyncClient.connect() as client:
-        client.update_cluster(ClusterSpec(acme=settings))
+        cluster = client.update_cluster(ClusterSpec(acme=settings), acme_external_account=external)
+    if external is not None and cluster.acme_external_account.key_id != eab_key_id:
+        raise WrongState(
+            "the external account was not stored: a manager runs an older version",
+            remedy="upgrade the managers, then run this command again",
+        )
     issuer = directory or "Let's Encrypt"
     render.echo(f"✔ certificates will be requested from {issuer}")
+
+
+def _external_account(key_id: str, key_file: str) -> AcmeExternalAccount | None:
+    if not key_id and not key_file:
+        return None
+    if not key_id or not key_file:
+        raise InvalidInput(
+            "external account binding needs both --eab-key-id and --eab-hmac-key-file",
+            remedy="give both; the CA issues them together",
+        )
+    try:
+        content = read_input_file(key_file)
+    except InvalidInput:
+        raise InvalidInput(  # without the value, which may be the key itself
+            "--eab-hmac-key-file: cannot read the file",
+            remedy="give the path of a file that contains the key, or - for stdin",
+        ) from None
+    encoding = "utf-16" if content[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig"
+    key = "".join(content.decode(encoding, errors="replace").split())
+    return AcmeExternalAccount(key_id=key_id, hmac_key=key)

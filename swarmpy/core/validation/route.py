@@ -25,7 +25,7 @@ from swarmpy.pb.http_pb2 import (
     RouteSpec,
     RouteTls,
 )
-from swarmpy.pb.specs_pb2 import AcmeSettings
+from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings, ClusterSpec
 
 _HTPASSWD = re.compile(
     r"[^:\s]+:(\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}"
@@ -243,6 +243,22 @@ def check_acme(acme: AcmeSettings, errors: ErrorList) -> None:
         errors.add("directory", f"is {acme.directory!r}", "an https URL", "correct it")
     if acme.email and not re.fullmatch(r"[^\s@]+@[^\s@]+", acme.email):
         errors.add("email", f"is {acme.email!r}", "an email address", "correct it")
+
+
+def validate_external_account(account: AcmeExternalAccount, settings: ClusterSpec) -> None:
+    """Raise InvalidInput for an invalid external account binding. No message contains the key."""
+    errors = ErrorList()
+    if not settings.acme.directory:
+        remedy = "give the directory of the CA that issued the credentials"
+        errors.add("acme.directory", "is empty", "a URL when an external account is set", remedy)
+    remedy = "copy it from the CA's account page"
+    if not re.fullmatch(r"[!-~]{1,256}", account.key_id):
+        expected = "1 to 256 ASCII characters without spaces"
+        errors.add("acme_external_account.key_id", "is invalid", expected, remedy)
+    key = account.hmac_key.rstrip("=")
+    if not re.fullmatch(r"[\w+/-]{2,1024}", key, re.ASCII) or len(key) % 4 == 1:
+        errors.add("acme_external_account.hmac_key", "is invalid", "a base64url string", remedy)
+    errors.raise_any()
 
 
 def _check_policy(policy: BackendPolicy, errors: ErrorList) -> None:

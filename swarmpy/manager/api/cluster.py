@@ -6,11 +6,13 @@ Cluster objects are returned without their private keys.
 from __future__ import annotations
 
 from swarmpy.core.cluster.settings import merge_settings
+from swarmpy.core.routes.host_certificates import directory_of
+from swarmpy.core.validation.route import validate_external_account
 from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.errors import WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import Send
-from swarmpy.manager.version_gate import require_upgraded
+from swarmpy.manager.version_gate import require_upgraded, require_upgraded_managers
 from swarmpy.pb.control_pb2 import (
     BackupChunk,
     GetBackupRequest,
@@ -42,6 +44,8 @@ class Clusters:
     async def update_cluster(self, request: UpdateClusterRequest) -> Cluster:
         """Apply the fields that the request sets. If autolock is already on, its key is kept."""
         validate_cluster_settings(request.settings)
+        if request.HasField("acme_external_account"):
+            validate_external_account(request.acme_external_account, request.settings)
         new_key = self._key(request.unlock_key)
 
         def decide(tx: Transaction) -> None:
@@ -49,10 +53,32 @@ class Clusters:
                 if request.HasField("autolock") and request.autolock != cluster.spec.autolock:
                     cluster.spec.autolock = request.autolock
                     cluster.unlock_key = new_key if request.autolock else b""
+                if request.settings.HasField("acme"):
+                    self._change_acme(tx, cluster, request)
                 merge_settings(cluster.spec, request.settings)
 
         await self._ctx.write(decide)
         return _redacted(self._ctx.store.view.cluster)
+
+    def _change_acme(
+        self, tx: Transaction, cluster: Cluster, request: UpdateClusterRequest
+    ) -> None:
+        """Update what depends on the ACME settings. `cluster` still has the old ones."""
+        old, new = cluster.spec.acme, request.settings.acme
+        is_changed = old != new
+        if request.HasField("acme_external_account"):
+            # An older manager would return the key, because it does not know the field.
+            require_upgraded_managers(tx.view, self._ctx.node_id, "set an external account")
+            is_changed |= cluster.acme_external_account != request.acme_external_account
+            cluster.acme_external_account.CopyFrom(request.acme_external_account)
+        elif directory_of(old) != directory_of(new):
+            cluster.ClearField("acme_external_account")
+        for stored in [row for row in tx.view.certificates if row.acme and is_changed]:
+            with tx.certificates.edit(stored.id) as row:
+                if row.chain_pem and not row.directory:  # the first release did not record it
+                    row.directory = directory_of(old)
+                if row.failures:  # the change may have removed the cause
+                    row.failures, row.error, row.renew_at_ms = 0, "", 0
 
     async def get_unlock_key(self, _request: GetUnlockKeyRequest) -> UnlockKey:
         key = (await self._ctx.read()).cluster.unlock_key
@@ -137,4 +163,6 @@ def _redacted(cluster: Cluster) -> Cluster:
     copy.ClearField("unlock_key")
     copy.ClearField("gossip_keys")
     copy.ClearField("acme_key_pem")
+    if copy.HasField("acme_external_account"):
+        copy.acme_external_account.ClearField("hmac_key")
     return copy

@@ -2,15 +2,19 @@
 
 The server validates control of the host with one of two challenges. With TLS-ALPN-01 (RFC 8737), it
 connects to port 443 and expects a certificate that only the account's owner can create. With
-HTTP-01 (RFC 8555, 8.3), it expects an equivalent token on port 80. Every function here blocks.
+HTTP-01 (RFC 8555, 8.3), it expects an equivalent token on port 80. The server may
+suggest when to renew (ARI, RFC 9773). Every function here blocks.
 """
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import datetime as dt
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from email.utils import parsedate_to_datetime
 from typing import Any, Final
 
 from acme import errors, messages
@@ -22,21 +26,25 @@ from acme.challenges import (
 )
 from acme.client import ClientNetwork, ClientV2
 from acme.crypto_util import make_csr
+from cryptography import x509
 from josepy.errors import Error as JoseError
+from josepy.json_util import field
 from josepy.jwa import ES256
 from josepy.jwk import JWK, JWKEC
 from josepy.util import ComparableECKey
 
-from swarmpy.errors import Unavailable
+from swarmpy.core.routes.host_certificates import OrderFailed, directory_of
 from swarmpy.linux import memory_file
 from swarmpy.pb.http_pb2 import ServerCertificate
-from swarmpy.pb.specs_pb2 import AcmeSettings
+from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings
 from swarmpy.security.host_certificate import challenge_certificate
 from swarmpy.security.keys import read_key
 
-LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
 REQUEST_TIMEOUT_S: Final = 20
 ORDER_TIMEOUT_S: Final = 90.0
+POLL_S: Final = 1.0
+THROTTLED: Final = (429, 503)
+"""The HTTP statuses with which a server requests a delay."""
 REMEDY: Final = (
     "point the host at this swarm and open port 443 or 80; the order is retried automatically"
 )
@@ -66,19 +74,70 @@ class Order:
     """None if the account is already authorized for the host."""
 
 
+@dataclass(frozen=True, slots=True)
+class RenewalInfo:
+    """The result of a request for a certificate's renewal window."""
+
+    window_ms: tuple[int, int] | None = None
+    """Start and end. None if the server does not support ARI, or the request failed."""
+    retry_after_s: float | None = None
+    error: str = ""
+
+
+class _Replacement(messages.NewOrder):
+    """An order that names the certificate it replaces. CAs may exempt it from rate limits."""
+
+    replaces: str = field("replaces")
+
+
+class _Network(ClientNetwork):
+    """Adds what the library lacks: Retry-After of failed requests, and `replaces` in orders."""
+
+    replaces = ""
+    retry_after_s: float | None = None
+    """The Retry-After of the last response."""
+    is_throttled = False
+
+    def _send_request(self, method: str, url: str, *args: Any, **kwargs: Any) -> Any:
+        self.retry_after_s, self.is_throttled = None, False
+        response = super()._send_request(method, url, *args, **kwargs)
+        self.retry_after_s = parse_retry_after(*map(response.headers.get, ("Retry-After", "Date")))
+        self.is_throttled = response.status_code in THROTTLED
+        return response
+
+    def post(self, *args: Any, **kwargs: Any) -> Any:
+        url, body, *others = args
+        if self.replaces and isinstance(body, messages.NewOrder):
+            replacement = _Replacement(identifiers=body.identifiers, replaces=self.replaces)
+            try:
+                return super().post(url, replacement, *others, **kwargs)
+            except (errors.ConflictError, messages.Error):
+                # The certificate is unknown or already replaced: an ordinary order still works.
+                if self.is_throttled:
+                    raise
+        return super().post(*args, **kwargs)
+
+
 class AcmeAccount:
     """The swarm's account on one ACME server. It is registered with the first order."""
 
-    def __init__(self, settings: AcmeSettings, key_pem: bytes) -> None:
+    def __init__(
+        self, settings: AcmeSettings, key_pem: bytes, external: AcmeExternalAccount | None = None
+    ) -> None:
         self._settings = settings
+        self._external = external or AcmeExternalAccount()
         self._key = JWKEC(key=ComparableECKey(read_key(key_pem)))
 
-    def order(self, host: str, key_pem: bytes, *, by_http: bool) -> Order:
-        """Order a certificate for a host and private key. Raises Unavailable.
+    def order(self, host: str, key_pem: bytes, *, by_http: bool, replaces: bytes = b"") -> Order:
+        """Order a certificate for a host and private key. Raises OrderFailed.
 
-        `by_http` selects HTTP-01 if the server offers both challenges.
+        `by_http` selects HTTP-01 if the server offers both challenges. `replaces` is the chain of
+        the host's current certificate, if this server issued it.
         """
-        with self._connected() as client:
+        with self._connected() as (client, net):
+            self._log_in(client)
+            if replaces and _renewal_info_url(client):
+                net.replaces = certificate_id(replaces)
             resource = client.new_order(make_csr(key_pem, [host]))
             proofs = []
             challenge = None
@@ -95,35 +154,56 @@ class AcmeAccount:
             return Order(host, resource, tuple(proofs), challenge)
 
     def finish(self, order: Order, now_s: float) -> bytes:
-        """Trigger validation and return the certificate chain. Raises Unavailable."""
-        with self._connected() as client:
+        """Trigger validation and return the certificate chain. Raises OrderFailed."""
+        with self._connected() as (client, net):
+            self._log_in(client)
             for body, response in order.proofs:
                 client.answer_challenge(body, response)
             # The library compares the deadline with naive local times.
             deadline = dt.datetime.fromtimestamp(now_s + ORDER_TIMEOUT_S)  # noqa: DTZ006
+            for authorization in order.resource.authorizations:
+                _wait_for_validation(client, net, authorization)
             done = client.poll_and_finalize(order.resource, deadline)
             return str(done.fullchain_pem).encode()
 
+    def renewal_info(self, chain_pem: bytes) -> RenewalInfo:
+        """Request the window in which the server wants a certificate renewed."""
+        try:
+            with self._connected() as (client, net):
+                url, identifier = _renewal_info_url(client), certificate_id(chain_pem)
+                if not url or not identifier:
+                    return RenewalInfo()
+                window = _window_ms(net.get(f"{url.rstrip('/')}/{identifier}").json())
+                return RenewalInfo(window, net.retry_after_s)
+        except OrderFailed as error:
+            return RenewalInfo(None, error.retry_after_s, error.message)
+
     @contextlib.contextmanager
-    def _connected(self) -> Iterator[ClientV2]:
-        """Yield a logged-in client, and convert errors in the block to Unavailable."""
+    def _connected(self) -> Iterator[tuple[ClientV2, _Network]]:
+        """Yield a client, and convert errors in the block to OrderFailed."""
         settings = self._settings
-        net = ClientNetwork(self._key, alg=ES256, user_agent="swarmpy", timeout=REQUEST_TIMEOUT_S)
+        net = _Network(self._key, alg=ES256, user_agent="swarmpy", timeout=REQUEST_TIMEOUT_S)
         try:
             with memory_file(settings.ca_certificates_pem) as path:
                 if settings.ca_certificates_pem:
                     net.verify_ssl = path  # type: ignore[assignment]  # requests takes a path
-                url = settings.directory or LETS_ENCRYPT
-                client = ClientV2(ClientV2.get_directory(url, net), net)
-                self._log_in(client)
-                yield client
+                yield ClientV2(ClientV2.get_directory(directory_of(settings), net), net), net
         except (errors.Error, messages.Error, JoseError, OSError, ValueError) as error:
-            raise Unavailable(_format_error(error), remedy=REMEDY) from error
+            failure = OrderFailed(_format_error(error), remedy=REMEDY)
+            failure.retry_after_s = net.retry_after_s
+            raise failure from error
 
     def _log_in(self, client: ClientV2) -> None:
         """Register the account, or look it up if its key is already registered."""
+        binding, external = None, self._external
+        if external.key_id:
+            binding = messages.ExternalAccountBinding.from_data(
+                self._key.public_key(), external.key_id, external.hmac_key, client.directory
+            )
         registration = messages.NewRegistration.from_data(
-            email=self._settings.email or None, terms_of_service_agreed=True
+            email=self._settings.email or None,
+            terms_of_service_agreed=True,
+            external_account_binding=binding,
         )
         try:
             client.new_account(registration)
@@ -131,6 +211,79 @@ class AcmeAccount:
             client.net.account = messages.RegistrationResource(
                 uri=conflict.location, body=registration
             )
+        except messages.Error as error:
+            if binding is None and client.external_account_required():
+                raise errors.ClientError(
+                    "the CA requires external account binding: run swarmpy ingress acme "
+                    "with --eab-key-id and --eab-hmac-key-file"
+                ) from error
+            raise
+
+
+def _wait_for_validation(
+    client: ClientV2, net: _Network, authorization: messages.AuthorizationResource
+) -> None:
+    """Poll at the interval that the server requests; the library's own loop ignores it."""
+    left_s = ORDER_TIMEOUT_S
+    while client.poll(authorization)[0].body.status == messages.STATUS_PENDING:
+        delay_s = max(POLL_S, net.retry_after_s or 0)
+        left_s -= delay_s
+        if left_s < 0:
+            raise errors.TimeoutError
+        time.sleep(delay_s)  # noqa: TID251  # runs in a thread
+
+
+def parse_retry_after(value: str | None, date: str | None) -> float | None:
+    """Return the delay of a Retry-After header in seconds, or None if it is absent or invalid.
+
+    A time is taken relative to the response's Date header, so clock skew has no effect.
+    Source: RFC 9110, 10.2.3.
+    """
+    if value is None:
+        return None
+    try:
+        if value.strip().isdecimal():
+            return float(value)
+        now = parsedate_to_datetime(date) if date else dt.datetime.now(dt.UTC)  # noqa: TID251
+        until, now = (
+            one.replace(tzinfo=one.tzinfo or dt.UTC) for one in (parsedate_to_datetime(value), now)
+        )
+    except (ValueError, OverflowError):
+        return None
+    return max(0.0, (until - now).total_seconds())
+
+
+def certificate_id(chain_pem: bytes) -> str:
+    """Return a certificate's ARI identifier, or "" if it has none. Source: RFC 9773, 4.1."""
+    certificate = x509.load_pem_x509_certificate(chain_pem)
+    try:
+        authority = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier)
+    except x509.ExtensionNotFound:
+        return ""
+    serial = certificate.serial_number
+    parts = (authority.value.key_identifier or b"", serial.to_bytes(serial.bit_length() // 8 + 1))
+    return ".".join(base64.urlsafe_b64encode(part).decode().rstrip("=") for part in parts)
+
+
+def _renewal_info_url(client: ClientV2) -> str:
+    try:
+        return str(client.directory["renewalInfo"])
+    except KeyError:
+        return ""
+
+
+def _window_ms(document: Any) -> tuple[int, int]:
+    """Return the start and end of a renewal window. Raises ValueError."""
+    try:
+        start, end = (
+            int(dt.datetime.fromisoformat(document["suggestedWindow"][key]).timestamp() * 1000)
+            for key in ("start", "end")
+        )
+    except (KeyError, TypeError) as error:
+        raise ValueError("the response contains no renewal window") from error
+    if end <= start:
+        raise ValueError("the renewal window ends before it starts")
+    return start, end
 
 
 def _select_challenge(

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import structlog
 
-from swarmpy.core.routes.host_certificates import hosts_to_certify, renewal_ms
+from swarmpy.core.routes.host_certificates import hosts_to_certify, is_worth_keeping, renewal_ms
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import run_periodically
 from swarmpy.pb.objects_pb2 import Certificate
@@ -37,17 +37,17 @@ class HostCertificateIssuer:
         )
 
     async def run_once(self) -> None:
-        """Issue and renew the certificates that are due, and delete unused ones."""
+        """Issue and renew the certificates that are due, and delete obsolete ones."""
         view = self._ctx.store.view
-        if not any(self._due(view)) and not any(_unused(view)):
+        if not any(self._due(view)) and not any(self._obsolete(view)):
             return
         signed = [self._issue(host) for host in self._due(view)]
 
         def decide(tx: Transaction) -> None:
-            for row in list(_unused(tx.view)):
+            for row in list(self._obsolete(tx.view)):
                 tx.certificates.delete(row.id)
             for new in signed:
-                for old in tx.view.certificates.by("host", new.host):
+                for old in _signed_by_cluster(tx.view, new.host):
                     tx.certificates.delete(old.id)
                 tx.certificates.create(new)
                 log.info("host_certificate_signed", host=new.host)
@@ -57,9 +57,16 @@ class HostCertificateIssuer:
     def _due(self, view: View) -> Iterator[str]:
         """Yield the hosts that need a new certificate now."""
         for host, is_acme in hosts_to_certify(view.routes).items():
-            rows = view.certificates.by("host", host)
+            rows = _signed_by_cluster(view, host)
             if not is_acme and not (rows and self._is_current(view, rows[0])):
                 yield host
+
+    def _obsolete(self, view: View) -> Iterator[Certificate]:
+        """Yield the certificates that no route needs, except ACME ones that are still valid."""
+        hosts = hosts_to_certify(view.routes) if len(view.certificates) else {}
+        for row in view.certificates:
+            if hosts.get(row.host) != row.acme and not is_worth_keeping(row, self._ctx.now_ms):
+                yield row
 
     def _is_current(self, view: View, row: Certificate) -> bool:
         """Return whether a certificate is from the current CA and not yet due for renewal."""
@@ -82,7 +89,5 @@ class HostCertificateIssuer:
         )
 
 
-def _unused(view: View) -> Iterator[Certificate]:
-    """Yield the certificates that no route needs any more."""
-    hosts = hosts_to_certify(view.routes) if len(view.certificates) else {}
-    return (row for row in view.certificates if hosts.get(row.host) != row.acme)
+def _signed_by_cluster(view: View, host: str) -> list[Certificate]:
+    return [row for row in view.certificates.by("host", host) if not row.acme]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.routes.host_certificates import certificates_in_use
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.objects_pb2 import Route
 from swarmpy.store.view import View
@@ -18,7 +19,7 @@ def server_certificates(view: View) -> Iterator[ServerCertificate]:
     for route in view.routes:
         if route.spec.tls.secret and (certificate := _in_secret(view, route)) is not None:
             yield certificate
-    for row in view.certificates:
+    for row in certificates_in_use(view.routes, view.certificates):
         if row.chain_pem:
             yield ServerCertificate(
                 id=row.id, hosts=[row.host], chain_pem=row.chain_pem, key_pem=row.key_pem

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.routes.host_certificates import certificates_in_use
 from swarmpy.core.routes.status import match_keys, routable_ports, route_problems
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.errors import InvalidInput
@@ -63,7 +64,7 @@ def _certificate_problems(view: View, route: RouteSpec, now_s: float) -> Iterato
             yield f"has no certificate: {problem[0]}"
     for host in dict.fromkeys(host.lower() for match in route.matches for host in match.hosts):
         for row in view.certificates.by("host", host):
-            if row.error:
+            if row.error and certificates_in_use(view.routes, [row]):
                 yield f"could not get a certificate for {host}: {row.error}"
 
 

@@ -45,3 +45,24 @@ def test_top_shows_rates_over_all_routers(run: Run, monkeypatch: pytest.MonkeyPa
     assert "shop_web.1" in run("ingress", "top").stdout
     (row,) = json.loads(run("ingress", "top", "--format", "json").stdout)
     assert (row["task"], row["requests_per_s"]) == ("shop_web.1", 2000)
+
+
+EAB = ("ingress", "acme", "--directory", "https://ca.example/acme", "--eab-key-id", "kid")
+
+
+@pytest.mark.parametrize("encoding", ["ascii", "utf-8-sig", "utf-16"])
+def test_the_hmac_key_is_read_from_a_file_or_stdin(run, control, tmp_path, encoding):
+    content = " c2Vj\r\ncmV0\r\n".encode(encoding)
+    (tmp_path / "key").write_bytes(content)
+    for source in (str(tmp_path / "key"), "-"):
+        control.cluster.ClearField("acme_external_account")
+        assert run(*EAB, "--eab-hmac-key-file", source, stdin=content).exit_code == 0
+        assert control.cluster.acme_external_account.hmac_key == "c2VjcmV0"
+
+
+@pytest.mark.parametrize("flags", [(), ("--eab-hmac-key-file", "c2VjcmV0")])
+def test_a_missing_key_file_changes_nothing_and_is_not_echoed(run, control, flags):
+    result = run(*EAB, *flags)
+    assert result.exit_code == 2
+    assert "c2VjcmV0" not in result.output
+    assert not control.cluster.spec.acme.directory

@@ -185,6 +185,21 @@ def test_an_acme_certificate_is_issued_soon_after_deployment(
             60,
             f"every node shows the certificate\n{routed.log_tail(1)}",
         )
+    first = issuer(routed, 1, PUBLIC_HOST)
+    routed.swarmpy(1, "stack", "rm", "public")
+    routed.swarmpy(1, "stack", "deploy", "-c", str(stack), "public")
+    until(lambda: issuer(routed, 1, PUBLIC_HOST) == first, 60, "it is reused; Pebble has stopped")
+
+    key, key_file = "c2VjcmV0LWhtYWMta2V5LW9mLXRoZS10ZXN0LWFjY291bnQ", tmp_path / "eab.key"
+    key_file.write_text(f"{key}\r\n", encoding="utf-8-sig")
+    with pebble(tmp_path, HTTPS, routed.address(2), external_accounts={"kid": key}) as server:
+        ca_file.write_bytes(server.ca_certificates_pem)
+        args = ("ingress", "acme", "--directory", server.directory, "--ca-file", str(ca_file))
+        routed.swarmpy(1, *args, "--eab-key-id", "kid", "--eab-hmac-key-file", str(key_file))
+        until(lambda: issuer(routed, 1, PUBLIC_HOST) != first, 60, "the new CA has issued one")
+    assert "Pebble" in issuer(routed, 1, PUBLIC_HOST)
+    assert key not in routed.swarmpy(1, "cluster", "inspect").stdout
+    assert all(key not in routed.log_tail(node, 100_000) for node in NODES)
 
 
 def issuer(swarm: LoopbackSwarm, node: int, host: str) -> str:

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from swarmpy.core.routes.table import IngressTable, ingress_table
 from swarmpy.errors import Unavailable
 from swarmpy.ingress.table_diff import diff_tables
-from swarmpy.manager.certs.acme import AcmeAccount, Order
+from swarmpy.manager.certs.acme import AcmeAccount, Order, RenewalInfo
 from swarmpy.manager.certs.acme_certificates import AcmeIssuer
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.queries.route_status import problems_of_route
@@ -42,11 +42,14 @@ class FakeAccount:
         self._clock = clock
         self._key = b""
 
-    def order(self, host: str, key_pem: bytes, *, by_http: bool) -> Order:
+    def order(self, host: str, key_pem: bytes, *, by_http: bool, replaces: bytes = b"") -> Order:
         self.orders += 1
         self.by_http = by_http
         self._key = key_pem
         return Order(host, OrderResource(), (), challenge_certificate(host, "token.print"))
+
+    def renewal_info(self, chain_pem: bytes) -> RenewalInfo:
+        return RenewalInfo()
 
     def finish(self, order: Order, now_s: float) -> bytes:
         if self.refusal:
