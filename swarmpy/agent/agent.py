@@ -87,6 +87,8 @@ class Agent:
     rng: random.Random
     address: str
     """The advertised address, at which other nodes reach this one."""
+    private_address: str = ""
+    """The host's own address, if `address` is behind NAT."""
     data_address: str = ""
     """The address for overlay traffic; defaults to `address`."""
     hostname: str = ""
@@ -164,7 +166,7 @@ class Agent:
             overlays=overlays,
             clock=self.clock,
             time=time,
-            host=self.address,
+            host=self.private_address or self.address,
         )
         dns, http = self._create_dns_sync(dependencies), HttpRoutes(self.ingress, self.node_id)
         task_ports = TaskPortRoutes(
@@ -285,7 +287,7 @@ class Agent:
     def _hosts(self) -> list[str]:
         """Return the addresses of this node and of the managers, which must stay reachable."""
         managers = (address.rpartition(":")[0] for address in self.managers())
-        return [self.address, self.data_address, *managers]
+        return [self.address, self.private_address, self.data_address, *managers]
 
     def _node_endpoints(self) -> list[GossipEndpoint]:
         """Return the gossip endpoints that describe the node itself."""
@@ -309,7 +311,7 @@ class Agent:
     ) -> ConnectivityChecker | None:
         if self.connectivity_prober is None:
             return None
-        host = self.published_address or self.address
+        host = self.published_address or self.private_address or self.address
         return ConnectivityChecker(
             self.connectivity_prober, self.runtime, routes, dns, dependencies.networks, host
         )
@@ -352,7 +354,11 @@ class Agent:
         """Run one session. Return the leader's address if redirected, and whether it was
         accepted.
         """
-        channel = self.transport.channel(address)
+        host, _, port = address.rpartition(":")
+        is_own_nat = self.private_address and host == self.address  # it may not route this back
+        channel = self.transport.channel(
+            f"{self.private_address}:{port}" if is_own_nat else address
+        )
         session = Session(DispatcherStub(channel), components)
         try:
             with self.session_state.tracking(session, address):

@@ -52,6 +52,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     IngressAnswer,
     ManagerMessage,
     Managers,
+    NodeProbe,
     ProbeReport,
     ProbeRequest,
 )
@@ -304,6 +305,7 @@ class Session:
     async def _probe(self, request: ProbeRequest) -> ProbeReport:
         """Probe the other nodes and run the local connectivity checks, concurrently."""
         components = self._components
+        host = components.path_prober.host_state() if components.path_prober else NodeProbe()
         async with TaskGroup() as group:
             checkers = [components.connectivity_checker] if components.connectivity_checker else []
             own = [group.create_task(checker.run(request, self._node_id)) for checker in checkers]
@@ -317,7 +319,9 @@ class Session:
                 for probed in found.probes:
                     if probed.to_id in tunnel:
                         probed.ports.append(tunnel[probed.to_id])
-        found.probes.extend(check.result() for check in own)
+        for check in own:
+            check.result().MergeFrom(host)
+            found.probes.append(check.result())
         return found
 
     async def _send_descriptions(self) -> None:

@@ -1,7 +1,8 @@
 """Detects that the host has lost an address of the node, and computes the settings for a new one.
 
 Behind 1:1 NAT the advertised address is never on the host. So an address counts as lost only if
-it was seen here before, which `Settings.local_addresses` records.
+it was seen here before, which `Settings.local_addresses` records. Such a node binds to the
+host's private address instead.
 """
 
 from __future__ import annotations
@@ -56,27 +57,54 @@ def with_local_addresses(settings: Settings) -> Settings:
     return replace(settings, local_addresses=local)
 
 
+def with_private_address(settings: Settings) -> Settings:
+    """Return the settings with the host's own address, if the advertised one is behind NAT.
+
+    That is the listen address if one is set, and otherwise the address of the default route.
+    """
+    advertised, private = settings.advertise_address, ""
+    if (
+        ":" not in advertised
+        and advertised not in _seen_before(settings)
+        and not is_on_host(advertised)
+    ):
+        recorded = settings.private_address
+        candidates = (settings.listen_address, recorded, default_address())
+        # The recorded address also applies while the network is not up yet.
+        private = next(filter(_is_usable_behind_nat, candidates), recorded)
+    if private == settings.private_address:
+        return settings
+    return replace(settings, private_address=private, address_change_pending=True)
+
+
+def _is_usable_behind_nat(address: str) -> bool:
+    if not address or ":" in address:
+        return False
+    parsed = ipaddress.ip_address(address)
+    return not parsed.is_unspecified and not parsed.is_loopback and is_on_host(address)
+
+
 def missing_addresses(settings: Settings) -> list[str]:
     """Return the node's addresses that should be on this host and are not."""
     expected = {*_seen_before(settings), settings.listen_address, settings.published_address}
-    return [
-        address
-        for address in _configured(settings)
-        if address in expected and not is_on_host(address)
-    ]
+    addresses = {*expected.intersection(_configured(settings)), settings.private_address} - {""}
+    return sorted(address for address in addresses if not is_on_host(address))
 
 
 def address_conditions(settings: Settings) -> Iterator[NodeCondition]:
     """Yield a condition for each address that the host has lost."""
     for address in missing_addresses(settings):
-        name = next(name for name in FLAGS if getattr(settings, name) == address)
+        name = next(
+            name for name in (*FLAGS, "private_address") if getattr(settings, name) == address
+        )
+        change = f"swarmpy start {FLAGS[name]} NEW_ADDRESS" if name in FLAGS else "swarmpy restart"
         current = default_address()
         has_route = not ipaddress.ip_address(current).is_loopback
         found = f" (its default route uses {current})" if has_route else ""
         yield condition(
             Reason.ADDRESS_CHANGED,
             f"the {name.replace('_', ' ')} {address} is no longer on this host{found}",
-            f"restore the address, or change it: swarmpy start {FLAGS[name]} NEW_ADDRESS",
+            f"restore the address, or change it: {change}",
             needs_operator=True,
         )
 
@@ -109,9 +137,16 @@ class AddressWatch:
     def __init__(self, settings: Settings, disk: Disk, clock: Clock) -> None:
         """Blocks, and must not be called on a thread that runs an event loop."""
         self._saved = settings
-        self._settings = replace(settings, local_addresses=_seen_before(settings))
+        self._settings = with_private_address(
+            replace(settings, local_addresses=_seen_before(settings))
+        )
         self._disk = disk
         self._clock = clock
+
+    @property
+    def settings(self) -> Settings:
+        """The node's settings, including its private address."""
+        return self._settings
 
     def missing(self) -> list[str]:
         return missing_addresses(self._settings)

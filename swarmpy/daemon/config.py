@@ -20,7 +20,9 @@ from swarmpy.errors import InvalidInput, StorageFull, WrongState
 from swarmpy.interfaces import Disk
 from swarmpy.observe.port_holder import port_holder
 
-INTERNAL = frozenset({"state_dir", "local_addresses", "address_change_pending", "overridden"})
+INTERNAL = frozenset(
+    {"state_dir", "local_addresses", "address_change_pending", "private_address", "overridden"}
+)
 """Fields that are the node's own records rather than settings."""
 _JOIN_AGAIN = "to change it, run swarmpy leave and join again"
 FIXED = {

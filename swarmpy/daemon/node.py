@@ -25,6 +25,7 @@ from swarmpy.daemon.roles.backends import create_ingress, create_overlay, create
 from swarmpy.daemon.roles.data_plane import open_data_plane
 from swarmpy.daemon.roles.docker_socket import DockerApi, DockerSocket
 from swarmpy.daemon.roles.gossip import GossipComponent
+from swarmpy.daemon.roles.host_network import HostNetwork
 from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
 from swarmpy.daemon.roles.threads import DnsThread
 from swarmpy.daemon.roles.worker import WorkerRole
@@ -41,7 +42,6 @@ from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NodeRole
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import GrpcTransport, is_listening, serve_local
-from swarmpy.rpc.path_probe import SocketPathProber
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup, cancel_and_wait
@@ -103,6 +103,7 @@ class Node:
 
     async def _run(self) -> None:
         addresses = await asyncio.to_thread(AddressWatch, self._settings, self._disk, self._clock)
+        self._settings = addresses.settings
         with self._status.including(addresses.conditions):
             async with TaskGroup() as group:
                 self._control_tasks += [
@@ -145,6 +146,9 @@ class Node:
         if self._overlap.is_taking_over:
             gossip.before_binding(self._overlap.take_gossip_port)
         ingress = create_ingress(settings, self._clock, self._overlap.sockets)
+        host = HostNetwork(
+            settings, node_id, choice.name, self._clock, lambda: gossip.neighbours.picture
+        )
         agent = Agent(
             node_id=node_id,
             runtime=runtime,
@@ -158,6 +162,7 @@ class Node:
             clock=self._clock,
             rng=rng,
             address=settings.advertise_address,
+            private_address=settings.private_address,
             data_address=settings.data_address,
             hostname=settings.hostname,
             generic_resources=settings.generic_resources,
@@ -169,10 +174,10 @@ class Node:
             on_gossip=gossip.configure,
             on_ca=self._renewal.on_ca_update,
             dns_server=dns_server,
-            api_relay=None if dns_server is None else TcpApiRelay(),
+            api_relay=None if dns_server is None else TcpApiRelay(host.allow_api_relay),
             ingress=ingress,
             cluster_domain=settings.cluster_domain,
-            path_prober=SocketPathProber(),
+            path_prober=host,
             connectivity_prober=ContainerProber(),
             published_address=settings.published_on,
             metrics_address=settings.metrics_address,
@@ -191,6 +196,7 @@ class Node:
                 group.create_task(agent.run(), name="agent")
                 group.create_task(gossip.run(), name="gossip")
                 self._control_tasks += [
+                    group.create_task(host.run(), name="host network"),
                     group.create_task(self._finish_takeover(agent), name="takeover"),
                     group.create_task(docker_socket.run(docker_api), name="docker socket"),
                     group.create_task(self._export_metrics(agent), name="metrics"),

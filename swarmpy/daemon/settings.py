@@ -117,6 +117,19 @@ class Settings:
     """The advertised address has changed since the agent last ran."""
     overridden: dict[str, Any] = field(default_factory=dict)
     """The values from `init` or `join` of the settings that the configuration file has replaced."""
+    private_address: str = ""
+    """The host's own address if the advertised one is behind 1:1 NAT. The daemon records it."""
+
+    @property
+    def bind_address(self) -> str:
+        """The address on this host that traffic to the advertised address arrives at."""
+        return self.private_address or self.advertise_address
+
+    @property
+    def data_bind_address(self) -> str:
+        """The same for the data address."""
+        is_separate = self.data_address not in {"", self.advertise_address}
+        return self.data_address if is_separate else self.bind_address
 
     @property
     def published_on(self) -> str:

@@ -14,6 +14,7 @@ from swarmpy.agent.tasks.stopping import by_task, stop_task
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.roles.backends import create_overlay, create_runtime
 from swarmpy.daemon.roles.data_plane import remove_rules
+from swarmpy.daemon.roles.host_network import remove_host_rules
 from swarmpy.daemon.settings import Settings, load
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Runtime
@@ -39,6 +40,7 @@ async def wipe(state_dir: Path) -> None:
         await overlay.install([])
     finally:
         await runtime.close()
+        await asyncio.to_thread(remove_host_rules)
         await asyncio.to_thread(remove_rules, state_dir, disk)
 
 
@@ -51,7 +53,7 @@ async def _stop_tasks(runtime: Runtime, settings: Settings, identity: StoredIden
     specs = await asyncio.to_thread(_stored_specs, settings.state_dir, identity)
 
     async def stop(task_id: str) -> None:
-        host, spec = settings.advertise_address, specs.get(task_id)
+        host, spec = settings.bind_address, specs.get(task_id)
         try:
             await stop_task(runtime, SystemClock(), host, tasks[task_id], spec)
         except SwarmPyError as error:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -30,7 +30,9 @@ KEEPALIVE: Final = (
 class TcpApiRelay:
     """Implements `ApiRelay`."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_listen: Callable[[str, int], None] = lambda _host, _port: None) -> None:
+        """`on_listen` is called with the address and port of each new listener."""
+        self._on_listen = on_listen
         self._managers: Sequence[str] = ()
         self._subnet = ""
         self._server: asyncio.Server | None = None
@@ -51,6 +53,7 @@ class TcpApiRelay:
                 listener.close()
                 raise
             self._subnet = subnet
+            self._on_listen(*listener.getsockname())
             self._server = await asyncio.start_server(self._serve, sock=listener)
         return int(self._server.sockets[0].getsockname()[1])
 

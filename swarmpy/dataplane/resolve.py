@@ -24,21 +24,26 @@ Endpoints: TypeAlias = tuple[Endpoint, ...]
 class EndpointResolver:
     """Resolves names again for each table. Nearly all hosts are IP addresses already."""
 
-    def __init__(self) -> None:
-        self._named = DerivedMapping[Listener, Endpoints, set[str]](_names)
+    def __init__(self, aliases: Mapping[str, str] | None = None) -> None:
+        """`aliases` are addresses that are replaced by others."""
+        self._aliases = aliases or {}
+        self._named = DerivedMapping[Listener, Endpoints, set[str]](self._names)
+
+    def _names(self, _listener: Listener, endpoints: Endpoints) -> set[str] | None:
+        hosts = {endpoint.host for endpoint in endpoints}
+        return {host for host in hosts if host in self._aliases or not _is_address(host)} or None
 
     async def resolve(self, table: RoutingTable) -> RoutingTable:
         """Return the table with only IP addresses. Endpoints that do not resolve are omitted."""
         named = self._named.update(table.endpoints)
-        found = {host: await _address_of(host) for host in set[str]().union(*named.values())}
+        found = {
+            host: self._aliases.get(host) or await _address_of(host)
+            for host in set[str]().union(*named.values())
+        }
         updates = (
             (listener, _with_addresses(table.endpoints[listener], found)) for listener in named
         )
         return replace(table, endpoints=patched(table.endpoints, updates))
-
-
-def _names(_listener: Listener, endpoints: Endpoints) -> set[str] | None:
-    return {endpoint.host for endpoint in endpoints if not _is_address(endpoint.host)} or None
 
 
 def _with_addresses(endpoints: Endpoints, found: Mapping[str, str | None]) -> Endpoints:

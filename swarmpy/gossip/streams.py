@@ -178,7 +178,8 @@ class StreamTransport:
 
     async def _open(self, address: str) -> StreamPair:
         if self._client_context is not None:
-            return streams_of(await open_tls(address, self._client_context, PROTOCOL, None))
+            context = self._client_context
+            return streams_of(await open_tls(address, context, PROTOCOL, None, safe_mss=True))
         target = sockaddr(address)
         assert target is not None
         async with asyncio.timeout(DIAL_TIMEOUT_S):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeTarget
+from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeTarget
 
 
 class PathProber(Protocol):
@@ -14,8 +14,11 @@ class PathProber(Protocol):
     async def try_port(self, target: ProbeTarget) -> PortProbe:
         """Connect to a port; return the time taken in seconds, or the error."""
 
-    async def mtu_to(self, host: str) -> int:
-        """Return the path MTU to `host`, or 0 if it is unknown."""
+    async def mtu_to(self, host: str, port: int) -> tuple[int, int]:
+        """Return the path MTU to a node's TCP port, and the MTU in use; 0 if they are unknown."""
+
+    def host_state(self) -> NodeProbe:
+        """Return the fields of the local probe that describe the host: NAT and sysctls."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,8 @@ from swarmpy.rpc.tls_transport import TlsTransport, tls_handshake
 
 DIAL_TIMEOUT_S: Final = 5.0
 CLOSE_TIMEOUT_S: Final = 1.0
+SAFE_MSS_BYTES: Final = 1220
+"""Segments of this size fit the minimum MTU of IPv6, and so practically every path."""
 
 
 class ProtocolNotSupported(Unavailable):
@@ -21,11 +23,17 @@ class ProtocolNotSupported(Unavailable):
 
 
 async def open_tls(
-    address: str, context: ssl.SSLContext, protocol: str, server_name: str | None
+    address: str,
+    context: ssl.SSLContext,
+    protocol: str,
+    server_name: str | None,
+    *,
+    safe_mss: bool = False,
 ) -> TlsTransport:
     """Connect, complete the TLS handshake and negotiate `protocol`.
 
-    The caller must call `close_connection`.
+    The caller must call `close_connection`. `safe_mss` limits the segment size in both directions,
+    for connections that are needed before the path MTU can be measured.
 
     Raises:
         Unavailable: no connection within 5 s, an untrusted certificate, or another protocol.
@@ -33,7 +41,7 @@ async def open_tls(
     host, port = split_address(address)
     try:
         async with asyncio.timeout(DIAL_TIMEOUT_S):
-            sock = await _connect(host, port)
+            sock = await _connect(host, port, safe_mss=safe_mss)
             transport = await tls_handshake(sock, context, server_name=server_name)
     except TimeoutError as error:
         raise _unavailable(address, f"no response within {DIAL_TIMEOUT_S:g} s") from error
@@ -51,7 +59,7 @@ async def open_tls(
     return transport
 
 
-async def _connect(host: str, port: int) -> socket.socket:
+async def _connect(host: str, port: int, *, safe_mss: bool) -> socket.socket:
     """Try every address of a host in turn. Raises the last one's OSError."""
     loop = asyncio.get_running_loop()
     failure = OSError(f"{host} has no address")
@@ -62,6 +70,8 @@ async def _connect(host: str, port: int) -> socket.socket:
         try:
             sock.setblocking(False)
             set_no_delay(sock)
+            if safe_mss:
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, SAFE_MSS_BYTES)
             await loop.sock_connect(sock, sockaddr)
         except OSError as error:
             sock.close()

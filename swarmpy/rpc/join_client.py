@@ -124,7 +124,8 @@ async def dial_join(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamW
     Raises:
         Unavailable: the connection failed, or the server does not support the join protocol.
     """
-    transport = await open_tls(address, join_context(JOIN_PROTOCOL), JOIN_PROTOCOL, None)
+    context = join_context(JOIN_PROTOCOL)
+    transport = await open_tls(address, context, JOIN_PROTOCOL, None, safe_mss=True)
     tls: ssl.SSLObject = transport.get_extra_info("ssl_object")
     leaf_der = tls.getpeercert(binary_form=True)
     assert leaf_der, "a TLS server always presents a certificate"

@@ -56,6 +56,8 @@ class Peer:
     account_id: str = ""
     """Set for an account instead of a node. The account's roles define its permissions."""
     certificate: PeerCertificate = field(default_factory=PeerCertificate, compare=False, repr=False)
+    source: str = field(default="", compare=False, repr=False)
+    """The IPv4 address that a gRPC call came from, if it is known."""
 
     @property
     def is_manager(self) -> bool:
@@ -81,7 +83,9 @@ def peer_of(context: grpc.aio.ServicerContext[Any, Any]) -> Peer:
     if certificates := auth.get("x509_pem_cert"):
         if b"TLSv1.3" not in auth.get("ssl_tls_version", ()):
             raise PermissionDenied("this swarm requires TLS 1.3")
-        return _peer_of_pem(bytes(next(iter(certificates))))
+        peer = _peer_of_pem(bytes(next(iter(certificates))))
+        family, _, source = str(context.peer()).partition(":")
+        return replace(peer, source=source.partition(":")[0]) if family == "ipv4" else peer
     if "transport_security_type" not in auth and NODE_ID_KEY in auth:
         return _peer_in_memory(auth)
     if str(context.peer()).startswith("unix:"):

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.daemon import recovery
+from swarmpy.daemon import addresses, recovery
 from swarmpy.daemon.addresses import AddressChange, missing_addresses, with_local_addresses
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, load, save
@@ -85,3 +85,24 @@ def test_renewal_uses_the_cluster_port_that_the_node_joined_through(tmp_path):
     known.record_join("manager.example:7000", JoinResponse(api_addresses=["10.0.0.1:4243"]))
     known.update_addresses(["10.0.0.2:4243"])
     assert known.cluster_addresses(9000) == ["10.0.0.2:7000"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "on_host", "private"),
+    [
+        ({}, {"10.0.0.5"}, "10.0.0.5"),
+        ({"listen_address": "10.1.0.5"}, {"10.0.0.5", "10.1.0.5"}, "10.1.0.5"),
+        ({"private_address": "10.0.0.4"}, {"10.0.0.5"}, "10.0.0.5"),
+        ({"private_address": "10.0.0.4"}, set(), "10.0.0.4"),
+        ({"private_address": "10.0.0.5"}, {"10.0.0.5", ABSENT}, ""),
+        ({"local_addresses": [ABSENT]}, {"10.0.0.5"}, ""),
+    ],
+    ids=["NAT", "listen address", "new lease", "network not up", "no longer NAT", "lost address"],
+)
+def test_behind_nat_a_node_binds_to_its_private_address(monkeypatch, changes, on_host, private):
+    monkeypatch.setattr(addresses, "is_on_host", on_host.__contains__)
+    monkeypatch.setattr(addresses, "default_address", lambda: min(on_host, default="127.0.0.1"))
+    before = replace(NODE, **{"local_addresses": [], **changes})
+    after = addresses.with_private_address(before)
+    assert after.bind_address == after.data_bind_address == (private or ABSENT)
+    assert after.address_change_pending == (private != before.private_address)

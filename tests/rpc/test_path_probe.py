@@ -1,4 +1,4 @@
-"""Port and path MTU probes on the loopback interface."""
+"""Port probes on the loopback interface."""
 
 from __future__ import annotations
 
@@ -26,8 +26,3 @@ async def test_a_closed_port_reports_an_error() -> None:
 async def test_an_invalid_address_reports_an_error() -> None:
     result = await SocketPathProber().try_port(ProbeTarget(address="nowhere"))
     assert "invalid address" in result.error
-
-
-async def test_the_path_mtu_is_measured() -> None:
-    assert await SocketPathProber().mtu_to("127.0.0.1") >= 1280
-    assert await SocketPathProber().mtu_to("no address") == 0

@@ -92,10 +92,10 @@ async def _ping(membership: GossipMembership, node_id: str, probed: NodeProbe) -
 
 async def _measure_mtu(path_prober: PathProber, gossip_address: str, probed: NodeProbe) -> None:
     try:
-        host, _ = split_address(gossip_address)
+        host, port = split_address(gossip_address)
     except InvalidInput:
         return
-    probed.mtu_bytes = await path_prober.mtu_to(host)
+    probed.mtu_bytes, probed.used_mtu_bytes = await path_prober.mtu_to(host, port)
 
 
 ENGINE_TIMEOUT_S = 1.0

@@ -9,11 +9,14 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.diagnose.problems import (
+    Causes,
     group_by_remedy,
+    host_problems,
     hostname_of,
     is_local,
     local_problems,
     low_mtu_notes,
+    nat_notes,
     path_problems,
     skipped_notes,
 )
@@ -39,30 +42,33 @@ def doctor(output: FormatOption = Format.TABLE) -> None:
     with SyncClient.connect() as client:
         response = client.explain_network()
         nodes = {node.id: node for node in client.nodes().nodes}
+    causes = host_problems(response.probes, nodes)
     if output is Format.TABLE:
-        healthy = _print(response, nodes)
+        healthy = _print(response, nodes, causes)
     else:
         render.dump([plain(probe) for probe in response.probes], output)
-        healthy = not any(list(_problems(probe, nodes)) for probe in response.probes)
+        healthy = not any(list(_problems(probe, nodes, causes)) for probe in response.probes)
     if not healthy or response.silent_ids:
         raise typer.Exit(1)
 
 
-def _problems(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[NetworkProblem]:
-    return local_problems(probe, nodes) if is_local(probe) else path_problems(probe, nodes)
+def _problems(
+    probe: NodeProbe, nodes: Mapping[str, Node], causes: Causes
+) -> Iterator[NetworkProblem]:
+    return (local_problems if is_local(probe) else path_problems)(probe, nodes, causes)
 
 
-def _print(response: ExplainNetworkResponse, nodes: Mapping[str, Node]) -> bool:
+def _print(response: ExplainNetworkResponse, nodes: Mapping[str, Node], causes: Causes) -> bool:
     """Print the problems. Return whether there are none, ignoring nodes that did not respond."""
     for node_id in response.silent_ids:
         render.echo(f"✘ {hostname_of(node_id, nodes)} did not report its probe results")
     paths = [probe for probe in response.probes if not is_local(probe)]
-    problems = [list(path_problems(probe, nodes)) for probe in paths]
+    problems = [list(path_problems(probe, nodes, causes)) for probe in paths]
     local = [
         problem
         for probe in response.probes
         if is_local(probe)
-        for problem in local_problems(probe, nodes)
+        for problem in local_problems(probe, nodes, causes)
     ]
     local += [
         problem
@@ -75,7 +81,11 @@ def _print(response: ExplainNetworkResponse, nodes: Mapping[str, Node]) -> bool:
             render.echo(f"✘ {description}")
         if remedy:
             render.echo(f"  → {remedy}")
-    for note in (*low_mtu_notes(paths, nodes), *skipped_notes(response.probes, nodes)):
+    for note in (
+        *nat_notes(response.probes, nodes),
+        *low_mtu_notes(paths, nodes),
+        *skipped_notes(response.probes, nodes),
+    ):
         render.echo(f"! {note}")
     healthy = sum(not found for found in problems)
     slowest = max((probe.datagram_s for probe in paths), default=0.0)

@@ -7,11 +7,21 @@ ports as its containers and clients see them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from swarmpy.client.address import API_PORT
 from swarmpy.core.network.connectivity import NAMES, PUBLISHED, VIRTUAL
 from swarmpy.core.network.node_problems import NetworkProblem, address_problems
-from swarmpy.core.network.ports import CLIENTS, NO_ANSWER, REFUSED, TUNNEL
+from swarmpy.core.network.ports import (
+    API,
+    CLIENTS,
+    CLUSTER,
+    NO_ANSWER,
+    REFUSED,
+    TUNNEL,
+    describe_wrong_sysctl,
+    sysctl_remedy,
+)
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe
 from swarmpy.pb.objects_pb2 import Node
 
@@ -26,8 +36,28 @@ _PORT_REMEDIES = {
     ),
 }
 _TUNNEL_TRAFFIC = {TUNNEL: "encrypted network traffic", CLIENTS: "published-port traffic"}
+_MTU_REMEDY = (
+    "a node that runs as root adapts within seconds; otherwise lower the MTU of its interface to "
+    "that of the path"
+)
+ETHERNET_MTU_BYTES = 1500
 MIN_MTU_BYTES = 1280
 """The minimum MTU of every path. Source: RFC 8200, section 5."""
+
+
+@dataclass(frozen=True, slots=True)
+class Causes:
+    """Problems that explain the failures of other checks."""
+
+    unreachable: dict[str, NetworkProblem] = field(default_factory=dict)
+    """Why no traffic reaches a node, by its id."""
+    tunnels: dict[frozenset[str], list[NetworkProblem]] = field(default_factory=dict)
+    """Why tunnels fail, by the ids of one node or of both ends of a path."""
+
+    def of_tunnels(self, *ends: str) -> list[NetworkProblem]:
+        """Return the problems of these nodes, and of the path between them."""
+        keys = dict.fromkeys(map(frozenset, (*([end] for end in ends), ends)))
+        return [problem for key in keys for problem in self.tunnels.get(key, ())]
 
 
 def hostname_of(node_id: str, nodes: Mapping[str, Node]) -> str:
@@ -35,17 +65,76 @@ def hostname_of(node_id: str, nodes: Mapping[str, Node]) -> str:
     return node_id if node is None else node.description.hostname or node_id
 
 
-def path_problems(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[NetworkProblem]:
-    """Yield the problems on the path between two nodes."""
-    path = f"{hostname_of(probe.from_id, nodes)} → {hostname_of(probe.to_id, nodes)}"
+def host_problems(probes: Sequence[NodeProbe], nodes: Mapping[str, Node]) -> Causes:
+    """Find the causes that look like closed ports: sysctls, NAT and an unknown path MTU."""
+    causes = Causes()
+    for probe in probes:
+        name = hostname_of(probe.from_id, nodes)
+        for wrong in probe.wrong_sysctls:
+            causes.tunnels.setdefault(frozenset({probe.from_id}), []).append(
+                NetworkProblem(
+                    f"{name}: {describe_wrong_sysctl(wrong)}", f"on {name}: {sysctl_remedy(wrong)}"
+                )
+            )
+        if is_local(probe) and (problem := _nat_problem(probe, probes, nodes)):
+            causes.unreachable[probe.from_id] = problem
+        if 0 < probe.mtu_bytes < probe.used_mtu_bytes:
+            causes.tunnels.setdefault(frozenset({probe.from_id, probe.to_id}), []).append(
+                NetworkProblem(
+                    f"{_path_name(probe, nodes)}: path MTU is {probe.mtu_bytes} bytes, but {name} "
+                    f"sends packets of up to {probe.used_mtu_bytes}",
+                    _MTU_REMEDY,
+                )
+            )
+    return causes
+
+
+def _nat_problem(
+    local: NodeProbe, probes: Sequence[NodeProbe], nodes: Mapping[str, Node]
+) -> NetworkProblem | None:
+    """Return a problem if NAT explains why no other node reaches this one."""
+    node = nodes.get(local.from_id)
+    if node is None or not (local.private_address or local.source_address):
+        return None
+    name, advertised = hostname_of(node.id, nodes), node.status.address
+    inbound = [probe for probe in probes if probe.to_id == node.id and not is_local(probe)]
+    ports = (port for probe in inbound for port in probe.ports if port.purpose in {API, CLUSTER})
+    if not inbound or any(result.HasField("stream_s") for result in (*inbound, *ports)):
+        return None
+    if local.source_address not in {"", advertised, local.private_address}:
+        return NetworkProblem(
+            f"{name} is unreachable at its advertised address {advertised}; its connections come "
+            f"from {local.source_address}, so it is behind NAT or advertises the wrong address",
+            f"on {name}: swarmpy start --advertise-addr {local.source_address}",
+        )
+    if not local.private_address:
+        return None
+    return NetworkProblem(
+        f"{name} is unreachable at its advertised address {advertised}, which is not on its host: "
+        f"NAT does not forward it to {local.private_address}, or a firewall drops it",
+        f"forward the swarm's ports from {advertised} to {local.private_address} and allow them "
+        f"(docs/operations/ports.md), or on {name}: swarmpy start --advertise-addr ADDRESS",
+    )
+
+
+def path_problems(
+    probe: NodeProbe, nodes: Mapping[str, Node], causes: Causes
+) -> Iterator[NetworkProblem]:
+    """Yield the problems on the path between two nodes. A cause replaces its symptoms."""
+    path = _path_name(probe, nodes)
     ends = [node_id for node_id in (probe.from_id, probe.to_id) if node_id in nodes]
     if any(nodes[end].description.missing_addresses for end in ends):
         yield from (problem for end in ends for problem in address_problems(nodes[end]))
         return
+    if nat := [causes.unreachable[end] for end in ends if end in causes.unreachable]:
+        yield from nat
+        return
     if failure := _gossip_failure(probe):
         yield NetworkProblem(f"{path}: {failure}", GOSSIP_REMEDY)
+    explained = causes.of_tunnels(probe.from_id, probe.to_id)
+    yield from explained
     for port in probe.ports:
-        if not port.HasField("stream_s"):
+        if not port.HasField("stream_s") and not (explained and port.purpose in _TUNNEL_TRAFFIC):
             yield NetworkProblem(
                 f"{path}: {_describe_port_failure(port)}", _PORT_REMEDIES.get(port.purpose, "")
             )
@@ -56,13 +145,32 @@ def path_problems(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[Netwo
         )
 
 
+def _path_name(probe: NodeProbe, nodes: Mapping[str, Node]) -> str:
+    return f"{hostname_of(probe.from_id, nodes)} → {hostname_of(probe.to_id, nodes)}"
+
+
 def low_mtu_notes(probes: Sequence[NodeProbe], nodes: Mapping[str, Node]) -> Iterator[str]:
-    """Yield a note for each path whose MTU is lower than that of other paths."""
+    """Yield a note for each path whose MTU is lower than that of other paths or of Ethernet."""
     max_mtu = max((probe.mtu_bytes for probe in probes), default=0)
     for probe in probes:
+        path = _path_name(probe, nodes)
+        if probe.mtu_bytes < probe.used_mtu_bytes:  # reported as a problem
+            continue
+        adapted = "; packets are limited to it" if probe.used_mtu_bytes else ""
         if MIN_MTU_BYTES <= probe.mtu_bytes < max_mtu:
-            path = f"{hostname_of(probe.from_id, nodes)} → {hostname_of(probe.to_id, nodes)}"
-            yield f"{path}: path MTU is {probe.mtu_bytes} bytes, {max_mtu} elsewhere"
+            yield f"{path}: path MTU is {probe.mtu_bytes} bytes, {max_mtu} elsewhere{adapted}"
+        elif MIN_MTU_BYTES <= probe.mtu_bytes < ETHERNET_MTU_BYTES:
+            yield f"{path}: path MTU is {probe.mtu_bytes} bytes{adapted}"
+
+
+def nat_notes(probes: Iterable[NodeProbe], nodes: Mapping[str, Node]) -> Iterator[str]:
+    """Yield a note for each node that is behind NAT."""
+    for probe in probes:
+        if probe.private_address and probe.from_id in nodes:
+            yield (
+                f"{hostname_of(probe.from_id, nodes)} is behind NAT: it advertises "
+                f"{nodes[probe.from_id].status.address} and binds to {probe.private_address}"
+            )
 
 
 def group_by_remedy(problems: Iterable[NetworkProblem]) -> dict[str, list[str]]:
@@ -91,7 +199,7 @@ def _describe_port_failure(port: PortProbe) -> str:
     return f"{name} {port.address}: {port.error}"
 
 
-_FIREWALL_HINT = "check that node's firewall with iptables -S and nft list ruleset"
+_FIREWALL_HINT = "check that node's firewall with swarmpy doctor"
 _LOCAL_CHECKS = {
     NAMES: "DNS query from network {about} to {address}",
     VIRTUAL: "connection from containers to service {about} at virtual IP {host}",
@@ -121,20 +229,26 @@ def is_local(probe: NodeProbe) -> bool:
     return probe.from_id == probe.to_id
 
 
-def local_problems(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[NetworkProblem]:
+def local_problems(
+    probe: NodeProbe, nodes: Mapping[str, Node], causes: Causes
+) -> Iterator[NetworkProblem]:
     """Yield the problems with one node's DNS, virtual IPs and published ports."""
     node = nodes.get(probe.from_id)
     if node is not None and node.description.missing_addresses:
         yield from address_problems(node)
         return
+    yield from causes.of_tunnels(probe.from_id)
+    has_cause = bool(causes.unreachable or causes.tunnels)  # the tasks may be on any node
     for port in probe.ports:
         if not port.HasField("stream_s"):
+            is_explained = has_cause and port.purpose != NAMES and port.error == NO_ANSWER
+            remedy = "fix the other problems first" if is_explained else _remedy(port)
             host = port.address.rpartition(":")[0]
             subject = _LOCAL_CHECKS[port.purpose].format(
                 about=port.about, address=port.address, host=host
             )
             yield NetworkProblem(
-                f"{hostname_of(probe.from_id, nodes)}: {subject}: {port.error}", _remedy(port)
+                f"{hostname_of(probe.from_id, nodes)}: {subject}: {port.error}", remedy
             )
 
 

@@ -40,4 +40,8 @@ def _print(findings: list[Finding]) -> None:
     for finding in findings:
         render.echo(f"{'✔' if finding.ok else '✘'} {finding.name:{width}}  {finding.what}")
         if finding.remedy and not finding.ok:
-            render.echo(f"  {'':{width}}  → {finding.remedy}")
+            lines = finding.remedy.splitlines()
+            if finding.name == "firewall":  # commands, to be copied as they are
+                lines.insert(0, "run as root:")
+            for index, line in enumerate(lines):
+                render.echo(f"  {'':{width}}  {' ' if index else '→'} {line}")

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.model.events import node_name, port_name
-from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeTarget
+from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeTarget, WrongSysctl
 from swarmpy.pb.objects_pb2 import Node, Service
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 
@@ -59,3 +59,22 @@ def tunnel_probe_result(purpose: str, address: str, elapsed_s: float | None) -> 
     if elapsed_s is None:
         return PortProbe(address=address, purpose=purpose, error=NO_ANSWER)
     return PortProbe(address=address, purpose=purpose, stream_s=elapsed_s)
+
+
+def describe_wrong_sysctl(wrong: WrongSysctl) -> str:
+    """Return a sysctl's value and its effect."""
+    is_filter = wrong.name.endswith(".rp_filter")
+    effect = (
+        "strict reverse path filtering drops tunnel traffic"
+        if is_filter
+        else "service traffic is not forwarded"
+    )
+    return f"{wrong.name} is {wrong.value}, so {effect}"
+
+
+def sysctl_remedy(wrong: WrongSysctl) -> str:
+    """Return the command that corrects a sysctl."""
+    return (
+        f"sysctl -w {wrong.name}={wrong.expected}; the daemon does this within seconds, unless "
+        "/proc/sys is read-only for it or another program keeps resetting the value"
+    )

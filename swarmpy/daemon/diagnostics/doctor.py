@@ -11,20 +11,24 @@ from dataclasses import dataclass
 
 from swarmpy.client.local import LocalClient
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
+from swarmpy.core.network.ports import describe_wrong_sysctl, sysctl_remedy
 from swarmpy.daemon.addresses import address_conditions, is_on_host
 from swarmpy.daemon.bootstrap import running_pid
 from swarmpy.daemon.diagnostics.cluster_checks import incompatibilities, pod_security_warnings
 from swarmpy.daemon.diagnostics.conditions import Reason
+from swarmpy.daemon.diagnostics.firewall import check_firewall
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
 from swarmpy.daemon.keys.renewal import validity_problem
 from swarmpy.daemon.lifecycle.startup_log import log_location
 from swarmpy.daemon.roles.backends import (
     encryption_backend,
+    has_net_admin,
     needs_overlays,
     overlay_unsupported_reason,
 )
 from swarmpy.daemon.roles.data_plane import installed_data_plane, select_data_plane
 from swarmpy.daemon.settings import Settings, is_member, load
+from swarmpy.dataplane.host.sysctls import wrong_sysctls
 from swarmpy.dataplane.overlay.isolation import isolation_error
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.local_pb2 import LOCK_KIND_NONE
@@ -43,6 +47,10 @@ DNS_REMEDY = (
     "instead of all. Until then, containers can resolve services only through the engine's DNS: "
     "docs/guides/service-discovery.md"
 )
+PERSISTENCE_HINTS = {
+    "nftables": "# to keep these rules after a reboot, also add them to /etc/nftables.conf",
+    "iptables": "# to keep these rules after a reboot, also add them to your saved iptables rules",
+}
 EXPIRES_SOON_S = 7 * 86400.0
 SETTLE_S = 5.0
 """How long to wait for a node that has just started, or is in an election."""
@@ -68,6 +76,7 @@ def check(settings: Settings) -> list[Finding]:
         *_dns(settings),
         _data_plane(settings),
         *_overlays(settings),
+        *_host_network(settings),
         *_node(settings),
         *(Finding("pod security", ok=True, what=text) for text in pod_security_warnings(settings)),
     ]
@@ -160,6 +169,31 @@ def _overlays(settings: Settings) -> Iterator[Finding]:
             )
 
 
+def _host_network(settings: Settings) -> Iterator[Finding]:
+    """Check the sysctls and the firewall. A host that is not in a swarm may become a manager."""
+    is_manager = True
+    if is_member(settings.state_dir):
+        settings = load(settings.state_dir, LocalDisk())
+        is_manager = bool(LocalDisk().list_dir(settings.raft_dir))
+    for wrong in wrong_sysctls(installed_data_plane(settings.state_dir)):
+        yield Finding(
+            "sysctl", ok=False, what=describe_wrong_sysctl(wrong), remedy=sysctl_remedy(wrong)
+        )
+    if not has_net_admin():
+        yield Finding("firewall", ok=True, what="not checked: run swarmpy doctor as root")
+        return
+    firewalls = check_firewall(settings, is_manager=is_manager)
+    if not firewalls:
+        yield Finding("firewall", ok=True, what="this host does not filter incoming connections")
+    for tool, advice in firewalls.items():
+        if not advice.blocked:
+            yield Finding("firewall", ok=True, what=f"{tool} allows the ports that this node needs")
+            continue
+        commands = [*advice.commands, *filter(None, [PERSISTENCE_HINTS.get(tool)])]
+        what = f"{tool} blocks {', '.join(advice.blocked)}"
+        yield Finding("firewall", ok=False, what=what, remedy="\n".join(commands))
+
+
 def _node(settings: Settings) -> Iterator[Finding]:
     if not is_member(settings.state_dir):
         yield from _ports(settings)
@@ -183,6 +217,8 @@ def _addresses(settings: Settings) -> Iterator[Finding]:
     if not conditions:
         address = settings.advertise_address
         nat = "is not on this host, which is correct only behind NAT"
+        if settings.private_address:
+            nat = f"is not on this host: NAT must forward it to {settings.private_address}"
         where = "is on this host" if is_on_host(address) else nat
         yield Finding("address", ok=True, what=f"{address} {where}")
 

@@ -34,7 +34,7 @@ def create_runtime(
 ) -> DockerRuntime | ProcessRuntime:
     """Return the configured runtime. The Docker Engine does not have to be running yet."""
     directory = settings.state_dir / "runtime"
-    address = settings.advertise_address
+    address = settings.bind_address
     if settings.runtime == "process":
         from swarmpy.runtime.process.runtime import ProcessRuntime  # noqa: PLC0415
 
@@ -84,7 +84,8 @@ def create_overlay(settings: Settings, node_id: str, clock: Clock) -> Overlay:
     from swarmpy.dataplane.overlay.vxlan import VxlanOverlay  # noqa: PLC0415
 
     address = settings.data_address or settings.advertise_address
-    return VxlanOverlay(node_id, address, clock, Tunnel(node_id, address))
+    tunnel = Tunnel(node_id, address, bind_address=settings.data_bind_address)
+    return VxlanOverlay(node_id, address, clock, tunnel, private_address=settings.private_address)
 
 
 def needs_overlays(settings: Settings) -> bool:
@@ -99,7 +100,7 @@ def overlay_unsupported_reason(settings: Settings) -> str:
         return "overlays need Linux"
     if settings.docker_host and not settings.docker_host.startswith("unix://"):
         return f"the Docker Engine is on another host ({settings.docker_host})"
-    if not _has_net_admin():
+    if not has_net_admin():
         return "the daemon lacks CAP_NET_ADMIN; run it as root"
     from swarmpy.dataplane.overlay.probe import vxlan_error  # noqa: PLC0415  Linux only
 
@@ -114,7 +115,10 @@ def encryption_backend() -> str:
     return best.description if best is not None else ""
 
 
-def _has_net_admin() -> bool:
+def has_net_admin() -> bool:
+    """Return whether this process may configure the network."""
+    if sys.platform != "linux":
+        return False
     for line in Path("/proc/self/status").read_text().splitlines():
         if line.startswith("CapEff:"):
             return bool(int(line.split()[1], 16) >> CAP_NET_ADMIN & 1)

@@ -127,7 +127,8 @@ def open_data_plane(
             parts = mesh, clock, settings.published_on, claim.close
             if choice.name == "ipvs":
                 return IpvsRouter(*parts, scheduler=settings.ipvs_scheduler), choice
-            return NftablesRouter(*parts, node=_ipv4(settings.advertise_address)), choice
+            node = _ipv4(settings.advertise_address)
+            return NftablesRouter(*parts, node=node, private=settings.private_address), choice
     remove_rules(settings.state_dir, disk)
     has_bridges = settings.runtime != "process" and not (
         needs_overlays(settings) and overlay_unsupported_reason(settings)

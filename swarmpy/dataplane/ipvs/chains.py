@@ -63,11 +63,11 @@ def _vip_filter(rules: Rules, virtual: Vip) -> Iterator[str]:
     """Yield rules that allow a VIP's existing ports from its own network and reject the rest."""
     to = f"-d {virtual.address}"
     if rules.virtual[virtual]:
-        yield f"-s {virtual.subnet} {to} -j RETURN"
+        yield f"-s {virtual.subnet} {to} -j ACCEPT"
     for port in rules.ports:
         if port.address == virtual.address:
             match = f"-p {port.listener.protocol} --dport {port.listener.port}"
-            yield f"-s {virtual.subnet} {to} {match} -j RETURN"
+            yield f"-s {virtual.subnet} {to} {match} -j ACCEPT"
     refused = f"{to} -m conntrack --ctstate NEW"
     yield f"{refused} -p tcp -j REJECT --reject-with tcp-reset"
     yield f"{refused} -p sctp -j REJECT --reject-with icmp-proto-unreachable"

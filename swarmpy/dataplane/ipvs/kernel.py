@@ -17,6 +17,7 @@ from pyroute2.netlink.exceptions import NetlinkError
 
 from swarmpy.core.model.protocol import NUMBERS, PROTOCOL_BY_NUMBER
 from swarmpy.core.network.routing import Listener
+from swarmpy.dataplane.host import sysctls
 from swarmpy.dataplane.ipvs.chains import CHAIN, ENTRIES, chains, mark_of
 from swarmpy.dataplane.ipvs.services import (
     ROUND_ROBIN,
@@ -31,7 +32,7 @@ from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.conntrack import ANY_MARK, delete_stale_flows
 from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules, changed_entries
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
-from swarmpy.dataplane.nftables.routes import VipRoutes, set_sysctl
+from swarmpy.dataplane.nftables.routes import VipRoutes
 from swarmpy.errors import Unavailable
 
 OWNER_FLAG: Final = 0x20
@@ -64,9 +65,7 @@ class IpvsKernel:
         self._scheduler = scheduler
         self._applied: Rules | None = None
         self._changed = ChangedEntries()
-        set_sysctl("ipv4/vs/conntrack", "1")
-        set_sysctl("ipv4/vs/expire_nodest_conn", "1")
-        set_sysctl("ipv4/ip_forward", "1")
+        sysctls.restore(sysctls.IPVS)
 
     @property
     def is_known(self) -> bool:
@@ -93,6 +92,7 @@ class IpvsKernel:
         if self._applied is None:
             return False
         _open_firewall()
+        sysctls.restore(sysctls.IPVS)
         self.settle()
         return self._apply(self._applied)
 

@@ -4,23 +4,32 @@ A host with a Docker Engine forwards nothing by default (`FORWARD`, policy DROP)
 cannot accept what another drops. SwarmPy's ACCEPT rule is in `FORWARD`, directly after the jump to
 `DOCKER-USER`, so all of the administrator's rules in that chain apply first. Without Docker it is
 the first rule.
+
+A second rule, at the start of `INPUT`, accepts the swarm's own connections to the host
+(`host/rules.py`). Ports for other hosts are left to the administrator.
 """
 
 from __future__ import annotations
 
+import functools
 import shutil
 import subprocess
+from collections.abc import Callable
 from typing import Final
 
 import structlog
 
-from swarmpy.dataplane.nftables.skeleton import PUBLISHED_MARK
+from swarmpy.dataplane.nftables.fingerprint import generation
+from swarmpy.dataplane.nftables.netlink import Netlink
+from swarmpy.dataplane.nftables.skeleton import INTERNAL_MARK, PUBLISHED_MARK
 from swarmpy.errors import Unavailable
 
 log = structlog.get_logger()
 
 MARKED: Final = f"{PUBLISHED_MARK:#x}/{PUBLISHED_MARK:#x}"
 RULE: Final = ("-m", "connmark", "--mark", MARKED, "-j", "ACCEPT")
+INTERNAL: Final = f"{INTERNAL_MARK:#x}/{INTERNAL_MARK:#x}"
+INPUT_RULE: Final = ("INPUT", "-m", "connmark", "--mark", INTERNAL, "-j", "ACCEPT")
 FORWARD: Final = "FORWARD"
 USER_CHAIN: Final = "DOCKER-USER"
 TIMEOUT_S: Final = 10.0
@@ -28,13 +37,49 @@ ATTEMPTS: Final = 3
 """Docker may reorder `FORWARD` between our listing and our change."""
 
 
-def ensure_accept_rule() -> None:
-    """Put the ACCEPT rule in its place. Without iptables there is nothing to do.
+class RepeatedCheck:
+    """Repeats a check of iptables rules, which starts processes, only if they may have changed."""
+
+    def __init__(self, check: Callable[[], bool], netfilter: Netlink) -> None:
+        """`check` returns whether the rules are now correct."""
+        self._check = check
+        self._netfilter = netfilter
+        self._verified_generation: int | None = None
+
+    def run(self) -> None:
+        """Raises OSError."""
+        current = generation(self._netfilter) if _uses_nftables() else None
+        if current is None or current != self._verified_generation:
+            self._verified_generation = current if self._check() else None
+
+
+@functools.cache
+def _uses_nftables() -> bool:
+    """Changes made with iptables-legacy do not increment the nftables generation."""
+    return "nf_tables" in (_output("iptables", "--version") or "")
+
+
+def ensure_input_rule() -> bool:
+    """Accept the swarm's own connections to the host, and return whether the rule is in place."""
+    return (
+        shutil.which("iptables") is None
+        or _iptables("-C", *INPUT_RULE)
+        or _iptables("-I", *INPUT_RULE)
+    )
+
+
+def remove_input_rule() -> None:
+    while _iptables("-D", *INPUT_RULE):
+        pass
+
+
+def ensure_accept_rule() -> bool:
+    """Put the ACCEPT rule in its place, and return whether it is there or iptables is missing.
 
     Docker inserts rules above it whenever it creates a network, so callers repeat this.
     """
     if shutil.which("iptables") is None:
-        return
+        return True
     for _ in range(ATTEMPTS):
         listing = _output("iptables", "-S", FORWARD)
         if listing is None:
@@ -42,9 +87,10 @@ def ensure_accept_rule() -> None:
         commands = placement(listing)
         if not commands:
             _delete_all(USER_CHAIN)  # where earlier releases put it
-            return
+            return True
         _output("iptables-restore", "--noflush", stdin=commands)
     log.warning("firewall_not_opened", chain=FORWARD, rule=" ".join(RULE))
+    return False
 
 
 def placement(listing: str) -> str:

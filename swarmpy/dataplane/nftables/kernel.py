@@ -11,6 +11,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.dataplane.host import sysctls
 from swarmpy.dataplane.nftables import firewall, policies
 from swarmpy.dataplane.nftables.conntrack import delete_stale_flows, delete_unreplied_flows
 from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules, changed_entries
@@ -18,7 +19,7 @@ from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.managed_table import ManagedTable
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
-from swarmpy.dataplane.nftables.routes import VipRoutes, set_sysctl
+from swarmpy.dataplane.nftables.routes import VipRoutes
 from swarmpy.dataplane.nftables.rules import changes, full_ruleset, removal
 from swarmpy.dataplane.nftables.skeleton import TABLE, Options, skeleton
 from swarmpy.dataplane.nftables.tunnel_routes import TunnelRoutes
@@ -32,19 +33,19 @@ UNKNOWN: Final = -1
 class NftablesKernel:
     """Rules written by an earlier daemon remain until the first `write`."""
 
-    def __init__(self, published_address: str = "", node: str = "") -> None:
+    def __init__(self, published_address: str = "", node: str = "", private: str = "") -> None:
         """`node` is this node's IPv4 address, to which other nodes tunnel client traffic.
+        `private` is the host's own address if the node is behind NAT.
 
         Raises Unavailable if libnftables is missing, and OSError if permission is denied.
         """
         self._nft = Libnftables()
         self._netfilter = Netlink(NETFILTER)
         self._routes = VipRoutes()
-        bridged = set_sysctl("bridge/bridge-nf-call-iptables", "1")
-        set_sysctl("bridge/bridge-nf-call-ip6tables", "1")
-        self._options = Options(published_address, bridged)
-        set_sysctl("ipv4/ip_forward", "1")
-        self._tunnel = TunnelRoutes(node)
+        sysctls.restore(sysctls.NFTABLES)
+        self._options = Options(published_address, sysctls.read(sysctls.BRIDGED) == "1")
+        self._accept_rule = firewall.RepeatedCheck(firewall.ensure_accept_rule, self._netfilter)
+        self._tunnel = TunnelRoutes(node, bind_address=private)
         self.keeps_clients = bool(node) and self._open_tunnel()
         self._applied: Rules | None = None
         """None if the kernel's state is unknown, which forces a full rewrite."""
@@ -124,13 +125,16 @@ class NftablesKernel:
         rules = self._applied
         if rules is None:
             return False
-        firewall.ensure_accept_rule()  # each time: iptables-legacy changes no nftables generation
-        repaired = self._repair_table(rules)
+        self._accept_rule.run()
+        repaired = sysctls.restore(sysctls.NFTABLES)
+        repaired |= self._repair_table(rules)
         repaired |= self._policies.repair()
         missing = _addresses(rules) - self._routes.installed()
         self._routes.add(missing)
         if rules.nodes:
             self._tunnel.set_nodes(rules.nodes)
+        elif self.keeps_clients:
+            self._tunnel.restore_sysctls()
         self.settle()
         return repaired or bool(missing)
 

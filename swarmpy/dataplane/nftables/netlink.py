@@ -5,6 +5,7 @@ pyroute2 takes 15 ms to open a socket and 0.2 ms for each message. Source: netli
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import os
 import socket
@@ -27,6 +28,7 @@ _HEADER: Final = struct.Struct("=IHHII")
 _ATTRIBUTE: Final = struct.Struct("=HH")
 _ERROR: Final = 2
 _DONE: Final = 3
+_SOL_NETLINK, _GET_STRICT_CHECK = 270, 12
 _RECEIVE_BYTES: Final = 1 << 18
 _BATCH: Final = 128
 """Messages per send. Their acknowledgements must fit in the socket's receive buffer."""
@@ -49,6 +51,11 @@ class Netlink:
 
     def close(self) -> None:
         self._socket.close()
+
+    def filter_dumps(self) -> None:
+        """Have the kernel apply the filters in dump requests. Before Linux 4.20 it returns all."""
+        with contextlib.suppress(OSError):
+            self._socket.setsockopt(_SOL_NETLINK, _GET_STRICT_CHECK, 1)
 
     def execute(self, messages: Iterable[Message], *, missing_ok: bool = False) -> None:
         """Send requests and wait for their acks. `missing_ok` ignores ENOENT and ESRCH."""

@@ -72,13 +72,18 @@ class NftablesRouter:
         published_address: str = "",
         on_close: Callable[[], None] = lambda: None,
         node: str = "",
+        private: str = "",
     ) -> None:
-        """`mesh` is started and closed with this router. `node` is the node's IPv4 address."""
+        """`mesh` is started and closed with this router. `node` is the node's IPv4 address.
+
+        `private` is the host's own address if the node is behind NAT.
+        """
         self._on_close = on_close
         self._mesh = mesh
         self._clock = clock
         self._published_address = published_address
         self._node = node
+        self._private = private
         self._sctp = SctpPorts(published_address)
         self._thread = ThreadPoolExecutor(1, "nftables")
         self._kernel: KernelBackend | None = None
@@ -86,7 +91,7 @@ class NftablesRouter:
         self._written = asyncio.Event()
         self._table: RoutingTable | None = None
         """The desired table, without the ports that could not be opened."""
-        self._resolver = EndpointResolver()
+        self._resolver = EndpointResolver({node: private} if private else {})
         self._build_rules = RulesBuilder()
         self._reachability = Reachability(clock)
 
@@ -101,7 +106,7 @@ class NftablesRouter:
 
     def _open(self) -> KernelBackend:
         """Create the kernel backend. Runs in the backend's thread."""
-        return NftablesKernel(self._published_address, self._node)
+        return NftablesKernel(self._published_address, self._node, self._private)
 
     async def install(self, table: RoutingTable) -> Mapping[tuple[str, int], str]:
         """Apply the table. Open connections continue, and new ones follow the table.

@@ -112,7 +112,7 @@ class VipRoutes:
 
 def mtu_of(netlink: IPRoute, address: str) -> int | None:
     """Return the MTU of the interface that has an address, or None if there is none."""
-    for message in netlink.get_addr():
+    for message in netlink.get_addr(family=socket.AF_INET6 if ":" in address else socket.AF_INET):
         if message.get_attr("IFA_ADDRESS") == address:
             (link,) = netlink.get_links(message["index"])
             return int(link.get_attr("IFLA_MTU"))

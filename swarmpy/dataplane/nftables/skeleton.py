@@ -26,6 +26,8 @@ NODE_MARK: Final = 0x00800000
 NODE_BITS: Final = 0x000FFFFF
 SNAT_MARK: Final = 0x01000000
 """Conntrack mark bit of connections whose source is translated to this node's address."""
+INTERNAL_MARK: Final = 0x10000000
+"""Conntrack mark bit of the swarm's own connections to the host, such as DNS from containers."""
 TUNNEL: Final = "swarmpy-nodes"
 """The interface of the tunnel between nodes: see `tunnel_routes`."""
 

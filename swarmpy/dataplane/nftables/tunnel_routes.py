@@ -15,7 +15,7 @@ import contextlib
 import socket
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from pyroute2 import IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
@@ -23,8 +23,9 @@ from pyroute2.netlink.rtnl import rt_scope
 from pyroute2.netlink.rtnl.ndmsg import NTF_SELF, NUD_NOARP, NUD_PERMANENT
 
 from swarmpy.core.network.overlay import mac_of
+from swarmpy.dataplane.host import path_routes, sysctls
 from swarmpy.dataplane.nftables.node_marks import mark_of
-from swarmpy.dataplane.nftables.routes import mtu_of, set_sysctl, translate_netlink_errors
+from swarmpy.dataplane.nftables.routes import mtu_of, translate_netlink_errors
 from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, TUNNEL
 from swarmpy.dataplane.overlay.diff import OVERHEAD_BYTES, VXLAN_PORT
 from swarmpy.dataplane.overlay.echo import echo
@@ -66,11 +67,15 @@ class TunnelRoutes:
         device: Device = CLIENTS,
         underlay: str | None = None,
         underlay_overhead_bytes: int = 0,
+        bind_address: str = "",
     ) -> None:
         """`address` is where other nodes send frames. `underlay` is the network namespace that
-        frames leave from, if it is not this thread's.
+        frames leave from, if it is not this thread's. `bind_address` is the host's own address, if
+        NAT translates it to `address`.
         """
         self._address = address
+        self._bind_address = bind_address or address
+        self._source = address if underlay else self._bind_address
         self._device = device
         self._underlay = underlay
         self._overhead_bytes = OVERHEAD_BYTES + underlay_overhead_bytes
@@ -86,14 +91,22 @@ class TunnelRoutes:
     def open(self) -> int:
         """Create the tunnel device if necessary, and return its interface index.
 
-        A device left by an earlier daemon is reused, unless the node's address has changed.
+        A device left by an earlier daemon is reused, unless the node's address has changed. Its
+        MTU and sysctls are corrected.
         """
-        if (index := self._link_index()) and self._has_own_address(index):
-            return index
+        with translate_netlink_errors():
+            interface_bytes = mtu_of(self._netlink, self._bind_address) or MTU_BYTES
+            mtu_bytes = path_routes.limited(interface_bytes) - self._overhead_bytes
+            index = self._link_index()
+            for link in self._netlink.get_links(index) if index else ():
+                if self._has_own_addresses(link):
+                    if link.get_attr("IFLA_MTU") != mtu_bytes:
+                        self._netlink.link("set", index=index, mtu=mtu_bytes)
+                    self.restore_sysctls()
+                    return index
         self.remove()
         name = self._device.interface
         with translate_netlink_errors():
-            mtu_bytes = (mtu_of(self._netlink, self._address) or MTU_BYTES) - self._overhead_bytes
             # A VXLAN device sends and receives in the namespace where it was created.
             with (
                 namespace_path(None).open() as current_netns,
@@ -108,18 +121,21 @@ class TunnelRoutes:
                     mtu=mtu_bytes,
                     vxlan_id=self._device.vxlan_id,
                     vxlan_port=VXLAN_PORT,
-                    vxlan_local=self._address,
+                    vxlan_local=self._source,
                     vxlan_learning=False,
                     **({"net_ns_fd": current_netns.fileno()} if self._underlay else {}),
                 )
-            set_sysctl(f"ipv6/conf/{name}/disable_ipv6", "1")
-            set_sysctl(f"ipv4/conf/{name}/rp_filter", "2")
+            self.restore_sysctls()
             index = self._link_index()
             self._netlink.addr(
                 "add", index=index, address=TUNNEL_ADDRESS, prefixlen=32, scope=rt_scope["link"]
             )
             self._netlink.link("set", index=index, state="up")
         return index
+
+    def restore_sysctls(self) -> None:
+        """Set the device's sysctls, which udev overwrites shortly after its creation."""
+        sysctls.restore(sysctls.of_tunnel(self._device.interface))
 
     def set_nodes(
         self, nodes: Collection[str], data_addresses: Mapping[str, str] | None = None
@@ -157,11 +173,10 @@ class TunnelRoutes:
         """Return the device's interface index, or 0 if it does not exist."""
         return next(iter(self._netlink.link_lookup(ifname=self._device.interface)), 0)
 
-    def _has_own_address(self, index: int) -> bool:
-        """Return whether the interface was created for this address, judging by its MAC address."""
-        with translate_netlink_errors():
-            links = self._netlink.get_links(index)
-        return any(link.get_attr("IFLA_ADDRESS") == mac_of(self._address) for link in links)
+    def _has_own_addresses(self, link: Any) -> bool:
+        """Return whether a device was created for the node's current addresses."""
+        source = link.get_nested("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_VXLAN_LOCAL")
+        return (link.get_attr("IFLA_ADDRESS"), source) == (mac_of(self._address), self._source)
 
     def _add_skip_rules(self) -> None:
         """Add the rules that let unmarked packets skip the per-node rules."""
@@ -246,5 +261,6 @@ def probe_nodes(nodes: Collection[str]) -> dict[str, float | None]:
     """
     with translate_netlink_errors(), IPRoute() as netlink:
         mtu = next((link.get_attr("IFLA_MTU") for link in netlink.get_links(ifname=TUNNEL)), 0)
+    mtu = path_routes.limited(mtu, OVERHEAD_BYTES)  # the device follows a few seconds later
     round_trips = echo({node: mark_of(node) for node in nodes}, mtu) if mtu else {}
     return {node: round_trips.get(node) for node in nodes}

@@ -87,7 +87,7 @@ def subnets_of(
 
     Both are (interface, CIDR). The interfaces of the swarm's own networks are omitted.
     """
-    swarm_bridges = {name for name, address in addresses if _is_swarm_bridge(name, address)}
+    swarm_bridges = {name for name, address in addresses if is_swarm_bridge(name, address)}
     candidates = [(ip_network(address.partition("/")[0]), name) for name, address in addresses]
     candidates += [(ip_network(destination), name) for name, destination in routes]
     found: list[tuple[int, NodeSubnet]] = []
@@ -99,7 +99,7 @@ def subnets_of(
     return [entry for _, entry in found[:SUBNETS_MAX]]
 
 
-def _is_swarm_bridge(interface: str, address: str) -> bool:
+def is_swarm_bridge(interface: str, address: str) -> bool:
     """Return whether a bridge belongs to a swarm network.
 
     An engine bridge is recognized by SwarmPy's gateway address, which differs from the engine's

@@ -19,7 +19,14 @@ from typing import Final, TypeAlias
 from swarmpy.core.network.overlay import mac_of
 from swarmpy.core.network.task_ports import Peer, TaskPorts
 from swarmpy.dataplane.nftables.node_marks import mark_of, uniquely_marked_peers
-from swarmpy.dataplane.nftables.skeleton import AFTER_DSTNAT, NODE_BITS, NODE_MARK, SRCNAT, TUNNEL
+from swarmpy.dataplane.nftables.skeleton import (
+    AFTER_DSTNAT,
+    INTERNAL_MARK,
+    NODE_BITS,
+    NODE_MARK,
+    SRCNAT,
+    TUNNEL,
+)
 
 TABLE: Final = "ip swarmpy-task-ports"
 REMOVAL: Final = f"add table {TABLE}\ndelete table {TABLE}\n"
@@ -36,6 +43,7 @@ _PORT, _ADDRESS_PORT = "inet_proto . inet_service", "ipv4_addr . inet_proto . in
 SETS: Final = {
     "set private": _PORT,
     "set encrypted_only": _PORT,
+    "set local": _PORT,
     "set containers": _ADDRESS_PORT,
     "set direct": "ipv4_addr",
     "set direct_macs": "ether_addr",
@@ -68,6 +76,7 @@ def elements_of(ports: TaskPorts, address: str) -> Elements:
             remote[must_encrypt].append(f"{host} . {protocol} . {port}")
     found = {
         "private": [f"{port.protocol} . {port.port}" for port in private],
+        "local": [f"{port.protocol} . {port.port}" for port in ports.local],
         "encrypted_only": [
             f"{port.protocol} . {port.port}" for port in private if port.is_encrypted
         ],
@@ -97,7 +106,7 @@ def elements_of(ports: TaskPorts, address: str) -> Elements:
 
 
 def full_ruleset(elements: Elements, address: str) -> str:
-    """Return the commands that replace the table."""
+    """Return the commands that replace the table. `address` is the node's bind address."""
     lines = [f"add table {TABLE}"]
     for name, kind in SETS.items():
         lines.append(f"add {name.replace(' ', f' {TABLE} ')} {{ type {kind}; }}")
@@ -144,6 +153,14 @@ def _chains(address: str) -> Mapping[str, tuple[str, Sequence[str]]]:
                 "ip saddr @direct accept",
                 f'iifname "{TUNNEL}" ether saddr @direct_macs accept',
                 f"{port} @private drop",
+            ],
+        ),
+        # Tasks on the host's network are behind its firewall.
+        "to_host": (
+            "filter hook input priority -150",
+            [
+                f"ct state new ct mark & {INBOUND_MARK | NODE_MARK} != 0 {port} @local "
+                f"ct mark set ct mark | {INTERNAL_MARK}"
             ],
         ),
         # Comes after Docker's own DNAT rules, which are missing while the engine restarts. The

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import socket
 from contextlib import closing
+from dataclasses import dataclass
 from typing import Final
 
 import structlog
@@ -28,17 +29,27 @@ PLAIN: Final = Device(rules.PLAIN_INTERFACE, 4095, rules.PLAIN_MARK, 8303)
 ENCRYPTED: Final = Device(rules.ENCRYPTED_INTERFACE, 4094, rules.ENCRYPTED_MARK, 8306)
 
 
+@dataclass(frozen=True, slots=True)
+class TunnelEnd:
+    """A node's addresses for task ports. Behind NAT, the bind addresses are its private one."""
+
+    address: str
+    data_address: str
+    bind_address: str
+    data_bind_address: str
+
+
 class TaskPortTunnels:
     """For one thread at a time. Every method may raise Unavailable or OSError."""
 
-    def __init__(self, address: str, data_address: str, underlay: str, netns: str | None) -> None:
+    def __init__(self, end: TunnelEnd, underlay: str, netns: str | None) -> None:
         """Claim the host's tunnels, which only one node can own.
 
         `underlay` is the name of the WireGuard namespace. `netns` is the host's namespace, if it is
         not this thread's.
         """
-        self._address = address
-        self._data_address = data_address
+        self._end = end
+        self._address = end.address
         self._underlay = underlay
         self._netns = netns
         with inside(netns):
@@ -54,7 +65,7 @@ class TaskPortTunnels:
 
     def check(self) -> None:
         """Raise if the kernel rejects the rules. Nothing is changed."""
-        commands = rules.full_ruleset({}, self._address) + f"delete table {rules.TABLE}\n"
+        commands = rules.full_ruleset({}, self._end.bind_address) + f"delete table {rules.TABLE}\n"
         self._nft.run(commands.replace(rules.TABLE, f"{rules.TABLE}-trial"))
 
     def route(self, ports: TaskPorts) -> None:
@@ -90,7 +101,9 @@ class TaskPortTunnels:
                     self._nft.run(rules.REMOVAL)
                 else:
                     self._nft.run(
-                        rules.changes(old, new) if old else rules.full_ruleset(new, self._address)
+                        rules.changes(old, new)
+                        if old
+                        else rules.full_ruleset(new, self._end.bind_address)
                     )
                 self._generation = generation(netfilter)
                 self._fingerprint = fingerprint(netfilter, rules.TABLE)
@@ -108,6 +121,7 @@ class TaskPortTunnels:
         return fingerprint(netfilter, rules.TABLE) != self._fingerprint
 
     def _routes(self, device: Device) -> TunnelRoutes:
+        address, bind_address = self._end.data_address, self._end.data_bind_address
         if device is PLAIN:
-            return TunnelRoutes(self._data_address, device)
-        return TunnelRoutes(self._data_address, device, self._underlay, OVERHEAD_BYTES)
+            return TunnelRoutes(address, device, bind_address=bind_address)
+        return TunnelRoutes(address, device, self._underlay, OVERHEAD_BYTES, bind_address)

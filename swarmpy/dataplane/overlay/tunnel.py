@@ -22,6 +22,7 @@ from typing import Any, Final
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from pyroute2 import IPRoute, NetlinkError
 
+from swarmpy.dataplane.host import path_routes
 from swarmpy.dataplane.overlay import namespace
 from swarmpy.dataplane.overlay.echo import echo
 from swarmpy.dataplane.overlay.namespace import inside, namespace_path
@@ -52,8 +53,10 @@ class Tunnel:
         address: str,
         netns: str | None = None,
         backends: tuple[WireGuardBackend, ...] = WIREGUARD_BACKENDS,
+        bind_address: str = "",
     ) -> None:
-        """`address` is this node's data address."""
+        """`address` is this node's data address, and `bind_address` the host's own behind NAT."""
+        self.bind_address = bind_address or address
         self.netns = f"swarmpy-{node_id}"
         self.interface = f"swt{sha256(node_id.encode()).hexdigest()[:10]}"
         self._address = address
@@ -101,8 +104,11 @@ class Tunnel:
         Raises:
             OSError, NetlinkError: the tunnel cannot be created on this host.
         """
+        with inside(self._outside):
+            underlay_mtu_bytes = path_routes.limited(underlay_mtu_bytes)
         if self._backend is not None:
-            if not self._underlay_mtu_bytes and self._backend.is_outdated(self.interface):
+            is_inherited = not self._underlay_mtu_bytes
+            if is_inherited and self._backend.is_outdated(self.interface, self.bind_address):
                 self._replace(self._backend, underlay_mtu_bytes)
             elif underlay_mtu_bytes != self._underlay_mtu_bytes:
                 self._set_mtu(underlay_mtu_bytes)
@@ -148,7 +154,10 @@ class Tunnel:
             return {}
         with self._inside() as route:
             [link] = route.get_links(ifname=self.interface)
-            round_trips = echo(dict.fromkeys(peers, 0), link.get_attr("IFLA_MTU"))
+        with inside(self._outside):  # the interface follows a reduced path a few seconds later
+            mtu = path_routes.limited(link.get_attr("IFLA_MTU"), overhead_bytes(self._address))
+        with inside(self.netns):
+            round_trips = echo(dict.fromkeys(peers, 0), mtu)
         return {address: round_trips.get(address) for address in peers}
 
     def remove(self) -> None:
@@ -172,7 +181,7 @@ class Tunnel:
         if self._best is None:
             raise OSError(errno.ENODEV, "the kernel has neither WireGuard nor /dev/net/tun")
         self._remove_interface()
-        self._best.create(self.interface, self._address, self._outside)
+        self._best.create(self.interface, self.bind_address, self._outside)
         self._move_to_namespace()
         self._set_mtu(underlay_mtu_bytes)
         self._best.set_private_key(self.interface, self.netns, self._private.private_bytes_raw())

@@ -36,7 +36,7 @@ from swarmpy.dataplane.overlay.diff import (
 from swarmpy.dataplane.overlay.isolation import Isolation
 from swarmpy.dataplane.overlay.kernel import OverlayKernel
 from swarmpy.dataplane.overlay.lan import read_subnets
-from swarmpy.dataplane.overlay.task_ports import ENCRYPTED, PLAIN, TaskPortTunnels
+from swarmpy.dataplane.overlay.task_ports import ENCRYPTED, PLAIN, TaskPortTunnels, TunnelEnd
 from swarmpy.dataplane.overlay.tunnel import Tunnel, overhead_bytes
 from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Bridge, Clock
@@ -64,8 +64,14 @@ class VxlanOverlay:
         clock: Clock,
         tunnel: Tunnel,
         netns: str | None = None,
+        private_address: str = "",
     ) -> None:
-        """`data_address` is the local address to which other nodes send frames."""
+        """`data_address` is the address to which other nodes send frames.
+
+        `private_address` is the host's own address if the node is behind NAT.
+        """
+        self._private_address = private_address
+        self._bind_address = tunnel.bind_address if private_address else data_address
         self._node_id = node_id
         self._local = data_address
         self._clock = clock
@@ -160,7 +166,7 @@ class VxlanOverlay:
             return "the kernel has neither WireGuard nor /dev/net/tun"
         try:
             with contextlib.ExitStack() as stack:
-                tunnels = TaskPortTunnels(address, self._local, self.tunnel.netns, self._netns)
+                tunnels = self._open_port_tunnels(address)
                 stack.callback(tunnels.close)
                 tunnels.check()
                 stack.pop_all()
@@ -169,6 +175,10 @@ class VxlanOverlay:
             return "another node on this host owns the tunnels" if is_taken else str(error)
         self._port_tunnels = tunnels
         return ""
+
+    def _open_port_tunnels(self, address: str) -> TaskPortTunnels:
+        end = TunnelEnd(address, self._local, self._private_address or address, self._bind_address)
+        return TaskPortTunnels(end, self.tunnel.netns, self._netns)
 
     def _install_task_ports(self, ports: TaskPorts, *, repair: bool) -> str:
         tunnels = self._port_tunnels
@@ -185,7 +195,7 @@ class VxlanOverlay:
 
     def _ensure_port_tunnels(self, tunnels: TaskPortTunnels, ports: TaskPorts) -> str:
         with self._kernel() as kernel:
-            underlay_mtu = kernel.mtu_of(self._local)
+            underlay_mtu = kernel.mtu_of(self._bind_address)
             if underlay_mtu is None:
                 return self._no_address_error()
             self.tunnel.refresh()
@@ -197,7 +207,7 @@ class VxlanOverlay:
     def _remove_unclaimed_port_tunnels(self) -> None:
         """Remove what an earlier daemon left, unless another node on this host owns it now."""
         with contextlib.suppress(OSError, Unavailable):
-            tunnels = TaskPortTunnels(self._local, self._local, self.tunnel.netns, self._netns)
+            tunnels = self._open_port_tunnels(self._local)
             with contextlib.closing(tunnels):
                 tunnels.remove()
 
@@ -212,7 +222,7 @@ class VxlanOverlay:
         self, networks: Collection[OverlayNetwork], *, keep_others: bool
     ) -> dict[str, Bridge | str]:
         with self._lock, self._kernel() as kernel:
-            underlay_mtu = kernel.mtu_of(self._local)
+            underlay_mtu = kernel.mtu_of(self._bind_address)
             if underlay_mtu is None:
                 return {network.network_id: self._no_address_error() for network in networks}
             is_due = self._clock.monotonic() - self._observed_at >= RESYNC_S
@@ -278,7 +288,7 @@ class VxlanOverlay:
             vxlan_id=network.vxlan_id,
             gateway=network.gateway,
             mtu_bytes=network.mtu_bytes or self._max_mtu(underlay_mtu_bytes, network.is_encrypted),
-            local=self._local,
+            local=self._local if network.is_encrypted else self._bind_address,
             peers=without(
                 network.peers,
                 [address for address, node in network.peers.items() if node == self._local],
@@ -312,7 +322,7 @@ class VxlanOverlay:
             )
         if desired.mtu_bytes < (IPV6_MTU_MIN_BYTES if desired.ipv6_subnet else MTU_MIN_BYTES):
             return (
-                f"the MTU of the interface with {self._local} is too "
+                f"the MTU of the interface with {self._bind_address} is too "
                 f"small ({underlay_mtu_bytes} bytes)"
             )
         problem = ""
@@ -358,7 +368,7 @@ class VxlanOverlay:
 
     def _no_address_error(self) -> str:
         return (
-            f"no interface on this host has the node's data address {self._local}; "
+            f"no interface on this host has the node's data address {self._bind_address}; "
             "join again with --data-path-addr"
         )
 

@@ -22,7 +22,7 @@ from pyroute2 import IPRoute, WireGuard
 
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.probe import link_error
-from swarmpy.dataplane.wireguard.control import SOCKETS, UNPRIVILEGED
+from swarmpy.dataplane.wireguard.control import BIND_ADDRESS, SOCKETS, UNPRIVILEGED
 
 TUNNEL_PORT: Final = 7949
 """UDP, between all nodes."""
@@ -61,8 +61,8 @@ class WireGuardBackend(Protocol):
 
     def remove_peer(self, interface: str, netns: str, public_key: bytes) -> None: ...
 
-    def is_outdated(self, interface: str) -> bool:
-        """Return whether an earlier release started it, and it has to be replaced."""
+    def is_outdated(self, interface: str, address: str) -> bool:
+        """Return whether an earlier release started it, or it does not listen on this address."""
 
     def preshared_keys(self, interface: str, netns: str) -> dict[bytes, bytes]:
         """Return each peer's preshared key by its public key."""
@@ -120,7 +120,7 @@ class KernelWireGuard:
         peer = {"public_key": base64.b64encode(public_key).decode(), "remove": True}
         self._set(interface, netns, peer=peer)
 
-    def is_outdated(self, interface: str) -> bool:
+    def is_outdated(self, interface: str, address: str) -> bool:
         return False
 
     def preshared_keys(self, interface: str, netns: str) -> dict[bytes, bytes]:
@@ -197,9 +197,10 @@ class UserspaceWireGuard:
     def remove_peer(self, interface: str, netns: str, public_key: bytes) -> None:
         _uapi_set(interface, f"public_key={public_key.hex()}", "remove=true")
 
-    def is_outdated(self, interface: str) -> bool:
+    def is_outdated(self, interface: str, address: str) -> bool:
         """The first release's program runs as root, and outlives an upgrade of the daemon."""
-        return UNPRIVILEGED not in dict(_uapi_get(interface))
+        state = dict(_uapi_get(interface))
+        return UNPRIVILEGED not in state or state.get(BIND_ADDRESS, address) != address
 
     def preshared_keys(self, interface: str, netns: str) -> dict[bytes, bytes]:
         found, key = {}, b""

@@ -40,6 +40,7 @@ class Program:
         """Raises OSError."""
         self._tun = open_tun(name)
         self._transport = _bind(address, port)
+        self._address = address
         self._tunnel = Tunnel()
         SOCKETS.mkdir(mode=0o700, exist_ok=True)
         path = SOCKETS / f"{name}.sock"
@@ -63,7 +64,7 @@ class Program:
             if self._transport.fileno() in ready:
                 self._receive(now)
             if self._control.fileno() in ready and not serve(
-                self._control.accept()[0], self._tunnel
+                self._control.accept()[0], self._tunnel, self._address
             ):
                 return
             if now >= tick_at:

@@ -33,11 +33,13 @@ UNPRIVILEGED: Final = "unprivileged"
 """A SwarmPy extension in the response to `get`. The program of the first release, which runs as
 root, does not report it.
 """
+BIND_ADDRESS: Final = "bind_address"
+"""Another one: the address that the process listens on."""
 STOP: Final = "set=1\nstop=true\n\n"
 """A SwarmPy extension that makes the process exit."""
 
 
-def serve(connection: socket.socket, tunnel: Tunnel) -> bool:
+def serve(connection: socket.socket, tunnel: Tunnel, address: str = "") -> bool:
     """Handle one request, dropping slow clients. Returns False if the process must exit."""
     with connection:
         connection.settimeout(TIMEOUT_S)
@@ -52,7 +54,8 @@ def serve(connection: socket.socket, tunnel: Tunnel) -> bool:
             if text == STOP:
                 connection.sendall(DONE.encode())
                 return False
-            connection.sendall(handle_request(text, tunnel).encode())
+            extension = f"{BIND_ADDRESS}={address}\n" if address and text.startswith("get=") else ""
+            connection.sendall((extension + handle_request(text, tunnel)).encode())
         except OSError:
             pass
         return True

@@ -78,7 +78,7 @@ class SessionHandler:
                 await send(self._welcome(peer))
                 await run_until_first_done(
                     session.write(view, balancers, self._ctx.api_addresses, send_update),
-                    self._receive(leader_state, session, messages),
+                    self._receive(leader_state, session, messages, peer.source),
                 )
 
     async def _read_hello(self, messages: AsyncIterator[AgentMessage]) -> Hello:
@@ -124,7 +124,11 @@ class SessionHandler:
         )
 
     async def _receive(
-        self, leader_state: LeaderState, session: Session, messages: AsyncIterator[AgentMessage]
+        self,
+        leader_state: LeaderState,
+        session: Session,
+        messages: AsyncIterator[AgentMessage],
+        source: str,
     ) -> None:
         async for message in messages:
             leader_state.liveness.record_message(session.node_id)
@@ -151,6 +155,7 @@ class SessionHandler:
                 case "engine":
                     await self._update_engine_state(session.node_id, message.engine.silence)
                 case _:
+                    _record_source(message, source)
                     await self._handle_other(leader_state, session.node_id, message)
 
     async def _handle_other(
@@ -242,6 +247,12 @@ class SessionHandler:
                 node.status.closed_ports.extend(ports)
 
         await self._ctx.write(decide)
+
+
+def _record_source(message: AgentMessage, source: str) -> None:
+    """Add the session's source address to a node's local probe, which reveals NAT."""
+    for probe in message.probes.probes:
+        probe.source_address = source if probe.from_id == probe.to_id else ""
 
 
 def _route_response(leader_state: LeaderState, node_id: str, message: AgentMessage) -> None:

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from swarmpy.pb.control_pb2 import NodeGossip
-from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe
+from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, WrongSysctl
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_SUSPECT
 from swarmpy.pb.objects_pb2 import ClosedPort
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PROTOCOL_UDP
@@ -191,3 +191,49 @@ def test_node_ls_and_inspect_show_the_gossip_state(run: Run, control: FakeContro
     assert shown["gossip"]["state"] == "suspect"
     assert shown["gossip"]["table_hash"] == "0000000000000abc"
     assert yaml.safe_load(run("node", "inspect", "alpha").stdout)["gossip"] is None
+
+
+RP_FILTER = WrongSysctl(name="net.ipv4.conf.swarmpy-nodes.rp_filter", value="1", expected="2")
+
+
+@pytest.mark.parametrize(
+    ("path", "local", "expected"),
+    [
+        (
+            {"mtu_bytes": 1400, "used_mtu_bytes": 1500},
+            {},
+            "beta → alpha: path MTU is 1400 bytes, but beta sends packets of up to 1500",
+        ),
+        ({}, {"wrong_sysctls": [RP_FILTER]}, f"on beta: sysctl -w {RP_FILTER.name}=2"),
+    ],
+)
+def test_the_cause_of_a_failing_tunnel_replaces_the_advice_to_open_a_port(
+    run, control, path, local, expected
+):
+    a, b = ids(control)
+    ports = [PortProbe(purpose=purpose, error="no answer") for purpose in ("tunnel", "clients")]
+    control.probes = [
+        NodeProbe(from_id=a, to_id=b, datagram_s=0.1, stream_s=0.1, ports=ports),
+        NodeProbe(from_id=b, to_id=a, datagram_s=0.1, stream_s=0.1, ports=ports, **path),
+        NodeProbe(from_id=b, to_id=b, **local),
+    ]
+    shown = run("net", "doctor")
+    assert (shown.exit_code, shown.stdout.count(expected)) == (1, 1)
+    assert "open" not in shown.stdout
+
+
+@pytest.mark.parametrize(
+    ("local", "expected"),
+    [
+        ({"source_address": "203.0.113.7"}, "on beta: swarmpy start --advertise-addr 203.0.113.7"),
+        ({"private_address": "192.168.0.2"}, "NAT does not forward it to 192.168.0.2"),
+        ({"source_address": "10.0.0.2"}, "open the gossip port"),
+    ],
+)
+def test_nat_is_named_only_if_it_explains_an_unreachable_node(run, control, local, expected):
+    a, b = ids(control)
+    control.rows["nodes"][b].status.address = "10.0.0.2"
+    control.probes = [NodeProbe(from_id=a, to_id=b), NodeProbe(from_id=b, to_id=b, **local)]
+    shown = run("net", "doctor")
+    assert (shown.exit_code, expected in shown.stdout) == (1, True)
+    assert ("open the gossip port" in shown.stdout) == expected.startswith("open")

@@ -46,9 +46,9 @@ def test_only_existing_vip_ports_are_allowed_and_only_from_their_network() -> No
     assert [line for line in marks if "-A" in line] == [
         f"-A {CHAIN} -s {NETWORK} -d 10.5.0.99 -j MARK --set-mark 168099939"
     ]
-    assert [line.split(maxsplit=2)[2] for line in filters if "RETURN" in line] == [
-        f"-s {NETWORK} -d 10.5.0.99 -j RETURN",
-        f"-s {NETWORK} -d 10.5.0.98 -p tcp --dport 80 -j RETURN",
+    assert [line.split(maxsplit=2)[2] for line in filters if "ACCEPT" in line] == [
+        f"-s {NETWORK} -d 10.5.0.99 -j ACCEPT",
+        f"-s {NETWORK} -d 10.5.0.98 -p tcp --dport 80 -j ACCEPT",
     ]
     assert sum("REJECT" in line for line in filters) == 6
 

@@ -1,0 +1,157 @@
+"""Reads the host's firewall for `swarmpy doctor`. Nothing is changed."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator
+from ipaddress import ip_address
+from typing import Any, Final
+
+import psutil
+
+from swarmpy.daemon.bootstrap import running_pid
+from swarmpy.daemon.diagnostics.firewall_advice import (
+    FIREWALLD,
+    FORWARD,
+    INPUT,
+    IPTABLES,
+    NFTABLES,
+    UFW,
+    Advice,
+    Filter,
+    HostFacts,
+    Port,
+    advise,
+    is_filtering,
+    required_ports,
+)
+from swarmpy.daemon.diagnostics.packet_filter import parse_iptables, parse_nftables
+from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.roles.backends import needs_overlays
+from swarmpy.daemon.roles.data_plane import installed_data_plane
+from swarmpy.daemon.settings import Settings
+from swarmpy.dataplane.host import rules
+from swarmpy.dataplane.host.kernel import engine_bridges
+from swarmpy.raft.storage.disk import LocalDisk
+
+TIMEOUT_S: Final = 20.0
+PROGRAM_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
+
+
+def check_firewall(settings: Settings, *, is_manager: bool) -> dict[str, Advice]:
+    """Return what each active firewall blocks, by the name of the tool that manages it."""
+    host = _host_facts(settings)
+    ports = []
+    if not ip_address(settings.advertise_address).is_loopback:
+        has_tunnels = needs_overlays(settings)
+        ports += required_ports(
+            settings, host.nodes, is_manager=is_manager, has_tunnels=has_tunnels
+        )
+        known = {(port.number, port.protocol) for port in ports}
+        ports += [Port(*port) for port in sorted(_proxied_ports(settings) - known)]
+    found: dict[str, Advice] = {}
+    is_ipv6 = ":" in host.address
+    for chain in (*_iptables_filters(is_ipv6), *_nftables_filters(is_ipv6)):
+        advice, before = advise(chain, ports, host), found.get(chain.tool, Advice((), ()))
+        if advice.blocked or is_filtering(chain, host):
+            found[chain.tool] = Advice(
+                list(dict.fromkeys([*before.blocked, *advice.blocked])),
+                [*before.commands, *advice.commands],
+            )
+    return found
+
+
+def _host_facts(settings: Settings) -> HostFacts:
+    address, interfaces = settings.bind_address, psutil.net_if_addrs()
+    interface = next(
+        (name for name, items in interfaces.items() if address in {a.address for a in items}), ""
+    )
+    nodes = set(KnownManagers(LocalDisk(), settings.state_dir).hosts())
+    for item in _nft("list", "table", *rules.TABLE.split()):
+        if item.get("set", {}).get("name", "").startswith("nodes"):
+            nodes.update(item["set"].get("elem", ()))
+    others = [
+        node
+        for node in sorted(nodes - {settings.advertise_address})
+        if (":" in node) == (":" in address) and _is_address(node)
+    ]
+    bridges = [*({"docker0"} & interfaces.keys()), *sorted(engine_bridges())]
+    return HostFacts(interface, address, others, bridges, settings.runtime != "process")
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True
+
+
+def _proxied_ports(settings: Settings) -> set[tuple[int, str]]:
+    """Return the published ports that pass the input chain: all, unless nftables forwards them.
+
+    The daemon binds each of them with every data plane.
+    """
+    pid, ports = running_pid(settings.state_dir), set[tuple[int, str]]()
+    if not pid or installed_data_plane(settings.state_dir) == "nftables":
+        return ports
+    addresses = {settings.published_on} if settings.published_on else {"::", "0.0.0.0"}  # noqa: S104
+    with contextlib.suppress(psutil.Error):
+        process = psutil.Process(pid)  # the supervisor, if there is one
+        for owner in (process, *process.children()):
+            for sock in owner.net_connections("inet"):
+                if sock.laddr and sock.laddr.ip in addresses and not sock.raddr:
+                    ports.add(
+                        (sock.laddr.port, "tcp" if sock.type == socket.SOCK_STREAM else "udp")
+                    )
+    return ports
+
+
+def _iptables_filters(is_ipv6: bool) -> Iterator[Filter]:
+    table = parse_iptables(_output("ip6tables" if is_ipv6 else "iptables", "-w", "5", "-S"))
+    tool = IPTABLES
+    if table.chains.get("ufw6-before-input" if is_ipv6 else "ufw-before-input"):
+        tool = UFW
+    elif "INPUT_ZONES" in table.chains:
+        tool = FIREWALLD
+    yield Filter(tool, INPUT, table, "INPUT")
+
+
+def _nftables_filters(is_ipv6: bool) -> Iterator[Filter]:
+    """Yield the base chains of other programs, except the tables of iptables and the engine."""
+    for item in _nft("list", "chains"):
+        chain = item.get("chain", {})
+        if (
+            chain.get("type") == "filter"
+            and chain["hook"] in {INPUT, FORWARD}
+            and chain["family"] in {"inet", "ip6" if is_ipv6 else "ip"}
+            and not chain["table"].startswith(("swarmpy", "docker"))
+            and (chain["family"] == "inet" or chain["name"] not in {"INPUT", "FORWARD"})
+        ):
+            name = chain["family"], chain["table"]
+            table = parse_nftables(_nft("list", "table", *name))
+            tool = FIREWALLD if chain["table"] == FIREWALLD else NFTABLES
+            yield Filter(tool, chain["hook"], table, chain["name"], " ".join(name))
+
+
+def _nft(*argv: str) -> list[dict[str, Any]]:
+    try:
+        return list(json.loads(_output("nft", "--json", *argv))["nftables"])
+    except ValueError:
+        return []
+
+
+def _output(program: str, *argv: str) -> str:
+    """Return a program's output, or "" if it is not installed or fails."""
+    path = shutil.which(program) or shutil.which(program, path=PROGRAM_PATH)
+    with contextlib.suppress(OSError, subprocess.SubprocessError):
+        if path:
+            result = subprocess.run(
+                [path, *argv], capture_output=True, timeout=TIMEOUT_S, check=True
+            )
+            return result.stdout.decode(errors="replace")
+    return ""
