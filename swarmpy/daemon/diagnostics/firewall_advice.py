@@ -82,7 +82,7 @@ def required_ports(
 
 
 def is_filtering(found: Filter, host: HostFacts) -> bool:
-    """Return whether a chain drops connections to a port that nobody has opened."""
+    """Return whether a chain drops connections to ports that no rule opens."""
     packet = _packet(Port(1), None, host)
     return found.hook == INPUT and not found.table.accepts(found.chain, packet)
 

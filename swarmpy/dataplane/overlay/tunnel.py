@@ -22,6 +22,7 @@ from typing import Any, Final
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from pyroute2 import IPRoute, NetlinkError
 
+from swarmpy.core.network.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
 from swarmpy.dataplane.host import path_routes
 from swarmpy.dataplane.overlay import namespace
 from swarmpy.dataplane.overlay.echo import echo
@@ -105,7 +106,10 @@ class Tunnel:
             OSError, NetlinkError: the tunnel cannot be created on this host.
         """
         with inside(self._outside):
-            underlay_mtu_bytes = path_routes.limited(underlay_mtu_bytes)
+            path_mtu_bytes = path_routes.limited(underlay_mtu_bytes)
+        if ":" in self._address:  # with less, the interface would lose its IPv6 address
+            path_mtu_bytes = max(path_mtu_bytes, IPV6_MTU_MIN_BYTES + OVERHEAD_IPV6_BYTES)
+        underlay_mtu_bytes = min(underlay_mtu_bytes, path_mtu_bytes)
         if self._backend is not None:
             is_inherited = not self._underlay_mtu_bytes
             if is_inherited and self._backend.is_outdated(self.interface, self.bind_address):

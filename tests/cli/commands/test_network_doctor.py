@@ -177,7 +177,8 @@ def test_probes_are_available_as_json(run: Run, control: FakeControl) -> None:
     result = run("net", "doctor", "--format", "json")
     assert result.exit_code == 1
     nothing = {"ports": [], "mtu_bytes": 0, "untried": []}
-    assert json.loads(result.stdout) == [{"from_id": a, "to_id": b, **nothing}]
+    host = {"used_mtu_bytes": 0, "private_address": "", "wrong_sysctls": [], "source_address": ""}
+    assert json.loads(result.stdout) == [{"from_id": a, "to_id": b, **nothing, **host}]
 
 
 def test_node_ls_and_inspect_show_the_gossip_state(run: Run, control: FakeControl) -> None:
