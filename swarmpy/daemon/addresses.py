@@ -208,7 +208,8 @@ class AddressChange:
             return settings
         _check_usable(settings, changed)
         seen = _seen_before(settings)
-        if self.data_address:  # the host may have moved behind NAT, keeping its outer address
+        # The host may have moved behind NAT, keeping its outer address.
+        if self.data_address or self.listen_address not in {"", "0.0.0.0", "::"}:  # noqa: S104
             seen = [address for address in seen if address != new]
         return with_local_addresses(replace(changed, local_addresses=seen))
 

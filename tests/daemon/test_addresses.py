@@ -49,6 +49,7 @@ def test_addresses_that_equalled_the_advertised_one_follow_it():
 def test_a_host_may_move_behind_nat():
     lost = replace(NODE, local_addresses=[ABSENT])
     assert missing_addresses(AddressChange(data_address="127.0.0.2").applied_to(lost)) == []
+    assert missing_addresses(AddressChange(listen_address="127.0.0.2").applied_to(lost)) == []
 
 
 @pytest.mark.parametrize(
