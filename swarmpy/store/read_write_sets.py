@@ -40,6 +40,10 @@ class TrackedTable(Table[M]):
         self.reads[ID].add(str(row_id))
         return row_id in self._rows
 
+    def by_id(self) -> dict[str, M]:
+        self.reads[ALL].add(ALL)
+        return super().by_id()
+
     def find(self, row_id: str) -> M | None:
         self.reads[ID].add(row_id)
         return super().find(row_id)

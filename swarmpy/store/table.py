@@ -43,7 +43,7 @@ class Table(Generic[M]):
 
     def by_id(self) -> dict[str, M]:
         """Return all rows."""
-        return dict(zip(self._rows, self, strict=True))
+        return self._rows.copy()
 
     def find(self, row_id: str) -> M | None:
         """Return the row, or None."""

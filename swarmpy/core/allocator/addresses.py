@@ -38,8 +38,8 @@ class AddressPool:
         self._subnet = ipaddress.IPv4Network(subnet)
         self._first = int(self._subnet.network_address) + 1
         self._last = int(self._subnet.broadcast_address) - RESERVED
-        self._taken = {*held, *map(_to_int, taken)}
-        self._reserved = {_to_int(address) for address in reserved}
+        self._taken = {*held, *map(to_int, taken)}
+        self._reserved = {to_int(address) for address in reserved}
         unavailable = sorted(self._taken | self._reserved)
         self._free_count = self.size - (
             bisect_right(unavailable, self._last) - bisect_left(unavailable, self._first)
@@ -65,21 +65,21 @@ class AddressPool:
 
     def unavailable_reason(self, address: str) -> str:
         """Return why a requested address cannot be allocated, or "" if it can."""
-        if not self._first <= _to_int(address) <= self._last:
+        if not self._first <= to_int(address) <= self._last:
             return f"is not an assignable address in {self._subnet}"
-        return "is already in use" if _to_int(address) in self._taken else ""
+        return "is already in use" if to_int(address) in self._taken else ""
 
     def allocate_specific(self, address: str) -> str:
         """Allocate a specific address, which must be available, and return it in CIDR form."""
         assert not self.unavailable_reason(address)
-        self._taken.add(_to_int(address))
-        self._free_count -= _to_int(address) not in self._reserved
+        self._taken.add(to_int(address))
+        self._free_count -= to_int(address) not in self._reserved
         return f"{address}/{self._subnet.prefixlen}"
 
     def release(self, address: str) -> None:
         """Release an allocated address."""
-        self._taken.discard(_to_int(address))
-        self._free_count += _to_int(address) not in self._reserved
+        self._taken.discard(to_int(address))
+        self._free_count += to_int(address) not in self._reserved
 
 
 class HeldAddresses:
@@ -106,7 +106,7 @@ class HeldAddresses:
         if new is not None:
             for held in held_addresses((new,)):
                 if held.network_id in self._numbers:
-                    self._numbers[held.network_id][new.id, held.address] = _to_int(held.address)
+                    self._numbers[held.network_id][new.id, held.address] = to_int(held.address)
 
 
 def held_addresses(tasks: Iterable[Task]) -> Iterator[NetworkAddress]:
@@ -116,5 +116,5 @@ def held_addresses(tasks: Iterable[Task]) -> Iterator[NetworkAddress]:
             yield from task.addresses[:]
 
 
-def _to_int(address: str) -> int:
+def to_int(address: str) -> int:
     return int.from_bytes(map(int, address.partition("/")[0].split(".")))

@@ -12,7 +12,8 @@ from ipaddress import IPv4Interface
 
 from swarmpy.core.allocator.addresses import HeldAddresses, held_addresses
 from swarmpy.core.allocator.balancers import allocate_balancers
-from swarmpy.core.allocator.ports import allocate_ports, holders_of
+from swarmpy.core.allocator.holdings import Holdings
+from swarmpy.core.allocator.ports import allocate_ports
 from swarmpy.core.allocator.subnets import allocate_subnets
 from swarmpy.core.allocator.tasks import AddressPools, NetworkIndex, allocate_tasks
 from swarmpy.core.allocator.virtual_addresses import allocate_virtual_addresses
@@ -38,12 +39,14 @@ class AllocatorInput:
     """The tasks in the NEW state."""
     held: HeldAddresses
     settled: Container[str] = ()
-    """Ids of services that are known to be fully allocated."""
+    """Ids of the services and load balancers that are known to be fully allocated."""
     balancers: Sequence[LoadBalancer] = ()
     nodes: Iterable[Node] = ()
     pools: tuple[str, ...] = ()
     vxlan_ids: range = VXLAN_IDS
     find_volume: VolumeLookup = lambda _name: None
+    holdings: Holdings | None = None
+    """Those of `services` and `balancers`. They are computed if they are not given."""
 
 
 def allocate(state: AllocatorInput) -> Iterator[Action]:
@@ -51,10 +54,10 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
 
     Every call repeats an event while its cause persists, so the caller must drop duplicates.
     """
-    services = state.services.values()
+    holdings = state.holdings or Holdings([*state.services.values(), *state.balancers])
     unsettled = [obj for key, obj in state.services.items() if key not in state.settled]
-    may_publish = state.balancers or any(obj.spec.endpoint.ports or obj.ports for obj in unsettled)
-    holders = holders_of(services, state.balancers) if may_publish else {}
+    balancers = [obj for obj in state.balancers if obj.id not in state.settled]
+    holders = holdings.ports()
     for ports in allocate_ports(unsettled, holders):
         yield ports
         if ports.error:
@@ -76,10 +79,9 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
             with_vxlan_id.add(action.network_id)
     networks = NetworkIndex(state.networks, subnet_of, with_vxlan_id, state.pools, state.vxlan_ids)
     pods = pod_network(state.networks.values())
-    owners: list[Service | LoadBalancer] = [*services, *state.balancers]
-    addresses = AddressPools(subnet_of, state.held, owners, "" if pods is None else pods.id)
+    addresses = AddressPools(subnet_of, state.held, holdings, "" if pods is None else pods.id)
     yield from allocate_virtual_addresses(unsettled, networks, addresses)
-    yield from allocate_balancers(state.balancers, holders, networks, addresses)
+    yield from allocate_balancers(balancers, holders, networks, addresses)
     affinities = VolumeAffinityResolver(state.tasks, state.find_volume)
     yield from allocate_tasks(state.new_tasks, networks, affinities, addresses)
 

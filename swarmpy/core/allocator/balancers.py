@@ -9,6 +9,7 @@ from swarmpy.core.allocator.ports import (
     PortHolder,
     PortHolders,
     PortKey,
+    add_holder,
     conflicting_holder,
     free_port,
 )
@@ -85,7 +86,7 @@ def _ports(balancer: LoadBalancer, holders: PortHolders) -> tuple[tuple[Balanced
                 errors.append(f"no port from {DYNAMIC_PORTS[0]} to {DYNAMIC_PORTS[-1]} is free")
         if port.published:
             used.add(key)
-            holders.setdefault(key, []).append(holder)
+            add_holder(holders, key, holder)
         key = (requested.protocol, requested.port)
         for address in balancer.spec.external_addresses:
             address_holder = holder._replace(address=address)
@@ -94,6 +95,6 @@ def _ports(balancer: LoadBalancer, holders: PortHolders) -> tuple[tuple[Balanced
                 errors.append(f"{where} is already published by {owner.description}")
                 continue
             port.addresses.append(address)
-            holders.setdefault(key, []).append(address_holder)
+            add_holder(holders, key, address_holder)
         ports.append(port)
     return tuple(ports), "; ".join(errors)

@@ -193,4 +193,9 @@ def _hold(service: Service, ports: Iterable[PortConfig], holders: PortHolders) -
     for key in {_key(port) for port in service.ports}:
         holders[key] = [holder for holder in holders[key] if holder.owner_id != service.id]
     for port in ports:
-        holders.setdefault(_key(port), []).append(_holder(service, port))
+        add_holder(holders, _key(port), _holder(service, port))
+
+
+def add_holder(holders: PortHolders, key: PortKey, holder: PortHolder) -> None:
+    """Add a holder without modifying the port's list, which `Holdings` may share."""
+    holders[key] = [*holders.get(key, ()), holder]

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.allocator.addresses import AddressPool, HeldAddresses
+from swarmpy.core.allocator.holdings import Holdings
 from swarmpy.core.allocator.subnets import no_subnet_message
 from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
 from swarmpy.core.allocator.vxlan_ids import needs_vxlan_id, no_vxlan_id_message
@@ -20,10 +21,8 @@ from swarmpy.core.network.overlay import needs_subnet
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_WARNING,
     Event,
-    LoadBalancer,
     Network,
     NetworkAddress,
-    Service,
     Task,
 )
 
@@ -71,36 +70,23 @@ class AddressPools:
         self,
         subnets: Mapping[str, str],
         held: HeldAddresses,
-        owners: Iterable[Service | LoadBalancer] = (),
+        holdings: Holdings,
         pod_network_id: str = "",
     ) -> None:
-        """`owners` are the services and load balancers that may hold VIPs."""
         self._pod_network_id = pod_network_id
         self._subnets = subnets
         self._free: dict[str, AddressPool] = {}
         self._held = held
-        self._owners = owners
+        self._holdings = holdings
 
     def of(self, network_id: str) -> AddressPool:
         if network_id not in self._free:
-            taken = [
-                held.address
-                for owner in self._owners
-                for held in owner.virtual_addresses
-                if held.network_id == network_id
-            ]
-            reserved = [
-                attachment.address
-                for owner in self._owners
-                if isinstance(owner, Service)
-                for attachment in owner.spec.task.networks
-                if attachment.address  # an address of another network is outside this subnet
-            ]
+            # A static address of another network is outside this subnet.
+            reserved = self._holdings.static_addresses()
             if network_id == self._pod_network_id:
                 reserved.append(service_address(self._subnets[network_id]))
-            self._free[network_id] = AddressPool(
-                self._subnets[network_id], taken, reserved, self._held.of(network_id)
-            )
+            held = (*self._held.of(network_id), *self._holdings.vips(network_id))
+            self._free[network_id] = AddressPool(self._subnets[network_id], (), reserved, held)
         return self._free[network_id]
 
     def conflict(self, task: Task, networks: NetworkIndex) -> str:

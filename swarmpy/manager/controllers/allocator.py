@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.allocator.addresses import HeldAddresses
 from swarmpy.core.allocator.allocate import AllocatorInput, allocate
+from swarmpy.core.allocator.holdings import Holdings
 from swarmpy.core.model.actions import (
     Action,
+    AllocateBalancer,
     AllocatePorts,
     AllocateVirtualAddresses,
     Decision,
@@ -21,7 +23,7 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
-from swarmpy.pb.objects_pb2 import Node, NodeSubnet, Service, Task
+from swarmpy.pb.objects_pb2 import Node, NodeSubnet, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
@@ -52,6 +54,7 @@ class Allocator(Controller):
         """Drop the caches. They can be rebuilt from the services and tasks in the store."""
         self._held = HeldAddresses(partial(self.store.view.tasks.by, "network_id"))
         self._settled: set[str] = set()
+        self._holdings: Holdings | None = None
 
     def keys(self, view: View) -> Iterable[str]:
         self._reset()
@@ -62,6 +65,8 @@ class Allocator(Controller):
             return () if _subnets(change.old) == _subnets(change.new) else (KEY,)
         if change.table == "networks":
             self._reset()
+        if self._holdings is not None and change.table in {"services", "load_balancers"}:
+            self._holdings.apply_change(change.old, change.new)
         self._settled.discard(change.id)
         return (KEY,)
 
@@ -79,7 +84,8 @@ class Allocator(Controller):
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         assert key == KEY
         pools = [pool for cluster in view.clusters for pool in cluster.spec.address_pools]
-        holdings = AllocatorInput(
+        self._holdings = self._holdings or Holdings([*view.services, *view.load_balancers])
+        state = AllocatorInput(
             services=view.services.by_id(),
             networks=view.networks.by_id(),
             tasks=view.tasks,
@@ -90,22 +96,31 @@ class Allocator(Controller):
             nodes=view.nodes,
             pools=tuple(pools),
             find_volume=volume_finder(view),
+            holdings=self._holdings,
         )
         decision = batch_steps(
-            (action,) for action in allocate(holdings) if not _is_duplicate_event(view, action)
+            (action,) for action in allocate(state) if not _is_duplicate_event(view, action)
         )
         if decision.requeue_at_ms is None:
-            self._settle(holdings.services, decision)
+            self._settle(view, decision)
         return decision
 
-    def _settle(self, services: Mapping[str, Service], decision: Decision) -> None:
-        """Skip fully allocated services in later passes, until they change."""
+    def _settle(self, view: View, decision: Decision) -> None:
+        """Skip fully allocated services and load balancers in later passes, until they change."""
         kinds = (AllocatePorts, AllocateVirtualAddresses)
-        allocated = {action.service_id for action in decision.actions if isinstance(action, kinds)}
-        for service_id in services.keys() - self._settled - allocated:
-            service = services[service_id]
+        changing = {action.service_id for action in decision.actions if isinstance(action, kinds)}
+        changing.update(
+            action.balancer_id
+            for action in decision.actions
+            if isinstance(action, AllocateBalancer)
+        )
+        for service_id in view.services.by_id().keys() - self._settled - changing:
+            service = view.services.get(service_id)
             if not service.allocation_error and not service.virtual_address_error:
                 self._settled.add(service_id)
+        for balancer_id in view.load_balancers.by_id().keys() - self._settled - changing:
+            if view.load_balancers.get(balancer_id).allocated:
+                self._settled.add(balancer_id)
 
 
 def _subnets(node: Node | None) -> list[NodeSubnet]:
