@@ -51,7 +51,7 @@ from swarmpy.kubernetes.apiserver.request import (
     wants_table,
 )
 from swarmpy.kubernetes.apiserver.status import failure, status_of, success
-from swarmpy.kubernetes.apiserver.table import partial_metadata, table
+from swarmpy.kubernetes.apiserver.table import ListResponse, partial_metadata, table
 from swarmpy.kubernetes.apiserver.token_request import create_token
 from swarmpy.kubernetes.apiserver.warning_headers import WarningHeaders
 from swarmpy.kubernetes.apiserver.watching import DEFAULT_TIMEOUT_S, Watch
@@ -199,7 +199,7 @@ class ApiServer:
         self, request: Request, resource: ResourcePath, objects: Sequence[Object], index: int
     ) -> Response:
         if wants_table(request):
-            return JSONResponse(self._table(request, resource, objects, index))
+            return ListResponse(self._table(request, resource, objects, index))
         items = [_as_requested(request, resource, obj) for obj in objects]
         if resource.name:
             return _with_warnings(JSONResponse(items[0]), write_only_warnings(objects))
@@ -211,7 +211,7 @@ class ApiServer:
             "items": items,
         }
         return _with_warnings(
-            JSONResponse(listing), islice(write_only_warnings(objects), WARNINGS_MAX)
+            ListResponse(listing), islice(write_only_warnings(objects), WARNINGS_MAX)
         )
 
     def _table(

@@ -8,9 +8,24 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from starlette.responses import JSONResponse
+
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.columns import NAME
 from swarmpy.kubernetes.encode.kind import ResourceType
+
+
+class ListResponse(JSONResponse):
+    """A Table or a list, encoded one entry at a time.
+
+    The JSON encoder holds the GIL until it returns, which for a long list would stop Raft.
+    """
+
+    def render(self, content: Any) -> bytes:
+        key, encode = "rows" if "rows" in content else "items", super().render
+        head = encode({name: value for name, value in content.items() if name != key})
+        entries = b",".join([encode(entry) for entry in content[key]])
+        return b'%s,"%s":[%s]}' % (head.removesuffix(b"}"), key.encode(), entries)
 
 
 def table(
