@@ -1,7 +1,7 @@
 """Measures the time from an API call until every agent has its assignments.
 
     python -m bench.control_plane [--agents 1000] [--tasks 10000] [--services 10 1000]
-                                  [--network] [--publish]
+                                  [--concurrency 1] [--network] [--publish]
 
 The three managers are real daemons that sync to disk. One more process holds all agent sessions and
 runs no containers, so only the control plane is measured. Each number of services gets a new swarm.
@@ -15,10 +15,19 @@ import time
 
 from bench.control_plane.cluster import cluster, service
 from bench.report import row, title
-from swarmpy.pb.specs_pb2 import NetworkSpec
+from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec
 
 TARGET_PER_S = 5000
 QUARTERS = 4
+
+
+def _spec(args: argparse.Namespace, number: int, replicas: int) -> ServiceSpec:
+    spec = service(f"service{number}", replicas)
+    if args.network:
+        spec.task.networks.add(network="net")
+    if args.publish:
+        spec.endpoint.ports.add(target=80, published=10_000 + number)
+    return spec
 
 
 async def measure(args: argparse.Namespace, service_count: int) -> float:
@@ -28,15 +37,15 @@ async def measure(args: argparse.Namespace, service_count: int) -> float:
     async with cluster(args.agents) as swarm:
         if args.network:
             await swarm.client.create_network(NetworkSpec(name="net", subnet="10.64.0.0/12"))
+        specs = (_spec(args, number, each) for number in range(service_count))
         began_s, cpu_s = time.monotonic(), []
-        for number in range(service_count):
-            spec = service(f"service{number}", each)
-            if args.network:
-                spec.task.networks.add(network="net")
-            if args.publish:
-                spec.endpoint.ports.add(target=80, published=10_000 + number)
-            cpu_s.append(swarm.leader_cpu_s())
-            await swarm.client.create_service(spec)
+
+        async def create() -> None:
+            for spec in specs:
+                cpu_s.append(swarm.leader_cpu_s())
+                await swarm.client.create_service(spec)
+
+        await asyncio.gather(*(create() for _ in range(args.concurrency)))
         took_s = await swarm.wait_for_assignments(task_count) - began_s
         used_s = swarm.leader_cpu_s() - cpu_s[0]
     title(f"{args.agents} agents, {task_count} tasks of {service_count} services")
@@ -55,6 +64,7 @@ def main() -> None:
     parser.add_argument("--agents", type=int, default=1000)
     parser.add_argument("--tasks", type=int, default=10_000)
     parser.add_argument("--services", type=int, nargs="+", default=[10])
+    parser.add_argument("--concurrency", type=int, default=1, help="CreateService calls in flight")
     parser.add_argument("--network", action="store_true", help="each task gets an address")
     parser.add_argument("--publish", action="store_true", help="each service publishes a port")
     args = parser.parse_args()
