@@ -190,6 +190,14 @@ def build_node_infos(
 ) -> dict[str, NodeInfo]:
     """Return a `NodeInfo` for each node, keyed by id and in the order of `nodes`."""
     node_infos = {node.id: NodeInfo(node) for node in nodes}
+    footprints: dict[tuple[str, bytes, bool], TaskFootprint] = {}
+
+    def shared_footprint(task: Task) -> TaskFootprint:
+        key = (task.service_id, task.spec.SerializeToString(), occupies_slot(task))
+        if key not in footprints:
+            footprints[key] = footprint_of(task)
+        return footprints[key]
+
     for task in tasks:
         if task.nominated_node_id in node_infos and occupies_slot(task) and not has_node(task):
             node_infos[task.nominated_node_id].nominate(task)
@@ -197,7 +205,8 @@ def build_node_infos(
         if info is None or not has_node(task):
             continue
         if not is_terminated(task):
-            info.add(task)
+            is_shared = task.service_id and not task.ports
+            info.add_footprint(shared_footprint(task) if is_shared else footprint_of(task))
         elif failed_recently(task, now_ms):
             info.count_failure((task.service_id, task.spec_version))
     return node_infos

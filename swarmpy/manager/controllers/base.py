@@ -10,6 +10,7 @@ import asyncio
 import heapq
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from itertools import islice
 from typing import ClassVar
 
 import structlog
@@ -62,6 +63,8 @@ less CPU per object, but a busy swarm reacts later.
 """
 PASS_BURST = 50
 """Passes that may follow each other without a pause, so that single changes are never delayed."""
+MAX_KEYS_PER_PASS = 200
+"""Bounds how long a new leader, which reconciles every key, blocks the event loop at a time."""
 
 
 class Controller(ABC):
@@ -114,6 +117,8 @@ class Controller(ABC):
                 self._collect(watch)
                 if self._due:
                     await self._reconcile_due()
+                if self._due:
+                    await asyncio.sleep(0)  # a pass without actions has not yielded
 
     async def _wait(self, watch: Watch) -> None:
         """Wait for a commit or a requeue deadline."""
@@ -155,8 +160,9 @@ class Controller(ABC):
         actions = 0
         try:
             async with self.store.update() as tx:
-                while self._due and actions < MAX_ACTIONS_PER_DECISION and not tx.is_full:
-                    key = next(iter(self._due))
+                for key in list(islice(self._due, MAX_KEYS_PER_PASS)):
+                    if actions >= MAX_ACTIONS_PER_DECISION or tx.is_full:
+                        break
                     del self._due[key]
                     decided.append(key)
                     decision = self.decide(self.store.view, key, now_ms)

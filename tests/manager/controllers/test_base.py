@@ -13,6 +13,7 @@ from swarmpy.core.model.actions import CreateTask, Decision, SetDesiredState
 from swarmpy.errors import Conflict, NotLeader, OutcomeUnknown, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.base import (
+    MAX_KEYS_PER_PASS,
     MAX_STALE_REQUEUES,
     PASS_BURST,
     PASS_INTERVAL_S,
@@ -273,3 +274,15 @@ async def test_a_stream_of_commits_is_handled_in_few_passes() -> None:
         assert harness.reconciled() == []
         await harness.clock.advance(PASS_INTERVAL_S)
         assert harness.reconciled() == ["a"]
+
+
+async def test_other_tasks_run_while_many_keys_are_reconciled() -> None:
+    harness = Harness()
+    await harness.put(*(f"s{number}" for number in range(MAX_KEYS_PER_PASS + 1)))
+    running = asyncio.create_task(harness.controller.run())
+    await asyncio.sleep(0)
+    assert len(harness.reconciled()) == MAX_KEYS_PER_PASS
+    await settle()
+    assert harness.reconciled() == [f"s{MAX_KEYS_PER_PASS}"]
+    running.cancel()
+    await asyncio.wait([running])
