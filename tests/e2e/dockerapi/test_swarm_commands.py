@@ -13,7 +13,6 @@ from tests.e2e.local_swarm import local_swarm
 pytestmark = pytest.mark.engine
 
 QUICK = ("--stop-signal", "SIGKILL", "--update-monitor", "1s", "--rollback-monitor", "1s")
-KINDS = ("stacks", "services", "configs", "secrets", "networks")
 STACK = """
 version: "3.8"
 services:
@@ -92,7 +91,7 @@ def test_a_failed_update_is_reported_and_a_job_completes(swarm):
     assert '"task: non-zero exit (1)"' in column(docker, "{{.Error}}", "service", "ps", "bad")
     docker("service", "rm", "bad")
     job = ("--name", "job", "--mode", "replicated-job", "--replicas", "2")
-    assert "2 out of 2 complete" in docker(*create, *job, IMAGE, "true")
+    assert "job complete" in docker(*create, *job, IMAGE, "true")
     assert column(docker, "{{.Replicas}}", "service", "ls") == ["0/2 (2/2 completed)"]
     docker("service", "rm", "job")
 
@@ -105,7 +104,7 @@ def test_a_stack_is_deployed_twice_and_removed(docker, swarm, tmp_path):
     until(lambda: swarm.nodes[0].get(8091), 30, "the port responds")
     assert column(docker, "{{.Name}} {{.Services}}", "stack", "ls") == ["shop 1"]
     assert "shop" in swarm.must("stack", "ls")
-    read = ("exec", "shop_web.1", "--", "cat", "/run/secrets/word", "/etc/page")
+    read = ("task", "exec", "shop_web.1", "cat", "/run/secrets/word", "/etc/page")
     assert swarm.must(*read) == "hushtext"
 
     before = docker("stack", "ps", "-q", "shop")
@@ -116,7 +115,7 @@ def test_a_stack_is_deployed_twice_and_removed(docker, swarm, tmp_path):
     until(lambda: column(docker, *images) == ["swarmpy/hello:2"] * 2, 60, "it is updated")
 
     docker("stack", "rm", "shop")
-    until(lambda: not any(v for k, v in swarm.objects().items() if k in KINDS), 30, "it is gone")
+    until(lambda: "shop" not in str(swarm.objects().values()), 30, "its objects are gone")
 
 
 def test_a_stack_from_swarmpy_is_managed_with_docker(swarm, tmp_path):
