@@ -45,7 +45,7 @@ PROGRAM_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
 def check_firewall(settings: Settings, *, is_manager: bool) -> dict[str, Advice]:
     """Return what each active firewall blocks, by the name of the tool that manages it."""
     host = _host_facts(settings)
-    ports = []
+    ports: list[Port] = []
     if not ip_address(settings.advertise_address).is_loopback:
         has_tunnels = needs_overlays(settings)
         ports += required_ports(
@@ -104,7 +104,7 @@ def _proxied_ports(settings: Settings) -> set[tuple[int, str]]:
         process = psutil.Process(pid)  # the supervisor, if there is one
         for owner in (process, *process.children()):
             for sock in owner.net_connections("inet"):
-                if sock.laddr and sock.laddr.ip in addresses and not sock.raddr:
+                if addresses.intersection(sock.laddr[:1]) and not any(sock.raddr):
                     ports.add(
                         (sock.laddr.port, "tcp" if sock.type == socket.SOCK_STREAM else "udp")
                     )

@@ -251,10 +251,10 @@ def _nft_value(expression: Any, packet: Packet) -> Any:
 
 def _contains(pattern: Any, value: Any) -> bool | None:
     """Return whether a value matches a constant, a range, a prefix or a set of those."""
-    result: bool | None = None
+    if value is None:
+        return None
+    result: bool | None
     match pattern:
-        case _ if value is None:
-            pass
         case {"set": items} | list(items):
             results = {_contains(item, value) for item in items}
             result = True if True in results else None if None in results else False
@@ -271,6 +271,8 @@ def _contains(pattern: Any, value: Any) -> bool | None:
             result = fnmatchcase(str(value), pattern)
         case int():
             result = value in {pattern, _PROTOCOL_NAMES.get(pattern)}
+        case _:
+            result = None
     return result
 
 
