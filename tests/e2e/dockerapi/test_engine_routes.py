@@ -142,7 +142,7 @@ def test_a_remote_account_has_only_the_rights_of_its_roles(swarm, container, tmp
     assert entries[-1][-1] == "denied"
 
     [credential] = swarm.rows("credential", "ls", "default:viewer")
-    swarm.must("credential", "revoke", credential["id"])
+    swarm.must("credential", "revoke", credential["credential"]["id"])
     assert "revoked" in docker.run("service", "ls").stderr
 
 
