@@ -111,8 +111,8 @@ def test_a_broken_version_is_rolled_back_and_a_working_one_is_kept(swarm):
     assert not host.prefix.exists()
 
 
-@pytest.mark.long
-def test_a_host_of_the_first_release_is_moved_to_the_new_layout_and_uninstalled(swarm):
+def installed_beside_the_first_release(swarm):
+    """Return a host whose node still runs the first release, and that node's tasks."""
     host = InstalledHost(swarm)
     # That release's instructions made the prefix itself a virtual environment.
     host.run(Path(sys.executable).resolve(), "-m", "venv", "--without-pip", host.prefix)
@@ -131,13 +131,39 @@ def test_a_host_of_the_first_release_is_moved_to_the_new_layout_and_uninstalled(
     checkout = copy_checkout(host.root / "checkout")
     host.run(checkout / "install.sh", *host.install_flags())
     assert node_version(host) == "0.1.0"
+    return host, tasks
+
+
+@pytest.mark.long
+def test_a_host_of_the_first_release_is_moved_to_the_new_layout_and_uninstalled(swarm):
+    host, tasks = installed_beside_the_first_release(swarm)
     assert f"runs {__version__} (was 0.1.0)" in host.swarmpy("upgrade", "--monitor", "1s")
     assert node_version(host) == __version__
     assert len(tasks) == 1
     assert swarm.task_pids(1) == tasks
 
     assert f"kept {host.prefix}" in leave_and_uninstall(host)
-    assert old_command.exists()
+    assert (host.prefix / "bin" / "swarmpy").exists()
+
+
+@pytest.mark.long
+def test_going_back_to_the_first_release_works_until_the_state_is_converted(swarm):
+    host, tasks = installed_beside_the_first_release(swarm)
+    [package] = host.prefix.glob("current/lib/*/site-packages/swarmpy")
+    early, late = "    tune_gc()\n", '        log.info("node_started"'
+    edit(package / "daemon" / "__main__.py", early, "    1 / 0\n")
+    assert "the node runs 0.1.0 again" in host.swarmpy("upgrade", code=4)
+    swarm.until_ready(1, managers=1, nodes=1)
+    assert node_version(host) == "0.1.0"
+
+    edit(package / "daemon" / "__main__.py", "    1 / 0\n", early)
+    edit(package / "daemon" / "node.py", late, f"        1 / 0\n{late}")
+    assert "going back is impossible" in host.swarmpy("upgrade", code=1)
+
+    edit(package / "daemon" / "node.py", "        1 / 0\n", "")
+    host.swarmpy("upgrade", "--force", "--monitor", "1s")
+    assert node_version(host) == __version__
+    assert swarm.task_pids(1) == tasks
 
 
 @pytest.mark.long
