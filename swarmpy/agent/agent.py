@@ -56,6 +56,7 @@ from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.objects_pb2 import ManagerStatus, Network, Task
+from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup, cancel_and_wait
@@ -87,6 +88,8 @@ class Agent:
     rng: random.Random
     address: str
     """The advertised address, at which other nodes reach this one."""
+    private_address: str = ""
+    """The host's own address, if `address` is behind NAT."""
     data_address: str = ""
     """The address for overlay traffic; defaults to `address`."""
     hostname: str = ""
@@ -135,6 +138,10 @@ class Agent:
         """Return the local tasks, each with its last reported status."""
         return [] if self._worker is None else self._worker.tasks()
 
+    def tasks_matching(self, matches: Callable[[TaskSpec], bool]) -> list[Task]:
+        """Like `tasks`, for those whose spec matches."""
+        return [] if self._worker is None else self._worker.tasks_matching(matches)
+
     def networks(self) -> list[Network]:
         """Return the networks of the local tasks."""
         return [] if self._worker is None else self._worker.networks()
@@ -164,7 +171,7 @@ class Agent:
             overlays=overlays,
             clock=self.clock,
             time=time,
-            host=self.address,
+            host=self.private_address or self.address,
         )
         dns, http = self._create_dns_sync(dependencies), HttpRoutes(self.ingress, self.node_id)
         task_ports = TaskPortRoutes(
@@ -200,7 +207,7 @@ class Agent:
                 self.hostname,
                 self.generic_resources,
                 self.overlay,
-                has_ingress=self.ingress is not None,
+                ingress_ports=() if self.ingress is None else self.ingress.port_numbers,
                 metrics_address=self.metrics_address,
                 missing_addresses=self.missing_addresses,
             ),
@@ -285,7 +292,7 @@ class Agent:
     def _hosts(self) -> list[str]:
         """Return the addresses of this node and of the managers, which must stay reachable."""
         managers = (address.rpartition(":")[0] for address in self.managers())
-        return [self.address, self.data_address, *managers]
+        return [self.address, self.private_address, self.data_address, *managers]
 
     def _node_endpoints(self) -> list[GossipEndpoint]:
         """Return the gossip endpoints that describe the node itself."""
@@ -309,7 +316,7 @@ class Agent:
     ) -> ConnectivityChecker | None:
         if self.connectivity_prober is None:
             return None
-        host = self.published_address or self.address
+        host = self.published_address or self.private_address or self.address
         return ConnectivityChecker(
             self.connectivity_prober, self.runtime, routes, dns, dependencies.networks, host
         )
@@ -352,7 +359,11 @@ class Agent:
         """Run one session. Return the leader's address if redirected, and whether it was
         accepted.
         """
-        channel = self.transport.channel(address)
+        host, _, port = address.rpartition(":")
+        is_own_nat = self.private_address and host == self.address  # it may not route this back
+        channel = self.transport.channel(
+            f"{self.private_address}:{port}" if is_own_nat else address
+        )
         session = Session(DispatcherStub(channel), components)
         try:
             with self.session_state.tracking(session, address):
