@@ -15,6 +15,7 @@ from starlette.responses import Response
 
 from swarmpy.client.client import Client
 from swarmpy.core.container.images import registry_name, registry_of, resolvable_images
+from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.validation.stack import validate_service
 from swarmpy.dockerapi.errors import DockerError, rpc_error
 from swarmpy.dockerapi.swarm.exchange import (
@@ -42,7 +43,7 @@ from swarmpy.dockerapi.swarm.snapshot import (
     stack_name,
 )
 from swarmpy.dockerapi.swarm.stored import to_record, write_spec
-from swarmpy.dockerapi.swarm.to_native import Conversion, attachments_of, to_native
+from swarmpy.dockerapi.swarm.to_native import STACK_LABEL, Conversion, attachments_of, to_native
 from swarmpy.errors import Clash, InUse, InvalidInput, NotFound, PermissionDenied, SwarmPyError
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, VolumeSpec
@@ -73,7 +74,8 @@ async def list_services(request: Request) -> Response:
     return await respond_list(
         encode_service(service, snapshot, tasks[service.id] if with_status else None)
         for service in snapshot.rows("services")
-        if not service.removing and _matches(filters, service, snapshot)
+        if not (service.removing or is_attachment(service.spec.task))
+        and _matches(filters, service, snapshot)
     )
 
 
@@ -247,6 +249,9 @@ async def _missing_volumes(client: Client, result: Conversion) -> list[VolumeSpe
     """Return the volumes to create. As on an engine, an existing one keeps its settings."""
     if not result.volumes:
         return []
+    if stack := stack_name(result.spec.labels):  # the label tells it from a Kubernetes claim
+        for declared in result.volumes:
+            declared.labels.setdefault(STACK_LABEL, stack)
     stored = {row.spec.name: row.spec for row in (await read(client, "volumes")).rows("volumes")}
 
     def missing() -> Iterator[VolumeSpec]:
