@@ -1,3 +1,5 @@
+import json
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -7,6 +9,28 @@ from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, is_member, load, save
 from swarmpy.errors import InvalidInput, StorageCorrupt, WrongState
 from swarmpy.raft.storage.disk import LocalDisk
+
+GOLDEN = Path(__file__).parent / "golden"
+RELEASED = Settings(
+    state_dir=Path("/var/lib/swarmpy"),
+    advertise_address="203.0.113.7",
+    cluster_port=7000,
+    runtime="docker",
+    data_plane="nftables",
+    http_port=8000,
+    proxy_protocol_from=["10.1.0.0/16"],
+    hostname="one",
+    generic_resources={"gpu": 2},
+)
+"""The settings that the first release saved as node-first-release.json."""
+CURRENT = replace(
+    RELEASED,
+    metrics_tls_port=9324,
+    local_addresses=[],
+    address_change_pending=True,
+    overridden={"http_port": 80, "metrics_tls_port": 0},
+    private_address="10.0.0.7",
+)
 
 
 @pytest.fixture
@@ -97,3 +121,18 @@ def test_state_that_a_newer_version_has_converted_is_refused(settings: Settings)
     path.write_text(path.read_text().replace("{", '{"state_format": 99,', 1))
     with pytest.raises(WrongState, match="to format 99"):
         load(settings.state_dir, LocalDisk())
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"), [("node-first-release.json", RELEASED), ("node-format-2.json", CURRENT)]
+)
+def test_golden_files_open(tmp_path: Path, name: str, expected: Settings) -> None:
+    shutil.copy(GOLDEN / name, tmp_path / "node.json")
+    assert load(tmp_path, LocalDisk()) == expected
+
+
+def test_every_key_of_the_current_format_is_still_written(tmp_path: Path) -> None:
+    save(replace(CURRENT, state_dir=tmp_path), LocalDisk())
+    written = json.loads((tmp_path / "node.json").read_bytes())
+    golden = json.loads((GOLDEN / "node-format-2.json").read_bytes()) | {"state_dir": str(tmp_path)}
+    assert {key: written[key] for key in golden} == golden
