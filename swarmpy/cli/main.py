@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import codecs
 import gc
 import importlib
+import io
 import os
+import sys
 from typing import Annotated, Any
 
 import typer
@@ -159,8 +162,16 @@ def root(
     """
 
 
+def _use_utf8_output() -> None:
+    """Write UTF-8 under every locale, as docker and kubectl do. JSON and YAML require it."""
+    for stream, errors in ((sys.stdout, "surrogateescape"), (sys.stderr, "backslashreplace")):
+        if isinstance(stream, io.TextIOWrapper) and codecs.lookup(stream.encoding).name != "utf-8":
+            stream.reconfigure(encoding="utf-8", errors=errors)
+
+
 def main() -> None:
     """Run the CLI."""
+    _use_utf8_output()
     try:
         app()
     finally:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +13,8 @@ from typer.testing import CliRunner
 import swarmpy
 from swarmpy import errors
 from swarmpy.cli.main import COMMANDS, app
+from swarmpy.daemon.settings import Settings, save
+from swarmpy.raft.storage.disk import LocalDisk
 from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
 
@@ -103,3 +106,30 @@ def test_without_a_daemon_the_hint_suggests_init(
     assert result.exit_code == 1
     assert result.stderr.startswith("error: no node daemon is listening at")
     assert "hint: swarmpy init" in result.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("output", "config", "code"),
+    [("json", "", 0), ("table", "", 0), ("json", "größe: 1", 2)],
+    ids=["json", "table", "error"],
+)
+def test_output_is_utf8_under_an_ascii_locale(
+    tmp_path: Path, output: str, config: str, code: int
+) -> None:
+    save(Settings(tmp_path, "127.0.0.1", hostname="größe"), LocalDisk())
+    (tmp_path / "config.yaml").write_bytes(config.encode())
+    argv = ["daemon", "config", "--state-dir", str(tmp_path), "-o", output]
+
+    def run_under(locale: str) -> tuple[int, bytes]:
+        result = subprocess.run(
+            [sys.executable, "-c", "from swarmpy.cli.main import main; main()", *argv],
+            env=os.environ | {"LC_ALL": locale, "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"},
+            capture_output=True,
+            check=False,
+        )
+        return result.returncode, result.stdout + result.stderr
+
+    returncode, printed = run_under("C")
+    assert (returncode, "größe".encode() in printed) == (code, True), printed
+    assert (returncode, printed) == run_under("C.UTF-8")
