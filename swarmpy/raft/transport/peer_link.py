@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import struct
+import sys
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -19,6 +21,11 @@ uses more memory, and heartbeats are delayed longer.
 """
 SLICE_BYTES: Final = 1 << 20
 """A longer frame is encrypted in slices as the socket accepts them, rather than all at once."""
+UNACKNOWLEDGED_MAX_MS: Final = 10_000
+"""A link fails, and is dialled again, when sent data is not acknowledged for this long. All members
+ping, so both ends notice. Without a limit, TCP's retransmission backoff prolongs a partition by up
+to its own length, or two minutes. Lower: a congested link is closed sooner.
+"""
 
 
 class PeerLink(asyncio.Protocol):
@@ -45,6 +52,9 @@ class PeerLink(asyncio.Protocol):
             OSError: the connection failed.
         """
         self._on_frames = on_frames
+        sock = self._transport.get_extra_info("socket")
+        if sys.platform == "linux" and sock is not None:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_MS)
         self._transport.set_protocol(self)
         self._transport.resume_reading()
         await self._closed

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import ctypes
+import socket
+import struct
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 
@@ -10,7 +13,7 @@ import pytest
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NodeRole
-from swarmpy.raft.transport import tls_network
+from swarmpy.raft.transport import peer_link, tls_network
 from swarmpy.raft.transport.peer_link import LENGTH, QUEUE_MAX_BYTES
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.dial import close_connection
@@ -86,6 +89,28 @@ async def test_frames_of_any_size_arrive_whole_and_in_order() -> None:
         await until(lambda: len(a.frames) == len(b.frames) == 4)
         assert [len(frame) for _, frame in b.frames] == sizes
         assert {peer for peer, _ in b.frames} == {"a"}
+
+
+def drop_incoming_packets(sock: socket.socket) -> None:
+    so_attach_filter, return_zero = 26, ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))
+    program = struct.pack("HP", 1, ctypes.addressof(return_zero))
+    sock.setsockopt(socket.SOL_SOCKET, so_attach_filter, program)
+
+
+async def test_a_link_whose_packets_are_dropped_is_replaced(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(peer_link, "UNACKNOWLEDGED_MAX_MS", 300)
+    async with endpoints("a", "b") as (a, b):
+        set_as_peers(a, b)
+        await until(lambda: a.is_linked and b.is_linked)
+        for end, other in ((a, "b"), (b, "a")):
+            drop_incoming_packets(end.network._links[other]._transport.get_extra_info("socket"))
+        assert a.network.send("b", b"lost")
+        assert b.network.send("a", b"lost")
+        await until(lambda: all(len(end.links) > 1 and end.is_linked for end in (a, b)))
+        await until(lambda: a.network.send("b", b"new") and bool(b.frames))
+        assert set(b.frames) == {("a", b"new")}
 
 
 async def test_the_greater_id_dials() -> None:
