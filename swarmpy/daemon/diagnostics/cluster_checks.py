@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import aclosing
 from pathlib import Path
 
 from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
-from swarmpy.client.sync import SyncClient
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.node import is_incompatible
@@ -49,8 +49,8 @@ def pod_security_warnings(settings: Settings) -> list[str]:
     if not is_listening(settings.socket_path):
         return []
     try:
-        users = unconfined_accounts(_read(f"unix://{settings.socket_path}"))
-    except SwarmPyError:
+        users = unconfined_accounts(asyncio.run(_read(f"unix://{settings.socket_path}")))
+    except (SwarmPyError, TimeoutError):
         return []
     if not users:
         return []
@@ -78,13 +78,14 @@ def unconfined_accounts(view: View) -> list[str]:
     return sorted(users)
 
 
-def _read(address: str) -> View:
-    """Return a view with the cluster and TABLES. Raises SwarmPyError."""
+async def _read(address: str) -> View:
+    """Return a view with the cluster and TABLES. Raises SwarmPyError or TimeoutError."""
     view, picture = View(), Picture()
-    with SyncClient.connect(address) as client:
-        cluster = client.cluster()
+    async with asyncio.timeout(TIMEOUT_S), await Client.connect(address) as client:
+        cluster = await client.cluster()
         view.clusters.put(cluster.id, cluster)
-        picture.take(next(client.watch(TABLES)))
+        async with aclosing(client.watch(TABLES)) as batches:
+            picture.take(await anext(batches))
     for table in TABLES:
         view.table(table).put_all(picture.tables[table])
     return view
