@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from swarmpy.client.calls import Calls
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.pb.control_pb2 import (
+    CreateServiceRequest,
     RelabelFileRequest,
     RemoveConfigRequest,
     RemoveNetworkRequest,
@@ -36,6 +37,24 @@ class DockerSemanticsCalls(Calls):
             always_keep_previous=True,
         )
         return await self._connection.write(lambda c: c.UpdateService, request)
+
+    async def check_service(self, spec: ServiceSpec, replaced: Service | None = None) -> None:
+        """Raise what `create_service` would, or `replace_service` for `replaced`. Writes nothing.
+
+        The caller must first verify that no manager runs the first release, which would write.
+        """
+        if replaced is None:
+            create = CreateServiceRequest(spec=spec, dry_run=True)
+            await self._connection.read(lambda c: c.CreateService, create)
+            return
+        update = UpdateServiceRequest(
+            service=replaced.id,
+            version=replaced.version,
+            spec=spec,
+            always_keep_previous=True,
+            dry_run=True,
+        )
+        await self._connection.read(lambda c: c.UpdateService, update)
 
     async def swap_service(self, service: Service) -> Service:
         """Roll back by exchanging the spec with the previous one, including the replica count."""

@@ -661,16 +661,22 @@ class CreateServiceRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SPEC_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    dry_run: _builtins.bool
+    """Only check the request, and return an empty Service. A leader of the first release ignores this
+    field and creates the service.
+    """
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     def __init__(
         self,
         *,
         spec: _specs_pb2.ServiceSpec | None = ...,
+        dry_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -706,6 +712,7 @@ class UpdateServiceRequest(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     ALWAYS_KEEP_PREVIOUS_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """id, unique id prefix or name"""
     version: _builtins.int
@@ -716,6 +723,8 @@ class UpdateServiceRequest(_message.Message):
     """As in Docker: the replaced spec always becomes the previous one, and the status of a finished
     or paused update is cleared.
     """
+    dry_run: _builtins.bool
+    """as in CreateServiceRequest, but the unchanged service is returned"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
@@ -731,10 +740,11 @@ class UpdateServiceRequest(_message.Message):
         reason: _builtins.str = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         always_keep_previous: _builtins.bool = ...,
+        dry_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["always_keep_previous", b"always_keep_previous", "image_digests", b"image_digests", "reason", b"reason", "service", b"service", "spec", b"spec", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["always_keep_previous", b"always_keep_previous", "dry_run", b"dry_run", "image_digests", b"image_digests", "reason", b"reason", "service", b"service", "spec", b"spec", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,13 +7,14 @@ import json
 import re
 import secrets
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
 
 from starlette.requests import Request
 from starlette.responses import Response
 
 from swarmpy.client.client import Client
+from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
 from swarmpy.core.container.images import registry_name, registry_of, resolvable_images
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.validation.stack import validate_service
@@ -115,23 +116,25 @@ async def create_service(request: Request) -> Response:
     spec.docker.CopyFrom(to_record(written))
     validate_service(spec)
     with handled_by(result.warnings.append):
-        await _prepare(request, spec, snapshot, result)
+        await _prepare(client, spec, snapshot)
         try:
-            service = await _create(client, result)
+            service = await _create(request, result)
         except (Clash, InvalidInput) as error:
             await _wait_for_name(client, spec, error)
-            service = await _create(client, result)
+            service = await _create(request, result)
     return respond({"ID": service.id, "Warnings": _warnings(result)}, 201)
 
 
-async def _create(client: Client, result: Conversion) -> Service:
-    spec, stack = result.spec, stack_name(result.spec.labels)
+async def _create(request: Request, result: Conversion) -> Service:
+    client, spec, stack = client_of(request), result.spec, stack_name(result.spec.labels)
     volumes = await _missing_volumes(client, result)
     if stack:
         objects = StackSpec(name=stack, services=[spec], volumes=volumes)
         async with _translated_errors():
+            await _log_in(request, result, lambda: create_in_stack(client, objects, dry_run=True))
             return (await create_in_stack(client, objects)).services[0]
     async with _translated_errors(), _new_volumes(client, volumes, ""):
+        await _log_in(request, result, lambda: client.check_service(spec))
         return await client.create_service(spec)
 
 
@@ -175,12 +178,12 @@ async def update_service(request: Request) -> Response:
     spec = write_spec(service.spec, written, snapshot.network_ids_by_name, stack)
     validate_service(spec)
     with handled_by(result.warnings.append):
-        await _prepare(request, spec, snapshot, result)
-        digests = await _digests(client, service, spec)
+        await _prepare(client, spec, snapshot)
         volumes = await _missing_volumes(client, result)
         try:
             async with _translated_errors(), _new_volumes(client, volumes, stack):
-                await client.replace_service(service, spec, digests)
+                await _log_in(request, result, lambda: client.check_service(spec, service))
+                await client.replace_service(service, spec, await _digests(client, service, spec))
         except InUse:
             reject_port_conflict(spec, (await read(client, "services")).rows("services"))
             raise
@@ -199,20 +202,40 @@ def _convert(written: Json, snapshot: Snapshot) -> Conversion:
     return to_native(written, {row.id: row.spec.name for row in snapshot.rows("networks")})
 
 
-async def _prepare(
-    request: Request, spec: ServiceSpec, snapshot: Snapshot, result: Conversion
-) -> None:
-    """Provide what the first task needs, since it may start before the request returns."""
-    client = client_of(request)
+async def _prepare(client: Client, spec: ServiceSpec, snapshot: Snapshot) -> None:
+    """Store the predefined host network on first use. Docker's clients always see it."""
     if HOST not in snapshot.network_ids and any(one.network == HOST for one in spec.task.networks):
         await ensure_host_network(client)
-    if header := request.headers.get("x-registry-auth"):
-        registry = registry_of(spec.task.containers[0].image)
+
+
+async def _log_in(
+    request: Request, result: Conversion, dry_run: Callable[[], Awaitable[object]]
+) -> None:
+    """Store the request's registry credentials, unless a dry run of the service write fails.
+
+    This comes before the write, since the first task may start before the request returns.
+    """
+    client, registry = client_of(request), registry_of(result.spec.task.containers[0].image)
+    header = request.headers.get("x-registry-auth")
+    try:
+        credentials = parse_registry_auth(header, registry) if header else None
+        can_dry_run = credentials is not None and await _managers_support_dry_run(client)
+    except (InvalidInput, PermissionDenied) as error:
+        result.ignore("X-Registry-Auth", error.message)
+        return
+    if can_dry_run:
+        await dry_run()
+    if credentials:
         try:
-            if credentials := parse_registry_auth(header, registry):
-                await client.login_registry(registry, *credentials)
+            await client.login_registry(registry, *credentials)
         except (InvalidInput, PermissionDenied) as error:
             result.ignore("X-Registry-Auth", error.message)
+
+
+async def _managers_support_dry_run(client: Client) -> bool:
+    """A leader of the first release would ignore the flag and write the service."""
+    managers = [node for node in (await client.nodes()).nodes if node.HasField("manager")]
+    return all(from_wire(node.description.protocols)[DISPATCHER].newest >= 2 for node in managers)
 
 
 def parse_registry_auth(header: str, registry: str) -> tuple[str, str] | None:

@@ -84,9 +84,11 @@ def stack_name(labels: Mapping[str, str]) -> str:
     return name if NAME.fullmatch(name) else ""
 
 
-async def create_in_stack(client: Client, stack: StackSpec) -> ApplyObjectsResponse:
+async def create_in_stack(
+    client: Client, stack: StackSpec, *, dry_run: bool = False
+) -> ApplyObjectsResponse:
     """Create the objects of `stack`, and the stack if needed. Waits for its removal to finish."""
-    request = ApplyObjectsRequest(stacks=[stack], mode=APPLY_MODE_CREATE)
+    request = ApplyObjectsRequest(stacks=[stack], mode=APPLY_MODE_CREATE, dry_run=dry_run)
     try:
         return await client.apply_objects(request)
     except InUse:

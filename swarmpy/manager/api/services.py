@@ -111,6 +111,9 @@ class Services:
             service = tx.services.create(init_service(Service(id=service_id, spec=spec)))
             record_revision(tx, service, "created", self._ctx.ids)
 
+        if request.dry_run:
+            await self._ctx.dry_run(decide)
+            return Service()
         await self._ctx.write(decide)
         return self._ctx.store.view.services.get(service_id)
 
@@ -139,7 +142,7 @@ class Services:
             if is_changed:
                 record_revision(tx, service, request.reason or "updated", self._ctx.ids)
 
-        return await edit_service(self._ctx, request.service, change)
+        return await edit_service(self._ctx, request.service, change, dry_run=request.dry_run)
 
     async def scale_service(self, request: ScaleServiceRequest) -> Service:
         if request.replicas > REPLICAS_MAX:
@@ -189,9 +192,13 @@ class Services:
 
 
 async def edit_service(
-    ctx: ManagerContext, reference: str, change: Callable[[Transaction, Service], None]
+    ctx: ManagerContext,
+    reference: str,
+    change: Callable[[Transaction, Service], None],
+    *,
+    dry_run: bool = False,
 ) -> Service:
-    """Change one service in one transaction and return the result.
+    """Change one service in one transaction and return the result. `dry_run` commits nothing.
 
     Raises:
         NotFound, Ambiguous: the reference matches no service, or several.
@@ -209,7 +216,7 @@ async def edit_service(
             change(tx, service)
         return found.id
 
-    service_id = await ctx.write(decide)
+    service_id = await (ctx.dry_run(decide) if dry_run else ctx.write(decide))
     return ctx.store.view.services.get(service_id)
 
 

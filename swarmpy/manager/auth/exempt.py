@@ -55,7 +55,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RemoveServiceRequest": "prune_stack release_name",
         "RemoveConfigRequest": "prune_stack",
         "RemoveSecretRequest": "prune_stack",
-        "UpdateServiceRequest": "always_keep_previous",
+        "UpdateServiceRequest": "always_keep_previous dry_run",
         "RollbackServiceRequest": "swap version",
     },
     "Only returned by the Docker API. Whatever is written back through it is checked again.": {

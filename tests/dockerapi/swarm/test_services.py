@@ -138,6 +138,41 @@ async def test_registry_credentials_become_a_login_and_are_never_returned(docker
 
 
 @simulated
+async def test_a_refused_request_keeps_the_registry_login(docker, api):
+    def private(name, port=8081, container=None, **fields):
+        ports = {"Ports": [{"TargetPort": 80, "PublishedPort": port}]}
+        container = {"Image": "registry.test/web:1", **(container or {})}
+        return service(name, container=container, EndpointSpec=ports, **fields)
+
+    async def send(path, spec):
+        version = (await docker.get("/services/web"))["Version"]["Index"]
+        headers = auth(username=spec["Name"], password="new")
+        status, _ = await docker("POST", f"/services/{path}", spec, headers, version=version)
+        [login] = api.store.view.registry_credentials
+        return status, login.username
+
+    await api.client.login_registry("registry.test", "old", "old")
+    await docker.create(private("web"))
+    await docker.create(private("db", 8080))
+    await api.swarm.run_for(15)
+    before = api.state()
+    missing = {"Secrets": [{"SecretID": "x", "SecretName": "gone", "File": {"Name": "key"}}]}
+    for path, spec, status in (
+        ("create", private("web", 8082), 409),
+        ("create", private("other", 8080), 400),
+        ("create", private("other", 8082, missing), 400),
+        ("create", private("shop_web", 8080, Labels=SHOP), 400),
+        ("web/update", private("web", 8080), 400),
+        ("web/update", private("web", container=missing), 400),
+    ):
+        assert await send(path, spec) == (status, "old"), spec
+    assert api.state() == before
+    assert await send("web/update", private("web", 8082)) == (200, "web")
+    assert await send("create", private("other", 8083)) == (201, "other")
+    assert await send("create", private("shop_web", 8084, Labels=SHOP)) == (201, "shop_web")
+
+
+@simulated
 async def test_a_refused_request_changes_nothing(docker, api):
     await docker.create(service())
     await api.swarm.run_for(15)
