@@ -17,7 +17,7 @@ import structlog
 
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.roles.backends import needs_overlays
-from swarmpy.daemon.settings import Settings, default_address, save
+from swarmpy.daemon.settings import Settings, default_address, listen_address_for, save
 from swarmpy.errors import InvalidInput
 from swarmpy.interfaces import Clock, Disk
 from swarmpy.pb.local_pb2 import NodeCondition
@@ -200,7 +200,9 @@ class AddressChange:
             settings,
             advertise_address=new,
             address_change_pending=settings.address_change_pending or new != old,
-            listen_address=choose(self.listen_address, settings.listen_address),
+            listen_address=listen_address_for(
+                new, choose(self.listen_address, settings.listen_address)
+            ),
             data_address=choose(self.data_address, settings.data_address),
             published_address=choose(self.published_address, settings.published_address),
         ).checked()

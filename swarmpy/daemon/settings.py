@@ -76,6 +76,11 @@ def default_address() -> str:
         return str(probe.getsockname()[0])
 
 
+def listen_address_for(advertised: str, listen: str) -> str:
+    """Return `listen`, but replace the IPv4 wildcard if other nodes connect over IPv6."""
+    return "::" if ":" in advertised and listen == "0.0.0.0" else listen  # noqa: S104
+
+
 @dataclass(frozen=True, slots=True)
 class Settings:
     """One node's settings. Cluster-wide settings are in the Cluster object.

@@ -107,3 +107,7 @@ def test_behind_nat_a_node_binds_to_its_private_address(monkeypatch, changes, on
     after = addresses.with_private_address(before)
     assert after.bind_address == after.data_bind_address == (private or ABSENT)
     assert after.address_change_pending == (private != before.private_address)
+
+
+def test_a_node_that_moves_to_ipv6_listens_on_ipv6():
+    assert AddressChange("2001:db8::7").applied_to(NODE).listen_address == "::"

@@ -116,7 +116,9 @@ class Host:
             f"mkdir -p /run/docker && mount --bind {self.root}/run-docker /run/docker"
             " && mount -t tmpfs tmpfs /run/netns")  # fmt: skip
 
-    def start_engine(self, timeout_s: float = 30, *, live_restore: bool = True) -> None:
+    def start_engine(
+        self, timeout_s: float = 30, *, live_restore: bool = True, userland_proxy: bool = False
+    ) -> None:
         """Start this host's dockerd and wait until it responds."""
         for stale in self._pid_files:
             stale.unlink(missing_ok=True)
@@ -131,7 +133,7 @@ class Host:
                 f"--host=unix://{self.root}/docker.sock",
                 f"--bip=10.98.{self.number}.1/24",
                 f"--cgroup-parent=/{self.namespace}",
-                "--userland-proxy=false",
+                f"--userland-proxy={str(userland_proxy).lower()}",
                 "--ip6tables=false",
                 "--log-level=warn",
                 f"--live-restore={str(live_restore).lower()}",

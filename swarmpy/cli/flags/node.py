@@ -24,6 +24,7 @@ from swarmpy.daemon.settings import (
     Settings,
     default_address,
     default_state_dir,
+    listen_address_for,
     socket_path_of,
 )
 from swarmpy.errors import InvalidInput
@@ -182,7 +183,7 @@ class NodeFlags:
         return Settings(
             state_dir=state_dir,
             advertise_address=advertised or default_address(),
-            listen_address=listen or ALL_ADDRESSES,
+            listen_address=listen_address_for(advertised, listen or ALL_ADDRESSES),
             data_address=_interface_address(self.data_path_addr),
             cluster_port=min(ports, default=CLUSTER_PORT),
             api_port=self.api_port,

@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+import structlog
+
 from swarmpy import linux
 from swarmpy.daemon.roles.backends import needs_overlays, overlay_unsupported_reason
 from swarmpy.daemon.settings import Settings
@@ -28,6 +30,8 @@ from swarmpy.dataplane.nftables.router import KernelBackend
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, DataPlane, Disk
 from swarmpy.listening_sockets import ListeningSockets
+
+log = structlog.get_logger()
 
 DRAIN_S: Final = 5.0
 """How long a stopping daemon drains the open connections of published ports."""
@@ -123,6 +127,13 @@ def open_data_plane(
             if installed_data_plane(settings.state_dir) not in {"", choice.name}:
                 _delete_rules(settings.state_dir)
             disk.replace(_marker_path(settings.state_dir), choice.name.encode())
+            if ":" in settings.advertise_address or ":" in settings.published_on:
+                log.warning(
+                    "ipv6_uses_userspace_proxy",
+                    data_plane=choice.name,
+                    effect="published ports are proxied for IPv6 clients and to IPv6 nodes, which "
+                    "hides client addresses and needs a running daemon",
+                )
             mesh = MeshRouter(host, clock, rng, drain_s=DRAIN_S, sockets=sockets)
             parts = mesh, clock, settings.published_on, claim.close
             if choice.name == "ipvs":

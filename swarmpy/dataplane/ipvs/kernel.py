@@ -130,7 +130,9 @@ class IpvsKernel:
         return any(step.verb == "add" for step in todo)
 
     def _addresses(self) -> set[str]:
-        """Return the addresses for published ports. The mesh router serves 127.0.0.1."""
+        """Return the addresses for published ports. The mesh router serves 127.0.0.1 and IPv6."""
+        if ":" in self._published_address:
+            return set()
         if self._published_address:
             return {self._published_address}
         with _translate_errors():

@@ -62,8 +62,8 @@ class SctpPorts:
     def _open(self, listeners: set[Listener]) -> dict[tuple[str, int], str]:
         errors = {}
         for listener in listeners - self._sockets.keys():
-            if ":" in listener.address:
-                reason = f"port {listener.port}/sctp cannot listen on {listener.address}: IPv4 only"
+            if ":" in (address := listener.address or self._host):
+                reason = f"port {listener.port}/sctp cannot listen on {address}: IPv4 only"
                 errors[SCTP, listener.port] = reason
                 continue
             try:

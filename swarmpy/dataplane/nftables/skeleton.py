@@ -98,10 +98,12 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
         f"{_local(options)} meta l4proto . th dport @in_our_name ct mark set ct mark | {SNAT_MARK}"
     )
     refused = "ct state new ip daddr @virtual_addresses"
+    # The table is for IPv4. The mesh router serves ports that are published on an IPv6 address.
+    published = [] if ":" in options.published_address else [f"{_local(options)} {to_published}"]
     return {
         "prerouting": (
             f"nat hook prerouting priority {DSTNAT}",
-            [*to_virtual, to_external, mark_snat, f"{_local(options)} {to_published}"],
+            [*to_virtual, to_external, *([mark_snat, *published] if published else [])],
         ),
         # Connections from the host itself. Those to 127.0.0.1 would leave with that source address,
         # so they are left to the local listener.
@@ -110,7 +112,7 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
             [
                 *to_virtual,
                 f"ip daddr != 127.0.0.0/8 {to_external}",
-                f"ip daddr != 127.0.0.0/8 {_local(options)} {to_published}",
+                *(f"ip daddr != 127.0.0.0/8 {rule}" for rule in published),
             ],
         ),
         "postrouting": (f"nat hook postrouting priority {SRCNAT}", _masquerade_rules(options)),

@@ -158,5 +158,20 @@ def _ports(inspected: dict[str, Any]) -> tuple[PortBinding, ...]:
     return tuple(bindings)
 
 
+def unbound_ipv6_ports(inspected: dict[str, Any]) -> list[str]:
+    """Return the ports of a running container that the engine did not bind to an IPv6 address.
+
+    Without its userland proxy, the engine skips them silently for a container that has only IPv4.
+    """
+    if not inspected["State"]["Running"] or inspected["HostConfig"]["NetworkMode"] == "host":
+        return []
+    bound = inspected["NetworkSettings"].get("Ports") or {}
+    return [
+        key
+        for key, bindings in (inspected["HostConfig"].get("PortBindings") or {}).items()
+        if not bound.get(key) and any(":" in one.get("HostIp", "") for one in bindings or ())
+    ]
+
+
 def _host_port(bindings: list[dict[str, str]] | None) -> str:
     return bindings[0]["HostPort"] if bindings else ""

@@ -193,3 +193,10 @@ def test_vip_traffic_is_masqueraded_without_bridge_netfilter() -> None:
     assert len(masquerade) == 1 + sum(
         line.endswith("masquerade") for line in skeleton(Options(bridged=True))
     )
+
+
+def test_an_ipv6_published_address_leaves_published_ports_to_the_mesh_router() -> None:
+    commands = "\n".join(skeleton(Options("fd00::5")))
+    assert "fd00::5" not in commands
+    assert "@published" not in commands
+    assert "jump networks" in commands

@@ -75,3 +75,5 @@ def test_sctp_is_ipv4_only(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     table = RoutingTable({Listener(SCTP, 3868, "fd00::5"): (TASK,)})
     _, errors = SctpPorts(conntrack=tmp_path).reserve(table)
     assert errors == {(SCTP, 3868): "port 3868/sctp cannot listen on fd00::5: IPv4 only"}
+    table = RoutingTable({Listener(SCTP, 3868): (TASK,)})
+    assert SctpPorts("fd00::5", tmp_path).reserve(table)[1] == errors

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from swarmpy.core.container.state import Exit
 from swarmpy.interfaces import Usage
 from swarmpy.runtime.docker.logs import FrameParser, LineAssembler, TtyParser, parse_timestamp_ms
-from swarmpy.runtime.docker.state import container_of, usage_of
+from swarmpy.runtime.docker.state import container_of, unbound_ipv6_ports, usage_of
 
 AT = b"2026-11-24T04:15:03.123456789Z "
 NEVER = "0001-01-01T00:00:00Z"
@@ -160,3 +160,15 @@ def test_usage_excludes_reclaimable_cache(cache: str) -> None:
 
 def test_an_exited_container_has_zero_usage() -> None:
     assert usage_of({"cpu_stats": {}, "memory_stats": {}, "pids_stats": {}}) == Usage(0.0, 0, 0)
+
+
+def test_ipv6_ports_that_the_engine_skipped_are_found() -> None:
+    addresses = {"80/tcp": "fd00::1", "81/tcp": "fd00::1", "82/tcp": "10.0.0.1"}
+    wanted = {key: [{"HostIp": address, "HostPort": ""}] for key, address in addresses.items()}
+    found = {
+        "State": {"Running": True},
+        "HostConfig": {"NetworkMode": "bridge", "PortBindings": wanted},
+        "NetworkSettings": {"Ports": {"80/tcp": None, "81/tcp": [{"HostPort": "32768"}]}},
+    }
+    assert unbound_ipv6_ports(found) == ["80/tcp"]
+    assert unbound_ipv6_ports(found | {"State": {"Running": False}}) == []
