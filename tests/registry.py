@@ -40,8 +40,14 @@ class Registry:
         self.requests: list[str] = []
         """Method and path of each authorized pull request, in order."""
         self.refused = 0
+        self.is_rate_limited = False
+        """Manifest requests get 429."""
+        self.stalls = ""
+        """Requests of this kind ("manifests" or "blobs") hang for repositories "stalled*"."""
+        self.stalled: list[str] = []
+        """The repository of each request that hangs."""
         self.pause = threading.Event()
-        """Never set; only used for timed waits."""
+        """Setting it ends all delays."""
 
     def put(self, name: str, tag: str, saved: bytes, *, layer: bytes = b"") -> str:
         """Add an image in `docker save` format under a name and tag, and return its digest.
@@ -52,6 +58,8 @@ class Registry:
         (manifest_entry,) = json.loads(files["manifest.json"])
         config = json.loads(files[manifest_entry["Config"]])
         layers = [files[path] for path in manifest_entry["Layers"]]
+        # The containerd image store saves layers as it received them.
+        layers = [gzip.decompress(one) if one.startswith(b"\x1f\x8b") else one for one in layers]
         if layer:
             layers.append(_tar("layer", layer))
             digest = f"sha256:{hashlib.sha256(layers[-1]).hexdigest()}"
@@ -153,6 +161,13 @@ class _Handler(BaseHTTPRequestHandler):
         if not rest:
             self._send(200, b"{}", "application/json")
             return
+        if kind == "manifests" and self.registry.is_rate_limited:
+            body = b'{"errors":[{"code":"TOOMANYREQUESTS","message":"pull rate limit reached"}]}'
+            self._send(429, body, "application/json")
+            return
+        if kind == self.registry.stalls and name.startswith("stalled"):
+            self.registry.stalled.append(name)
+            self.registry.pause.wait(120)
         separator = "@" if rest.startswith("sha256:") else ":"
         data = (
             self.registry.manifests.get(f"{name}{separator}{rest}")

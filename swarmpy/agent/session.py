@@ -19,6 +19,7 @@ from swarmpy.agent.network.diagnostics import ConnectivityChecker, probe_all
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.reporter import Reporter
+from swarmpy.agent.storage import serve_storage_request
 from swarmpy.agent.stream import Stream
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.worker import Worker
@@ -233,7 +234,7 @@ class Session:
                     components.on_gossip(message.gossip)
                 case "ca":
                     components.on_ca(message.ca)
-                case "probe" | "usage" | "ingress":
+                case "probe" | "usage" | "ingress" | "storage":
                     group.create_task(self._report(message))
                 case "logs" | "exec":
                     group.create_task(self._serve(message))
@@ -283,7 +284,7 @@ class Session:
             await self._components.clock.sleep(heartbeat_s)
 
     async def _report(self, message: ManagerMessage) -> None:
-        """Respond to a probe, ingress or usage request."""
+        """Respond to a probe, ingress, storage or usage request."""
         if self._requests.locked():
             log.warning("request_dropped", limit=MAX_CONCURRENT_REQUESTS)
             return
@@ -295,6 +296,11 @@ class Session:
                 ingress_report = await components.routes.http.report()
                 answer = IngressAnswer(question_id=message.ingress.id, report=ingress_report)
                 report = AgentMessage(ingress=answer)
+            elif message.HasField("storage"):
+                storage = await serve_storage_request(
+                    components.runtime, components.clock, components.worker.status, message.storage
+                )
+                report = AgentMessage(storage=storage)
             else:
                 report = AgentMessage(
                     usage=await measure_usage(components.runtime, components.clock, message.usage)

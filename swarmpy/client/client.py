@@ -21,6 +21,7 @@ from swarmpy.client.nodes import NodeCalls
 from swarmpy.client.objects import ObjectCalls
 from swarmpy.client.registries import RegistryCalls
 from swarmpy.client.routes import RouteCalls
+from swarmpy.client.storage import StorageCalls
 from swarmpy.client.tasks import TaskCalls
 from swarmpy.client.volumes import VolumeCalls
 from swarmpy.client.wait import WaitCalls
@@ -42,6 +43,7 @@ class Client(
     LoadBalancerCalls,
     RouteCalls,
     VolumeCalls,
+    StorageCalls,
     ObjectCalls,
     WaitCalls,
     ImageCalls,

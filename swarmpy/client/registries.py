@@ -15,14 +15,18 @@ class RegistryCalls(Calls):
     """A registry is referenced by its host, with the port if that is not the default."""
 
     async def login_registry(
-        self, registry: str, username: str, password: str
+        self, registry: str, username: str, password: str, *, verify: bool = True
     ) -> RegistryCredential:
         """Store the credentials that nodes use to pull from a registry.
 
-        The API never returns the password. Raises InvalidInput.
+        With `verify`, the leader tries them first; an unreachable registry gives only a warning.
+        The API never returns the password.
+
+        Raises:
+            InvalidInput: an argument is invalid, or the registry refuses the credentials.
         """
         request = LoginRegistryRequest(
-            registry=registry, username=username, password=password.encode()
+            registry=registry, username=username, password=password.encode(), skip_verify=not verify
         )
         return await self._connection.write(lambda c: c.LoginRegistry, request)
 

@@ -224,6 +224,8 @@ class SyncClient:
     create_volume = _blocking(Client.create_volume)
     volumes = _blocking(Client.volumes)
     volume = _blocking(Client.volume)
+    disk_usage = _blocking(Client.disk_usage)
+    prune = _blocking(Client.prune)
     reattach_volume = _blocking(Client.reattach_volume)
     remove_volume = _blocking(Client.remove_volume)
 

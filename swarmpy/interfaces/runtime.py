@@ -21,6 +21,7 @@ from swarmpy.pb.objects_pb2 import (
     Volume,
 )
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
+from swarmpy.pb.storage_pb2 import NodeStorage
 from swarmpy.pb.types_pb2 import FileReference
 
 
@@ -109,7 +110,26 @@ class Runtime(Protocol):
         """
 
     async def disk(self) -> DiskSpace | None:
-        """Return the disk space for images and containers; None if the engine is remote."""
+        """Return the disk space for images and containers; None if the engine is remote.
+
+        If they are on two file systems, it is the one that is closer to disk pressure.
+        """
+
+    async def storage(self, *, measure: bool) -> NodeStorage:
+        """Return the images that this node pulled and its containers; with `measure`, all images
+        and the sizes.
+
+        Raises:
+            EngineUnavailable: the engine does not respond.
+        """
+
+    async def remove_image(self, image_id: str) -> None:
+        """Remove an image that this node pulled, never by force. Does nothing if it is gone.
+
+        Raises:
+            WrongState, TaskRefused: it is in use, or is not only this node's.
+            EngineUnavailable: the engine does not respond.
+        """
 
     async def containers(self) -> list[Container]:
         """Return all containers of this node, including exited ones."""
@@ -165,6 +185,9 @@ class Runtime(Protocol):
 
     async def remove(self, task_id: str) -> None:
         """Force-remove the task's containers, with their anonymous and ephemeral volumes."""
+
+    def remove_files(self, task_id: str) -> None:
+        """Remove the configs and secrets of a task whose containers will not run again."""
 
     async def volume_ids(self) -> frozenset[str]:
         """Return the ids of the pinned and slot volumes whose data is here, whichever node created

@@ -13,6 +13,7 @@ from swarmpy.manager.brokers.exec import ExecBroker
 from swarmpy.manager.brokers.ingress import IngressBroker
 from swarmpy.manager.brokers.logs import LogBroker
 from swarmpy.manager.brokers.stats import StatsCollector
+from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.cancel_scope import CancelScopeGroup
 from swarmpy.manager.certs.acme_certificates import AcmeIssuer
 from swarmpy.manager.certs.ca_rotation import CaRotator
@@ -55,6 +56,7 @@ class LeaderState:
         self.stats = StatsCollector(ctx, self.sessions)
         self.autoscaler = Autoscaler(ctx, self.stats)
         self.ingress = IngressBroker(ctx, self.sessions)
+        self.storage = StorageBroker(ctx, self.sessions)
 
     def enter(self) -> AbstractAsyncContextManager[None]:
         """Return a scope that aborts its block with NotLeader when leadership ends."""
@@ -75,6 +77,7 @@ class LeaderState:
             group.create_task(GossipKeyRotator(ctx).run(), name="gossip keys")
             group.create_task(CaRotator(ctx).run(), name="ca rotation")
             group.create_task(self.autoscaler.run(), name="autoscaler")
+            group.create_task(self.storage.run(), name="image cleanup")
             group.create_task(FileVersionReaper(ctx).run(), name="outdated files")
             group.create_task(HostCertificateIssuer(ctx).run(), name="host certificates")
             group.create_task(AcmeIssuer(ctx).run(), name="acme certificates")

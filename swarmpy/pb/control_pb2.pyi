@@ -1740,20 +1740,24 @@ class LoginRegistryRequest(_message.Message):
     REGISTRY_FIELD_NUMBER: _builtins.int
     USERNAME_FIELD_NUMBER: _builtins.int
     PASSWORD_FIELD_NUMBER: _builtins.int
+    SKIP_VERIFY_FIELD_NUMBER: _builtins.int
     registry: _builtins.str
     """host or host:port; replaces existing credentials"""
     username: _builtins.str
     password: _builtins.bytes
+    skip_verify: _builtins.bool
+    """store the credentials without trying them at the registry"""
     def __init__(
         self,
         *,
         registry: _builtins.str = ...,
         username: _builtins.str = ...,
         password: _builtins.bytes = ...,
+        skip_verify: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["password", b"password", "registry", b"registry", "username", b"username"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["password", b"password", "registry", b"registry", "skip_verify", b"skip_verify", "username", b"username"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,6 +8,7 @@ from swarmpy.pb import control_pb2 as swarmpy_dot_pb_dot_control__pb2
 from swarmpy.pb import dispatcher_pb2 as swarmpy_dot_pb_dot_dispatcher__pb2
 from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
+from swarmpy.pb import storage_pb2 as swarmpy_dot_pb_dot_storage__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -107,6 +108,16 @@ class ControlStub:
                 '/swarmpy.v1.Control/Rebalance',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.RebalanceRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.RebalanceResponse.FromString,
+                _registered_method=True)
+        self.GetDiskUsage = channel.unary_unary(
+                '/swarmpy.v1.Control/GetDiskUsage',
+                request_serializer=swarmpy_dot_pb_dot_storage__pb2.GetDiskUsageRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_storage__pb2.GetDiskUsageResponse.FromString,
+                _registered_method=True)
+        self.PruneNodes = channel.unary_unary(
+                '/swarmpy.v1.Control/PruneNodes',
+                request_serializer=swarmpy_dot_pb_dot_storage__pb2.PruneNodesRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_storage__pb2.PruneNodesResponse.FromString,
                 _registered_method=True)
         self.CreateService = channel.unary_unary(
                 '/swarmpy.v1.Control/CreateService',
@@ -574,6 +585,20 @@ class ControlServicer:
 
     def Rebalance(self, request, context):
         """Evicts tasks to spread their services more evenly, as fast as disruption budgets allow.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetDiskUsage(self, request, context):
+        """Measures the images, containers, logs and volumes of nodes. Takes a few seconds.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PruneNodes(self, request, context):
+        """Removes the containers of terminated tasks and unused pulled images. Never removes a volume.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1127,6 +1152,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.Rebalance,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.RebalanceRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.RebalanceResponse.SerializeToString,
+            ),
+            'GetDiskUsage': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetDiskUsage,
+                    request_deserializer=swarmpy_dot_pb_dot_storage__pb2.GetDiskUsageRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_storage__pb2.GetDiskUsageResponse.SerializeToString,
+            ),
+            'PruneNodes': grpc.unary_unary_rpc_method_handler(
+                    servicer.PruneNodes,
+                    request_deserializer=swarmpy_dot_pb_dot_storage__pb2.PruneNodesRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_storage__pb2.PruneNodesResponse.SerializeToString,
             ),
             'CreateService': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateService,
@@ -1887,6 +1922,60 @@ class Control:
             '/swarmpy.v1.Control/Rebalance',
             swarmpy_dot_pb_dot_control__pb2.RebalanceRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.RebalanceResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetDiskUsage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/GetDiskUsage',
+            swarmpy_dot_pb_dot_storage__pb2.GetDiskUsageRequest.SerializeToString,
+            swarmpy_dot_pb_dot_storage__pb2.GetDiskUsageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PruneNodes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/PruneNodes',
+            swarmpy_dot_pb_dot_storage__pb2.PruneNodesRequest.SerializeToString,
+            swarmpy_dot_pb_dot_storage__pb2.PruneNodesResponse.FromString,
             options,
             channel_credentials,
             insecure,

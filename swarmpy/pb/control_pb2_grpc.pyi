@@ -12,6 +12,7 @@ from swarmpy.pb import control_pb2 as _control_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
 from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
+from swarmpy.pb import storage_pb2 as _storage_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -53,6 +54,10 @@ class ControlStub:
     RemoveNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveNodeRequest, _control_pb2.RemoveNodeResponse]
     Rebalance: _grpc.UnaryUnaryMultiCallable[_control_pb2.RebalanceRequest, _control_pb2.RebalanceResponse]
     """Evicts tasks to spread their services more evenly, as fast as disruption budgets allow."""
+    GetDiskUsage: _grpc.UnaryUnaryMultiCallable[_storage_pb2.GetDiskUsageRequest, _storage_pb2.GetDiskUsageResponse]
+    """Measures the images, containers, logs and volumes of nodes. Takes a few seconds."""
+    PruneNodes: _grpc.UnaryUnaryMultiCallable[_storage_pb2.PruneNodesRequest, _storage_pb2.PruneNodesResponse]
+    """Removes the containers of terminated tasks and unused pulled images. Never removes a volume."""
     CreateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _objects_pb2.Service]
     UpdateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _objects_pb2.Service]
     ScaleService: _grpc.UnaryUnaryMultiCallable[_control_pb2.ScaleServiceRequest, _objects_pb2.Service]
@@ -170,6 +175,10 @@ class ControlAsyncStub(ControlStub):
     RemoveNode: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveNodeRequest, _control_pb2.RemoveNodeResponse]  # type: ignore[assignment]
     Rebalance: _aio.UnaryUnaryMultiCallable[_control_pb2.RebalanceRequest, _control_pb2.RebalanceResponse]  # type: ignore[assignment]
     """Evicts tasks to spread their services more evenly, as fast as disruption budgets allow."""
+    GetDiskUsage: _aio.UnaryUnaryMultiCallable[_storage_pb2.GetDiskUsageRequest, _storage_pb2.GetDiskUsageResponse]  # type: ignore[assignment]
+    """Measures the images, containers, logs and volumes of nodes. Takes a few seconds."""
+    PruneNodes: _aio.UnaryUnaryMultiCallable[_storage_pb2.PruneNodesRequest, _storage_pb2.PruneNodesResponse]  # type: ignore[assignment]
+    """Removes the containers of terminated tasks and unused pulled images. Never removes a volume."""
     CreateService: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
     UpdateService: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
     ScaleService: _aio.UnaryUnaryMultiCallable[_control_pb2.ScaleServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
@@ -368,6 +377,22 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RebalanceResponse, _abc.Awaitable[_control_pb2.RebalanceResponse]]:
         """Evicts tasks to spread their services more evenly, as fast as disruption budgets allow."""
+
+    @_abc_1.abstractmethod
+    def GetDiskUsage(
+        self,
+        request: _storage_pb2.GetDiskUsageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_storage_pb2.GetDiskUsageResponse, _abc.Awaitable[_storage_pb2.GetDiskUsageResponse]]:
+        """Measures the images, containers, logs and volumes of nodes. Takes a few seconds."""
+
+    @_abc_1.abstractmethod
+    def PruneNodes(
+        self,
+        request: _storage_pb2.PruneNodesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_storage_pb2.PruneNodesResponse, _abc.Awaitable[_storage_pb2.PruneNodesResponse]]:
+        """Removes the containers of terminated tasks and unused pulled images. Never removes a volume."""
 
     @_abc_1.abstractmethod
     def CreateService(

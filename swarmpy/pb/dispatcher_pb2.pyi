@@ -9,6 +9,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
+from swarmpy.pb import storage_pb2 as _storage_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -38,6 +39,7 @@ class AgentMessage(_message.Message):
     ROUTES_INDEX_FIELD_NUMBER: _builtins.int
     ENGINE_FIELD_NUMBER: _builtins.int
     VOLUME_INVENTORY_FIELD_NUMBER: _builtins.int
+    STORAGE_FIELD_NUMBER: _builtins.int
     routes_index: _builtins.int
     """store index that the node's routes are up to date with"""
     @_builtins.property
@@ -66,6 +68,8 @@ class AgentMessage(_message.Message):
     def engine(self) -> Global___EngineReport: ...
     @_builtins.property
     def volume_inventory(self) -> Global___VolumeInventory: ...
+    @_builtins.property
+    def storage(self) -> _storage_pb2.StorageReport: ...
     def __init__(
         self,
         *,
@@ -82,12 +86,13 @@ class AgentMessage(_message.Message):
         routes_index: _builtins.int = ...,
         engine: Global___EngineReport | None = ...,
         volume_inventory: Global___VolumeInventory | None = ...,
+        storage: _storage_pb2.StorageReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "statuses", "heartbeat", "description", "closed_ports", "probes", "usage", "volumes_removed", "disk", "ingress", "routes_index", "engine", "volume_inventory"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "statuses", "heartbeat", "description", "closed_ports", "probes", "usage", "volumes_removed", "disk", "ingress", "routes_index", "engine", "volume_inventory", "storage"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
@@ -303,6 +308,7 @@ class ManagerMessage(_message.Message):
     USAGE_FIELD_NUMBER: _builtins.int
     INGRESS_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
+    STORAGE_FIELD_NUMBER: _builtins.int
     CA_FIELD_NUMBER: _builtins.int
     role: _types_pb2.NodeRole.ValueType
     """the node's desired role"""
@@ -337,6 +343,8 @@ class ManagerMessage(_message.Message):
     @_builtins.property
     def left(self) -> Global___LeftTasks: ...
     @_builtins.property
+    def storage(self) -> _storage_pb2.StorageRequest: ...
+    @_builtins.property
     def ca(self) -> Global___CaUpdate:
         """during a CA rotation: in each session, and for each phase"""
 
@@ -356,13 +364,14 @@ class ManagerMessage(_message.Message):
         usage: Global___UsageRequest | None = ...,
         ingress: Global___IngressQuestion | None = ...,
         left: Global___LeftTasks | None = ...,
+        storage: _storage_pb2.StorageRequest | None = ...,
         ca: Global___CaUpdate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "storage", b"storage", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "storage", b"storage", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignments", "diff", "acknowledged", "managers", "logs", "exec", "role", "gossip", "probe", "usage", "ingress", "left", "ca"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignments", "diff", "acknowledged", "managers", "logs", "exec", "role", "gossip", "probe", "usage", "ingress", "left", "storage", "ca"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 

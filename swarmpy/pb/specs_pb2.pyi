@@ -2000,6 +2000,7 @@ class ClusterSpec(_message.Message):
     NODE_CERTIFICATE_GRACE_S_FIELD_NUMBER: _builtins.int
     SHARED_HOSTS_FIELD_NUMBER: _builtins.int
     DEFAULT_POD_SECURITY_FIELD_NUMBER: _builtins.int
+    IMAGE_CLEANUP_FIELD_NUMBER: _builtins.int
     heartbeat_s: _builtins.float
     """default 2"""
     task_history: _builtins.int
@@ -2032,6 +2033,8 @@ class ClusterSpec(_message.Message):
         a list of one empty string removes all of them.
         """
 
+    @_builtins.property
+    def image_cleanup(self) -> Global___ImageCleanupPolicy: ...
     def __init__(
         self,
         *,
@@ -2047,16 +2050,46 @@ class ClusterSpec(_message.Message):
         node_certificate_grace_s: _builtins.float | None = ...,
         shared_hosts: _abc.Iterable[_builtins.str] | None = ...,
         default_pod_security: _builtins.str = ...,
+        image_cleanup: Global___ImageCleanupPolicy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "node_certificate_grace_s", b"node_certificate_grace_s", "rebalance", b"rebalance"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "rebalance", b"rebalance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "default_pod_security", b"default_pod_security", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "shared_hosts", b"shared_hosts", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "default_pod_security", b"default_pod_security", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "shared_hosts", b"shared_hosts", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__node_certificate_grace_s: _TypeAlias = _typing.Literal["node_certificate_grace_s"]  # noqa: Y015
     _WhichOneofArgType__node_certificate_grace_s: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__node_certificate_grace_s) -> _WhichOneofReturnType__node_certificate_grace_s | None: ...
 
 Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
+
+@_typing.final
+class ImageCleanupPolicy(_message.Message):
+    """When nodes remove the unused images that they pulled."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DISABLED_FIELD_NUMBER: _builtins.int
+    MAX_AGE_S_FIELD_NUMBER: _builtins.int
+    DISK_THRESHOLD_PERCENT_FIELD_NUMBER: _builtins.int
+    disabled: _builtins.bool
+    max_age_s: _builtins.float
+    """remove images that were not used for this long; default 7 days"""
+    disk_threshold_percent: _builtins.int
+    """remove younger ones from this usage on; default 80; 100: never"""
+    def __init__(
+        self,
+        *,
+        disabled: _builtins.bool = ...,
+        max_age_s: _builtins.float = ...,
+        disk_threshold_percent: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disabled", b"disabled", "disk_threshold_percent", b"disk_threshold_percent", "max_age_s", b"max_age_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageCleanupPolicy: _TypeAlias = ImageCleanupPolicy  # noqa: Y015
 
 @_typing.final
 class AcmeSettings(_message.Message):

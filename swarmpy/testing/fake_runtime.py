@@ -16,6 +16,7 @@ from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongSt
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
+from swarmpy.pb.storage_pb2 import NodeStorage, StoredImage
 from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.testing.fake_container import SIGKILL_CODE, SIGTERM_CODE, FakeContainer
 from swarmpy.testing.fake_exec import run_fake
@@ -27,6 +28,8 @@ QUESTIONS = ("ready", "alive")  # probe commands that fake_container.py implemen
 
 class FakeRuntime:
     """Implements `interfaces.Runtime` for one host."""
+
+    engine = "fake"
 
     def __init__(
         self, node_id: str, clock: Clock, *, cpus: float = 4.0, memory_bytes: int = 8 * GIBIBYTE
@@ -41,6 +44,10 @@ class FakeRuntime:
         self.volumes: dict[str, str] = {}
         """Id -> name of each volume that was created for a container and not removed."""
         self.space = DiskSpace("/var/lib/fake", 50 * GIBIBYTE, 100 * GIBIBYTE)
+        self.images: dict[str, StoredImage] = {}
+        """By id. Tests add them; the fake pulls none."""
+        self.files: set[str] = set()
+        """Ids of the tasks whose configs and secrets are on the host."""
         self.pulling: dict[str, str] = {}
         self.on_start: Callable[[Task], None] = lambda _task: None
         """Called just before a container of a task starts."""
@@ -91,7 +98,7 @@ class FakeRuntime:
             hostname=self._node_id,
             platform=Platform(os="linux", architecture="amd64"),
             resources=self._resources,
-            engine="fake",
+            engine=self.engine,
         )
 
     async def check(self) -> None:
@@ -100,6 +107,23 @@ class FakeRuntime:
     async def disk(self) -> DiskSpace | None:
         self._check_available()
         return self.space
+
+    async def storage(self, *, measure: bool) -> NodeStorage:
+        images = [image for image in self.images.values() if image.pulled or measure]
+        storage, space = NodeStorage(images=images), self.space
+        storage.file_systems.add(
+            path=space.path, total_bytes=space.total_bytes, free_bytes=space.free_bytes
+        )
+        for container in await self.containers():
+            storage.containers.add(task_id=container.task_id, running=container.running)
+        return storage
+
+    async def remove_image(self, image_id: str) -> None:
+        self._check_available()
+        image = self.images.get(image_id)
+        if image is not None and (image.containers or not image.pulled):
+            raise WrongState(f"image {image_id} is in use, or was not pulled by this node")
+        self.images.pop(image_id, None)
 
     async def containers(self) -> list[Container]:
         self._check_available()
@@ -110,6 +134,7 @@ class FakeRuntime:
         self._check_available()
         if self._task_containers(task.id):
             return
+        self.files.add(task.id)
         created = self._build_containers(task)
         first = created[0]
         if first.label("prepare_s"):
@@ -204,6 +229,10 @@ class FakeRuntime:
         for fake in self._task_containers(task_id):
             self.lose(task_id, fake.name)
         self.prepared.pop(task_id, None)
+        self.remove_files(task_id)
+
+    def remove_files(self, task_id: str) -> None:
+        self.files.discard(task_id)
 
     async def volume_ids(self) -> frozenset[str]:
         self._check_available()

@@ -37,6 +37,7 @@ from tests.client.fake_load_balancers import FakeLoadBalancers
 from tests.client.fake_objects import FakeObjects
 from tests.client.fake_registries import FakeRegistries
 from tests.client.fake_routes import FakeRoutes
+from tests.client.fake_storage import FakeStorage
 from tests.client.fake_swarm import TABLES
 from tests.client.fake_volumes import FakeVolumes
 
@@ -47,6 +48,7 @@ class FakeControl(
     FakeDependencies,
     FakeObjects,
     FakeRegistries,
+    FakeStorage,
     FakeLoadBalancers,
     FakeRoutes,
     FakeVolumes,

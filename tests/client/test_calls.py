@@ -32,6 +32,10 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert (await client.rotate_ca(pause=True)).ca_rotation.paused
     assert (await client.health()).totals.nodes == 1
     assert (await client.backup()).index == 7
+    assert [node.images.count for node in await client.disk_usage(["one"])] == [3]
+    [pruned] = await client.prune()
+    assert (pruned.images, pruned.reclaimed_bytes) == (["app:1", "app:2"], 2000)
+    assert not pruned.incomplete
     token = await client.create_token(NODE_ROLE_MANAGER, ttl_s=60, uses=3)
     assert [item.uses_left for item in await client.tokens()] == [3]
     await client.revoke_token(token.token.id)

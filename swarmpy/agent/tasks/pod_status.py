@@ -90,6 +90,7 @@ def _status(observed: ObservedState, state: TaskState.ValueType, now_ms: int) ->
         status.unready = False
     for container in observed.pod.containers.values():
         status.image_digests.update(container.image_digests)
+        status.warnings.extend([text for text in container.warnings if text not in status.warnings])
     return status
 
 

@@ -82,6 +82,7 @@ class TaskRunner:
         self._dirty = False
         self._unassigned = False
         self._starting = False
+        self._has_files = True
         self._wakeup = asyncio.Event()
         self._is_pod = is_pod(task.spec)
         self._pod_executor = PodExecutor(
@@ -163,6 +164,8 @@ class TaskRunner:
             while True:
                 self._wakeup.clear()
                 step = await self._next_step()
+                if step == Idle():
+                    self._remove_files_if_terminated()
                 if self._unassigned and step == Idle():
                     break
                 if self._is_pod:
@@ -174,6 +177,12 @@ class TaskRunner:
             if watching is not None:
                 watching.cancel()
         await self._remove_checkpoint()
+
+    def _remove_files_if_terminated(self) -> None:
+        """Remove the task's secrets now: its exited containers stay, but only for their logs."""
+        if self._has_files and self.status.state > TASK_STATE_RUNNING:
+            self._has_files = False
+            self._context.runtime.remove_files(self._task.id)
 
     async def _next_step(self) -> Step:
         if self._dirty:

@@ -167,6 +167,7 @@ def _report(
         ports=before.ports,
         started_at_ms=before.started_at_ms,
         image_digests=before.image_digests,
+        warnings=before.warnings or (container.warnings if container else ()),
     )
     if container is not None:
         status.container_id = container.container_id

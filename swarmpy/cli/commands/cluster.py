@@ -11,13 +11,14 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import InspectFlags, StringList, empty_list, repeatable, with_flags
-from swarmpy.cli.flags.cluster import ClusterFlags
+from swarmpy.cli.flags.cluster import ClusterFlags, positive_duration_s
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.local import unlock_key
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import plain
 from swarmpy.core.auth.pod_security import LEVELS, enforces_pod_security
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.pb.specs_pb2 import ClusterSpec, ImageCleanupPolicy
 
 app = group_app("Manage swarm settings.")
 
@@ -73,6 +74,40 @@ class UpdateFlags(ClusterFlags):
             help="Pod Security Standard for accounts, in namespaces without an enforce label.",
         ),
     ] = ""
+    image_cleanup: Annotated[
+        bool | None,
+        typer.Option(
+            "--image-cleanup/--no-image-cleanup",
+            help="Remove unused images that SwarmPy pulled. Default: on.",
+            show_default=False,
+        ),
+    ] = None
+    image_max_age: Annotated[
+        str,
+        typer.Option(
+            metavar="DURATION", help="Remove images that were not used for this long. Default: 7d."
+        ),
+    ] = ""
+    image_disk_threshold: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            max=100,
+            metavar="PERCENT",
+            help="Remove younger unused images too from this disk usage on. Default: 80.",
+        ),
+    ] = None
+
+    def cleanup_changes(self) -> dict[str, bool | float]:
+        """Return the fields of the image clean-up policy that the flags set."""
+        given = {
+            "disabled": None if self.image_cleanup is None else not self.image_cleanup,
+            "max_age_s": positive_duration_s(self.image_max_age, "--image-max-age")
+            if self.image_max_age
+            else None,
+            "disk_threshold_percent": self.image_disk_threshold,
+        }
+        return {name: value for name, value in given.items() if value is not None}
 
 
 @app.command(
@@ -86,6 +121,8 @@ def update(flags: UpdateFlags) -> None:
         settings.rebalance.automatic = flags.rebalance
         settings.rebalance.moves_at_once = flags.rebalance_moves
     settings.default_pod_security = flags.default_pod_security
+    if flags.cleanup_changes():
+        settings.image_cleanup.SetInParent()
     changes = [field.name for field, _ in settings.ListFields()]
     if flags.share_host or flags.unshare_host:
         changes.append("shared_hosts")
@@ -93,17 +130,40 @@ def update(flags: UpdateFlags) -> None:
         raise InvalidInput("nothing to change", remedy="swarmpy cluster update --help")
     with SyncClient.connect() as client:
         if changes:
-            shown = plain(settings)
-            if "shared_hosts" in changes:
-                shown["shared_hosts"] = _shared_hosts(client, flags)
-                settings.shared_hosts.extend(shown["shared_hosts"] or [""])
-            client.update_cluster(settings)
-            for name in changes:
-                render.echo(f"✔ {name}: {json.dumps(shown[name])}")
+            _update_settings(client, flags, settings, changes)
         if flags.default_pod_security:
             _warn_about_old_managers(client)
         if flags.autolock is not None:
             _set_autolock(client, autolock=flags.autolock)
+
+
+def _update_settings(
+    client: SyncClient, flags: UpdateFlags, settings: ClusterSpec, changes: list[str]
+) -> None:
+    """Complete the settings that depend on the current ones, apply all, and print them."""
+    if "image_cleanup" in changes:
+        settings.image_cleanup.CopyFrom(_cleanup_policy(client, flags.cleanup_changes()))
+    shown = plain(settings)
+    if "shared_hosts" in changes:
+        shown["shared_hosts"] = _shared_hosts(client, flags)
+        settings.shared_hosts.extend(shown["shared_hosts"] or [""])
+    client.update_cluster(settings)
+    for name in changes:
+        render.echo(f"✔ {name}: {json.dumps(shown[name])}")
+
+
+def _cleanup_policy(client: SyncClient, changes: dict[str, bool | float]) -> ImageCleanupPolicy:
+    """Return the current policy with these fields changed. Raises WrongState."""
+    managers = [node for node in client.nodes().nodes if node.HasField("manager")]
+    if old := [node.description.hostname for node in managers if not node.description.protocols]:
+        raise WrongState(
+            f"cannot configure image clean-up: manager {old[0]} runs an older version",
+            remedy="upgrade it first (docs/operations/upgrades.md)",
+        )
+    policy = client.cluster().spec.image_cleanup
+    for name, value in changes.items():
+        setattr(policy, name, value)
+    return policy
 
 
 def _shared_hosts(client: SyncClient, flags: UpdateFlags) -> list[str]:

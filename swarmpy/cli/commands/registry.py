@@ -38,14 +38,20 @@ def login(
             "--password-stdin", help="Read the password from stdin instead of prompting for it."
         ),
     ] = False,
+    no_verify: Annotated[
+        bool, typer.Option("--no-verify", help="Store the credentials without trying them.")
+    ] = False,
 ) -> None:
-    """Store the credentials that nodes use to pull from a registry."""
+    """Verify and store the credentials that nodes use to pull from a registry.
+
+    If the registry cannot be reached, they are stored with a warning.
+    """
     if password_stdin:
         password = sys.stdin.read().rstrip("\r\n")
     else:
         password = typer.prompt("Password", hide_input=True, err=True)
     with SyncClient.connect() as client:
-        row = client.login_registry(registry, username, password)
+        row = client.login_registry(registry, username, password, verify=not no_verify)
     render.echo(f"{row.registry} as {row.username}")
 
 

@@ -72,19 +72,17 @@ class ClusterFlags:
         if self.strategy:
             settings.strategy = parse_choice(STRATEGIES, self.strategy, "--strategy")
         if self.dispatcher_heartbeat:
-            settings.heartbeat_s = _positive_duration_s(
+            settings.heartbeat_s = positive_duration_s(
                 self.dispatcher_heartbeat, "--dispatcher-heartbeat"
             )
         if self.cert_expiry:
-            settings.node_certificate_ttl_s = _positive_duration_s(
-                self.cert_expiry, "--cert-expiry"
-            )
+            settings.node_certificate_ttl_s = positive_duration_s(self.cert_expiry, "--cert-expiry")
         if self.cert_grace:
             settings.node_certificate_grace_s = duration_s(self.cert_grace)
         return settings
 
 
-def _positive_duration_s(text: str, option: str) -> float:
+def positive_duration_s(text: str, option: str) -> float:
     """Parse a setting for which the spec cannot distinguish zero from unset."""
     if seconds := duration_s(text):
         return seconds

@@ -8,6 +8,7 @@ from itertools import combinations
 from swarmpy.core.allocator.subnets import SUBNET_PREFIX_LENGTH
 from swarmpy.core.auth.pod_security import LEVELS
 from swarmpy.core.cluster.gossip_profile import PROFILES
+from swarmpy.core.container.cleanup import check_cleanup_policy
 from swarmpy.core.routes.host_claims import ANY_HOST
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.placement import check_strategy
@@ -41,6 +42,7 @@ def check_settings(settings: ClusterSpec, faults: ErrorList) -> None:
     """Record a validation error for each invalid cluster setting."""
     check_strategy(settings.strategy, faults)
     check_rebalance(settings.rebalance, faults.under("rebalance"))
+    check_cleanup_policy(settings.image_cleanup, faults.under("image_cleanup"))
     check_acme(settings.acme, faults.under("acme"))
     if (profile := settings.gossip_profile) and profile not in PROFILES:
         known = f"one of {', '.join(PROFILES)}"

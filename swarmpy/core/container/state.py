@@ -46,6 +46,8 @@ class Container:
     """The host pid of a process in the container's network namespace; 0 if unknown."""
     image_digests: tuple[tuple[str, str], ...] = ()
     """(image name in the spec, digest), for images that have a registry digest."""
+    warnings: tuple[str, ...] = ()
+    """What the engine warned of when it created the container."""
     stop_grace_s: float = 0.0
     """The grace period it was created with; 0 if the runtime has no record of it."""
 

@@ -1,4 +1,4 @@
-"""Derives events about a pod's containers from the status that its agent reports."""
+"""Derives events about a task's containers from the status that its agent reports."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from swarmpy.pb.types_pb2 import ContainerStatus
 
 
 def pod_events(task: Task, status: TaskStatus) -> Iterator[RecordEvent]:
-    """Yield an event for each in-place restart or container kill that is new in `status`."""
+    """Yield an event for each engine warning, restart or kill that is new in `status`."""
+    for warning in status.warnings:
+        if warning not in task.status.warnings:
+            yield task_event(task, "EngineWarning", warning, warning=True)
     before = {container.name: container for container in task.status.containers}
     for current in status.containers:
         previous = before.get(current.name, ContainerStatus())

@@ -20,6 +20,7 @@ from swarmpy.manager.api.registries import Registries
 from swarmpy.manager.api.rollouts import Rollouts
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
+from swarmpy.manager.api.storage import Storage
 from swarmpy.manager.api.streams import Exec, Logs, PortForward
 from swarmpy.manager.api.tasks import Explain, Tasks, Usage
 from swarmpy.manager.api.volumes import Volumes
@@ -40,5 +41,6 @@ def control_handlers(
         *(handler(ctx) for handler in (Objects, KubernetesObjects, Accounts, PortForward)),
         *(handler(ctx) for handler in (Explain, Rebalance, Watch, Events, HealthSummary)),
         *(handler(ctx, leader_state) for handler in (Nodes, Logs, Exec, Usage, Routes)),
+        Storage(ctx, leader_state),
         Audit(ctx, transport),
     ]

@@ -6,9 +6,11 @@ handlers.
 
 from __future__ import annotations
 
+import asyncio
+
 from swarmpy.core.container.images import registry_name
 from swarmpy.core.validation.access import validate_login
-from swarmpy.errors import NotFound
+from swarmpy.errors import NotFound, Unavailable
 from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     ListRegistriesRequest,
@@ -18,7 +20,10 @@ from swarmpy.pb.control_pb2 import (
     LogoutRegistryResponse,
 )
 from swarmpy.pb.objects_pb2 import RegistryCredential
+from swarmpy.rpc import call_warnings
 from swarmpy.store.transaction import Transaction
+
+VERIFY_TIMEOUT_S = 10.0
 
 
 class Registries:
@@ -28,11 +33,17 @@ class Registries:
     async def login_registry(self, request: LoginRegistryRequest) -> RegistryCredential:
         """Store or replace the credentials for a registry.
 
-        They are not verified until a node pulls an image, because managers may be unable to reach
-        the registry.
+        Raises:
+            InvalidInput: the request is invalid, or the registry refuses the credentials.
         """
         validate_login(request)
         name = registry_name(request.registry)
+        if not request.skip_verify:
+            await self._verify(
+                RegistryCredential(
+                    registry=name, username=request.username, password=request.password
+                )
+            )
         new_id = self._ctx.ids.new_id()
 
         def decide(tx: Transaction) -> str:
@@ -53,6 +64,21 @@ class Registries:
 
         row_id = await self._ctx.write(decide)
         return without_password(self._ctx.store.view.registry_credentials.get(row_id))
+
+    async def _verify(self, credential: RegistryCredential) -> None:
+        """Only warn if there is no verdict: nodes may reach a registry that the leader cannot."""
+        reason = "the leader runs without a container engine"
+        if self._ctx.images is not None:
+            try:
+                async with asyncio.timeout(VERIFY_TIMEOUT_S):
+                    await self._ctx.images.verify_login(credential)
+            except TimeoutError:
+                reason = f"no response within {VERIFY_TIMEOUT_S:g} s"
+            except Unavailable as error:
+                reason = error.message
+            else:
+                return
+        call_warnings.warn(f"the login for {credential.registry} was not verified: {reason}")
 
     async def list_registries(self, _request: ListRegistriesRequest) -> ListRegistriesResponse:
         rows = (await self._ctx.read()).registry_credentials

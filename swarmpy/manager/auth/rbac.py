@@ -261,6 +261,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "RemoveSecret": _on_versions("delete", "secrets", "secret"),
     "RemoveLoadBalancer": _on_object("delete", "load_balancers", "load_balancer"),
     "ReattachVolume": _on_object("patch", "volumes", "volume"),
+    "GetDiskUsage": lambda _view, _request: [AccessQuestion(verb="list", resource="nodes")],
     "ResolveImages": _for_resolve_images,
     "GetTask": _on_pod("get", lambda view, request: find_task(view, request.task)),
     "RemoveTask": _on_pod("delete", lambda view, request: find_task(view, request.task)),

@@ -250,6 +250,8 @@ def _route_response(leader_state: LeaderState, node_id: str, message: AgentMessa
             leader_state.connectivity.on_report(node_id, message.probes)
         case "ingress":
             leader_state.ingress.on_report(node_id, message.ingress)
+        case "storage":
+            leader_state.storage.on_report(node_id, message.storage)
         case "usage":
             leader_state.stats.on_report(node_id, message.usage)
         case _:

@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import structlog
 from docker import APIClient
 from docker.errors import APIError, ImageNotFound, NotFound
 
@@ -35,12 +36,15 @@ from swarmpy.runtime.docker.config import (
 from swarmpy.runtime.docker.gpus import GpuAllocator
 from swarmpy.runtime.docker.images.ensure import Images
 from swarmpy.runtime.docker.images.records import PullRecords
+from swarmpy.runtime.docker.log_limits import LogLimits
 from swarmpy.runtime.docker.networks import Networks, connect, creates_with_all_networks
 from swarmpy.runtime.docker.pod_volumes import PodVolumes
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL, ORDER_LABEL, Pods, files_root
 from swarmpy.runtime.docker.state import was_started
 from swarmpy.runtime.docker.volumes import with_volumes
 from swarmpy.runtime.task_files import memory_directory, refresh_files, remove_trees, write_files
+
+log = structlog.get_logger()
 
 
 def inspect(client: APIClient, container_id: str) -> Json | None:
@@ -64,11 +68,15 @@ def image_entrypoint(client: APIClient, image: str) -> list[str] | None:
     return list(found["Config"].get("Entrypoint") or ()) or None
 
 
-def create(client: APIClient, plan: ContainerPlan) -> str | None:
-    """Create and connect a container. Return its id, or None if its image is missing."""
+def create(client: APIClient, plan: ContainerPlan, warnings: list[str]) -> str | None:
+    """Create and connect a container. Return its id, or None if its image is missing.
+
+    The engine's warnings, such as about a discarded limit, are appended to `warnings`.
+    """
     try:
         created: Json = client.create_container_from_config(_body(client, plan), plan.name)  # type: ignore[no-untyped-call]
         created_id = str(created["Id"])
+        warnings.extend(filter(None, created.get("Warnings") or ()))
     except ImageNotFound:
         return None
     except APIError as error:
@@ -106,6 +114,7 @@ def remove(client: APIClient, container_id: str) -> None:
             raise
 
 
+WARNING_MAX_CHARS = 300
 REMOVE_POLLS = 100
 REMOVE_POLL_S = 0.1
 ADDRESS_POLLS = 20
@@ -132,6 +141,7 @@ class Containers:
         self._files = memory_directory(node_id, directory / "files")
         self.pull_records = PullRecords(directory / "images.json", clock)
         self._images = Images(engine, self.pull_records, clock)
+        self.log_limits = LogLimits(engine, node_id, clock)
         self._gpus = GpuAllocator(engine, node_id)
         self._networks = Networks(engine, node_id, clock, dns_server)
         self._pod_volumes = PodVolumes(self._files.with_name(f"{self._files.name}-subpaths"))
@@ -139,6 +149,9 @@ class Containers:
         self._ids: dict[str, dict[str, str]] | None = None
         """Container ids by task id and name; None if they must be listed again."""
         self._listing = asyncio.Lock()
+        self._preparing: set[str] = set()
+        """Tasks whose files can exist before their containers do."""
+        self._warnings: dict[tuple[str, str], tuple[str, ...]] = {}
 
     async def task_ids(self) -> list[str]:
         return list(await self._container_ids())
@@ -173,6 +186,13 @@ class Containers:
 
     async def prepare(self, task: Task, dependencies: Dependencies) -> None:
         """Create a task's containers and their resources. Started containers are not changed."""
+        self._preparing.add(task.id)
+        try:
+            await self._prepare(task, dependencies)
+        finally:
+            self._preparing.discard(task.id)
+
+    async def _prepare(self, task: Task, dependencies: Dependencies) -> None:
         if is_pod(task.spec):
             await self._networks.ensure_all(task.id, dependencies)
             await self._pods.prepare(task, dependencies, self._ensure_container)
@@ -199,6 +219,10 @@ class Containers:
             )
         else:
             await self._ensure_container(task, "", plan, task.spec.containers[0], dependencies)
+
+    def warnings(self, task_id: str, name: str) -> tuple[str, ...]:
+        """Return the engine's warnings about a container that this process created."""
+        return self._warnings.get((task_id, name), ())
 
     def progress(self, task_id: str) -> str:
         """Return a status message on what the creation of a task is waiting for."""
@@ -260,7 +284,15 @@ class Containers:
         if SANDBOX in names:
             await self._pod_volumes.remove(task_id)
             await self._pods.remove_volumes(task_id)
+        self.remove_files(task_id)
+
+    def remove_files(self, task_id: str) -> None:
         remove_trees(self._files / task_id)
+
+    async def remove_orphaned_files(self) -> None:
+        """Remove the configs and secrets of tasks that have no container."""
+        known = (await self._container_ids()).keys() | self._preparing
+        remove_trees(*(path for path in self._files.glob("*") if path.name not in known))
 
     async def remove_leftovers(self) -> None:
         """Remove files, ephemeral volumes and unused networks, after all containers are removed."""
@@ -311,6 +343,7 @@ class Containers:
         return sandbox
 
     def _forget(self, task_id: str, name: str) -> None:
+        self._warnings.pop((task_id, name), None)
         if self._ids is not None and task_id in self._ids:
             self._ids[task_id].pop(name, None)
             if not self._ids[task_id]:
@@ -361,6 +394,7 @@ class Containers:
                 plan.body["Entrypoint"] = await self._engine.call(
                     "inspect an image", lambda c: image_entrypoint(c, image.reference)
                 )
+            await self.log_limits.apply(plan.body)
         if await self._create(task, name, plan) is None:
             raise EngineUnavailable(
                 f"image {plan.body['Image']} was removed before it could be used"
@@ -368,11 +402,12 @@ class Containers:
 
     async def _create(self, task: Task, name: str, plan: ContainerPlan) -> str | None:
         """Create and connect a container. Return its id, or None if its image is missing."""
+        warnings: list[str] = []
         try:
             async with self._gpus.allocate(task, name, plan) as final_plan:
                 created_id = await self._engine.change(
                     f"create the container of {task.service_name or 'a task'}",
-                    lambda client: create(client, final_plan),
+                    lambda client: create(client, final_plan, warnings),
                 )
         except TaskRefused as error:
             self._ids = None
@@ -382,6 +417,9 @@ class Containers:
             raise
         if created_id is not None:
             (await self._container_ids()).setdefault(task.id, {})[name] = created_id
+        if warnings:
+            log.warning("engine_warning", task=task.id, container=name, warnings=warnings)
+            self._warnings[task.id, name] = tuple(text[:WARNING_MAX_CHARS] for text in warnings)
         return created_id
 
     async def _wait_until_removed(self, container_id: str) -> None:

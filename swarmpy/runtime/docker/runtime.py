@@ -17,6 +17,7 @@ from typing import Any
 from docker.errors import APIError, NotFound
 
 from swarmpy import __version__
+from swarmpy.core.container.cleanup import pressure_threshold_bytes
 from swarmpy.core.container.devices import plugin_name
 from swarmpy.core.container.mount_conflicts import MountConflict
 from swarmpy.core.container.state import Container, Exit
@@ -25,9 +26,9 @@ from swarmpy.errors import EngineUnavailable, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
+from swarmpy.pb.storage_pb2 import NodeStorage
 from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.runtime.architecture import go_architecture
-from swarmpy.runtime.disk_space import disk_space
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.containers import Containers
 from swarmpy.runtime.docker.events import EventWatch
@@ -37,6 +38,7 @@ from swarmpy.runtime.docker.logs import read_logs
 from swarmpy.runtime.docker.mounts import find_mount_conflicts
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
 from swarmpy.runtime.docker.state import container_of, read_usage
+from swarmpy.runtime.docker.storage import EngineStorage
 from swarmpy.runtime.docker.volumes import remove_volume, stopped_tasks_using, volume_ids
 from swarmpy.runtime.host_resources import host_generic_resources
 
@@ -64,15 +66,15 @@ class DockerRuntime:
         """
         self._node_id = node_id
         self._clock = clock
-        self._data_root: str | None = None
         self._engine = Engine(docker_host)
         self._containers = Containers(self._engine, node_id, address, directory, clock, dns_server)
+        self._storage = EngineStorage(self._engine, node_id, self._containers.pull_records, clock)
         self._events = EventWatch(self._engine, node_id, clock)
         self._exits = ExitCauses(self._engine, clock)
 
     async def describe(self) -> NodeDescription:
         info = await self._engine.call("describe itself", lambda client: client.info())
-        disk = await self.disk()
+        disk = next(iter(await self._storage.disks()), None)
         return NodeDescription(
             hostname=socket.gethostname(),
             platform=Platform(
@@ -97,20 +99,30 @@ class DockerRuntime:
         )
 
     async def check(self) -> None:
-        await self._engine.check()
+        try:
+            await self._engine.check()
+        except EngineUnavailable:
+            self._storage.forget_configuration()
+            self._containers.log_limits.forget_configuration()
+            raise
 
     async def disk(self) -> DiskSpace | None:
-        if self._data_root is None:
-            info = await self._engine.call("report its data directory", lambda c: c.info())
-            self._data_root = str(info["DockerRootDir"])
-        try:
-            return await asyncio.to_thread(disk_space, self._data_root)
-        except FileNotFoundError:
-            return None  # the engine is on another host
+        return min(
+            await self._storage.disks(),
+            key=lambda disk: disk.free_bytes / pressure_threshold_bytes(disk.total_bytes),
+            default=None,
+        )
+
+    async def storage(self, *, measure: bool) -> NodeStorage:
+        return await self._storage.inventory(measure=measure)
+
+    async def remove_image(self, image_id: str) -> None:
+        await self._storage.remove_image(image_id)
 
     async def containers(self) -> list[Container]:
         task_ids = await self._containers.task_ids()
         await self._containers.remove_orphaned_volumes()
+        await self._containers.remove_orphaned_files()
         found = await asyncio.gather(*map(self._inspect_all, task_ids))
         return [container for of_task in found for container in of_task]
 
@@ -130,6 +142,8 @@ class DockerRuntime:
 
     async def _container_of(self, inspected: dict[str, Any]) -> Container:
         container = container_of(inspected)
+        if warnings := self._containers.warnings(container.task_id, container.name):
+            container = replace(container, warnings=warnings)
         if container.exit is None:
             return container
         return replace(container, exit=await self._exits.explain(inspected, container.exit))
@@ -219,6 +233,9 @@ class DockerRuntime:
         await self._containers.remove(task_id)
         self._exits.forget(task_id)
         self._events.wake(task_id)
+
+    def remove_files(self, task_id: str) -> None:
+        self._containers.remove_files(task_id)
 
     async def volume_ids(self) -> frozenset[str]:
         return await volume_ids(self._engine, self._node_id)

@@ -28,10 +28,11 @@ from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
+from swarmpy.pb.storage_pb2 import FileSystemUsage, NodeStorage
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Platform, Resources
 from swarmpy.runtime import task_files
 from swarmpy.runtime.architecture import go_architecture
-from swarmpy.runtime.disk_space import disk_space
+from swarmpy.runtime.disk_space import disk_space, tree_bytes
 from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.host_resources import host_generic_resources
 from swarmpy.runtime.process import cgroup
@@ -161,6 +162,31 @@ class ProcessRuntime:
     async def disk(self) -> DiskSpace:
         self._root.mkdir(parents=True, exist_ok=True)
         return await asyncio.to_thread(disk_space, str(self._root))
+
+    async def storage(self, *, measure: bool) -> NodeStorage:
+        """Return the sizes of logs and volumes. There are no images and no writable layers."""
+        disk = await self.disk()
+        usage = FileSystemUsage(
+            path=disk.path, total_bytes=disk.total_bytes, free_bytes=disk.free_bytes
+        )
+        storage = NodeStorage(file_systems=[usage])
+        directories = list(task_directories(self._root))
+        for directory in directories:
+            storage.containers.add(
+                task_id=directory.task_id,
+                running=self._container(directory).running,
+                has_own_volumes=self._ephemeral(directory.task_id).exists(),
+            )
+        if measure:
+            for entry, directory in zip(storage.containers, directories, strict=True):
+                entry.log_bytes = await asyncio.to_thread(tree_bytes, *directory.log_files())
+            volumes = list(self._volumes.glob("*"))
+            storage.volumes.count = len(volumes)
+            storage.volumes.size_bytes = await asyncio.to_thread(tree_bytes, *volumes)
+        return storage
+
+    async def remove_image(self, image_id: str) -> None:
+        """Do nothing, because there are no images."""
 
     async def containers(self) -> list[Container]:
         return [self._container(directory) for directory in task_directories(self._root)]
@@ -308,6 +334,10 @@ class ProcessRuntime:
             cgroup.remove(cgroup.find(directory.path.name))
             self._health.pop(directory.path.name, None)
         task_files.remove_trees(self._ephemeral(task_id))
+
+    def remove_files(self, task_id: str) -> None:
+        for directory in directories_of(self._root, task_id):
+            task_files.remove_trees(self._file_directories(directory)[1])
 
     async def volume_ids(self) -> frozenset[str]:
         return await asyncio.to_thread(volume_ids, self._volumes)

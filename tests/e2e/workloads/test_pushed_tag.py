@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
-import shutil
-import socket
-import subprocess
-
 import pytest
 
-from tests.e2e.cluster import until
+from tests.docker_registry import docker_registry
 from tests.e2e.local_swarm import docker, local_swarm
 
 pytestmark = pytest.mark.engine
@@ -24,39 +19,13 @@ services:
 """
 
 
-@contextlib.contextmanager
-def registry(directory):
-    """Run a registry and yield its address and process."""
-    if shutil.which("docker-registry") is None:
-        pytest.skip("docker-registry is not installed: run scripts/test as root")
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
-    config = directory / "registry.yml"
-    config.write_text(
-        f"{{version: 0.1, http: {{addr: '127.0.0.1:{port}'}}, "
-        f"storage: {{filesystem: {{rootdirectory: '{directory}/data'}}}}}}"
-    )
-
-    def listens():
-        with socket.socket() as client:
-            return client.connect_ex(("127.0.0.1", port)) == 0
-
-    argv = ["docker-registry", "serve", str(config)]
-    with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            until(listens, 60, "the registry listens")
-            yield f"127.0.0.1:{port}", process
-        finally:
-            process.kill()
-
-
 def push(version, image):
     docker("tag", f"swarmpy/hello:{version}", image)
     docker("push", image)
 
 
 def test_a_pushed_tag_is_planned_deployed_and_rolled_back(tmp_path):
-    with registry(tmp_path) as (address, server), local_swarm(workers=0) as swarm:
+    with docker_registry(tmp_path) as (address, server), local_swarm(workers=0) as swarm:
         image, file = f"{address}/app:latest", tmp_path / "stack.yaml"
         file.write_text(STACK.format(image=image))
         deploy = ("stack", "deploy", "-c", str(file), "shop")

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
-from swarmpy.errors import InvalidInput, NotFound
+from swarmpy.errors import InvalidInput, NotFound, Unavailable
 from swarmpy.manager.api.registries import Registries
 from swarmpy.manager.api.watch import Watch
 from swarmpy.manager.context import ManagerContext
@@ -20,6 +21,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import RegistryCredential
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING, TaskState
+from swarmpy.rpc import call_warnings
 from swarmpy.testing import builders
 from tests.manager.one_manager import Sent, leader_context, put
 from tests.manager.stopped_clock import settle
@@ -89,3 +91,28 @@ async def test_only_nodes_that_pull_from_a_registry_receive_its_password(
         ("registry_credentials", credential.id) in assignments_for("w1", view, Balancers())
     ) is is_given
     assert ("registry_credentials", credential.id) not in assignments_for("w2", view, Balancers())
+
+
+class FakeVerifier:
+    async def verify_login(self, credential):
+        if credential.registry == "down.example":
+            raise Unavailable("connection refused")
+        if credential.password != CANARY:
+            raise InvalidInput("refused")
+
+
+async def test_a_refused_login_changes_nothing_and_an_unverified_one_warns() -> None:
+    ctx, warnings = replace(await leader_context(), images=FakeVerifier()), []
+    with call_warnings.handled_by(warnings.append):
+        await login(ctx, "r.example")
+        with pytest.raises(InvalidInput, match="refused"):
+            await login(ctx, "r.example", b"wrong")
+        await login(ctx, "down.example", b"any")
+        await Registries(ctx).login_registry(
+            LoginRegistryRequest(
+                registry="s.example", username="me", password=b"x", skip_verify=True
+            )
+        )
+    stored = {row.registry: row.password for row in ctx.store.view.registry_credentials}
+    assert stored == {"r.example": CANARY, "down.example": b"any", "s.example": b"x"}
+    assert warnings == ["the login for down.example was not verified: connection refused"]

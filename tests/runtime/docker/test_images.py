@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import io
 import random
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -13,7 +14,8 @@ import pytest
 from docker import APIClient
 from docker.errors import ImageNotFound
 
-from swarmpy.errors import ImageMissing
+from swarmpy.daemon.clock import SystemClock
+from swarmpy.errors import ImageMissing, InvalidInput, Unavailable, WrongState
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import RegistryCredential, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
@@ -21,6 +23,7 @@ from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
 from swarmpy.runtime.docker.images.registry import DockerImageResolver
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
+from tests.docker_registry import docker_registry
 from tests.registry import Registry, serving
 
 pytestmark = pytest.mark.engine
@@ -49,6 +52,7 @@ def host(registry: Registry, docker_host: str) -> Iterator[str]:
     """The address of a running registry. Images pulled from it are removed afterwards."""
     with serving(registry) as address:
         yield address
+        registry.pause.set()
     engine = APIClient(docker_host)
     for image in engine.images():
         names = [*(image["RepoTags"] or ()), *(image["RepoDigests"] or ())]
@@ -250,3 +254,162 @@ async def test_a_pod_refreshes_a_pulled_latest_image_and_keeps_a_built_one(
     built = build(engine, image, 1)
     await runtime.prepare(pods[1], NOTHING)
     assert await image_id(runtime, engine, pods[1]) == built
+
+
+# --- time limits and rate limits
+
+
+class SkippingClock(SystemClock):
+    """Real time, plus what a test skips. Long sleeps are recorded and skipped."""
+
+    def __init__(self):
+        self.skipped_s = 0.0
+        self.sleeps = []
+        self.on_sleep = lambda: None
+
+    def monotonic(self):
+        return time.monotonic() + self.skipped_s
+
+    async def sleep(self, seconds):
+        if seconds < 5:
+            await asyncio.sleep(seconds)
+            return
+        self.sleeps.append(seconds)
+        self.skipped_s += seconds
+        self.on_sleep()
+
+
+@pytest.fixture
+def clock():
+    return SkippingClock()
+
+
+@pytest.fixture
+async def skipping(docker_host, node_id, tmp_path, clock):
+    created = DockerRuntime(node_id, "127.0.0.1", docker_host, tmp_path, clock)
+    yield created
+    await created.remove_all()
+    await created.close()
+
+
+@pytest.mark.parametrize("kind", ["manifests", "blobs"])
+async def test_stalled_pulls_time_out_and_block_no_other(
+    skipping, clock, registry, host, saved, task, kind
+):
+    registry.stalls = kind
+    for name in ("stalled1", "stalled2", "stalled3", "app"):
+        registry.put(name, "1", saved, layer=f"{name} {kind}".encode())
+    stalled = asyncio.gather(
+        *(skipping.prepare(task(f"{host}/stalled{n}:1", n), NOTHING) for n in (1, 2, 3)),
+        return_exceptions=True,
+    )
+    async with asyncio.timeout(50):
+        while len(set(registry.stalled)) < 3:
+            await asyncio.sleep(0.05)
+        if kind == "manifests":  # stalled layers also hold the download slots of an old engine
+            clock.skipped_s += 5
+            await skipping.prepare(task(f"{host}/app:1", 4), NOTHING)
+            assert not stalled.done()
+        while not stalled.done():
+            clock.skipped_s += 61
+            await asyncio.wait([stalled], timeout=0.3)
+        await skipping.prepare(task(f"{host}/app:1", 4), NOTHING)
+    for error in stalled.result():
+        assert isinstance(error, ImageMissing)
+        assert "no progress for" in error.message
+        assert error.remedy == f"check {host} and this node's connection to it"
+
+
+async def test_a_rate_limited_pull_backs_off_and_then_succeeds(
+    skipping, clock, registry, host, saved, task
+):
+    registry.put("app", "1", saved, layer=b"limited")
+    registry.is_rate_limited = True
+    wanted, messages = task(f"{host}/app:1"), []
+    with pytest.raises(ImageMissing) as refused:
+        await skipping.prepare(wanted, NOTHING)
+    assert clock.sleeps == pytest.approx([10, 20, 40, 80], abs=4)
+    assert "rate limit" in refused.value.remedy
+    assert "check the name" not in refused.value.remedy
+
+    def lift_limit():
+        messages.append(skipping.progress(wanted.id))
+        registry.is_rate_limited = False
+
+    clock.on_sleep = lift_limit
+    await skipping.prepare(wanted, NOTHING)
+    assert clock.sleeps[4:] == pytest.approx([160], abs=30), "the next task continues the back-off"
+    assert messages[0].startswith(f"rate limited by {host}; retrying after ")
+
+
+# --- logins
+
+
+async def test_only_a_refusal_by_the_registry_is_an_invalid_login(resolver, tmp_path):
+    def login(password):
+        return RegistryCredential(registry=address, username="me", password=password)
+
+    with docker_registry(tmp_path, login=True) as (address, _):
+        await resolver.verify_login(login(b"hush-4711"))
+        with pytest.raises(InvalidInput, match="refused the login of me") as refused:
+            await resolver.verify_login(login(b"wrong-0815"))
+        assert "wrong-0815" not in refused.value.message
+    with pytest.raises(Unavailable, match="connection refused"):
+        await resolver.verify_login(login(b"hush-4711"))
+
+
+# --- removal
+
+
+async def pulled_ids(runtime):
+    return {image.id for image in (await runtime.storage(measure=False)).images}
+
+
+async def test_only_an_unused_image_that_the_node_pulled_can_be_removed(
+    runtime, engine, registry, host, saved, task
+):
+    names, ids = ("plain", "running", "own", "tagged", "base"), {}
+    for number, name in enumerate(names):
+        image = f"{host}/{name}:1"
+        registry.put(name, "1", saved, layer=f"removal {name}".encode())
+        if name == "own":
+            engine.pull(image)
+        await runtime.prepare(task(image, number, pull_policy=PULL_POLICY_ALWAYS), NOTHING)
+        ids[name] = engine.inspect_image(image)["Id"]
+        if name != "running":
+            await runtime.remove(task(image, number).id)
+    engine.tag(ids["tagged"], f"{host}/tagged", "mine")
+    dockerfile = io.BytesIO(f"FROM {host}/base:1\nLABEL mine=yes\n".encode())
+    list(engine.build(fileobj=dockerfile, tag=f"{host}/child:1", rm=True))
+
+    assert await pulled_ids(runtime) == {ids["plain"], ids["running"]}
+    for name in ("running", "own", "tagged"):
+        with pytest.raises(WrongState):
+            await runtime.remove_image(ids[name])
+        assert engine.inspect_image(f"{host}/{name}:1")["Id"] == ids[name]
+    for _ in range(2):
+        await runtime.remove_image(ids["plain"])
+    assert ids["plain"] not in engine.images(quiet=True, all=True)
+    assert await pulled_ids(runtime) == {ids["running"]}
+
+
+async def test_an_image_with_several_names_or_none_is_removed(
+    runtime, engine, registry, host, saved, task
+):
+    before = set(engine.images(quiet=True))
+    for name, tag in (("app", "1"), ("app", "2"), ("copy", "1")):
+        digest = registry.put(name, tag, saved, layer=b"many names")
+    wanted = [task(f"{host}/app:1", 1), task(f"{host}/app:2", 2), task(f"{host}/copy:1", 3, digest)]
+    for one in wanted:
+        await runtime.prepare(one, NOTHING)
+    for number in (4, 5):
+        registry.put("moved", "1", saved, layer=f"moved {number}".encode())
+        wanted.append(task(f"{host}/moved:1", number, pull_policy=PULL_POLICY_ALWAYS))
+        await runtime.prepare(wanted[-1], NOTHING)
+    for one in wanted:
+        await runtime.remove(one.id)
+    found = await pulled_ids(runtime)
+    assert len(found) == 3
+    for one in found:
+        await runtime.remove_image(one)
+    assert set(engine.images(quiet=True)) == before

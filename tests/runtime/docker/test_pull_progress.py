@@ -1,4 +1,4 @@
-"""The engine's per-layer pull events are summarized in one line."""
+"""The engine's per-layer pull events are summarized in one line, and its errors explained."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from swarmpy.runtime.docker.images.pull import PullProgress
+from swarmpy.runtime.docker.images.pull import PullProgress, event_error, pull_error
 
 
 def layer(name: str, status: str, current: int = 0, total: int = 0) -> dict[str, Any]:
@@ -40,3 +40,44 @@ def test_progress(events: list[dict[str, Any]], message: str) -> None:
     for event in events:
         progress.record(event)
     assert progress.message() == message
+
+
+def test_a_repeated_state_is_no_progress() -> None:
+    progress = PullProgress()
+    positions = (1, 1, 2, 2)
+    found = [progress.record(layer("a", "Downloading", position, 9)) for position in positions]
+    assert found == [True, False, True, False]
+
+
+@pytest.mark.parametrize(
+    ("statuses", "limit_s"),
+    [
+        ([], 60),
+        (["Downloading", "Waiting"], 60),
+        (["Retrying in 5 seconds"], 60),
+        (["Waiting", "Already exists"], 600),
+        (["Extracting", "Download complete"], 600),
+    ],
+)
+def test_the_engine_gets_more_time_than_the_registry(statuses, limit_s) -> None:
+    progress = PullProgress()
+    for name, status in enumerate(statuses):
+        progress.record(layer(str(name), status))
+    assert progress.stall_limit_s() == limit_s
+
+
+@pytest.mark.parametrize(
+    ("event", "remedy"),
+    [
+        ({"error": "manifest unknown"}, "check the name"),
+        ({"errorDetail": {"message": "app:429 not found"}}, "check the name"),
+        ({"errorDetail": {"code": 429, "message": "slow down"}}, "wait for the rate limit"),
+        ({"error": "toomanyrequests: limit reached"}, "wait for the rate limit"),
+        ({"errorDetail": {"message": "status: 429 Too Many Requests"}}, "wait for the rate limit"),
+        ({"errorDetail": {"message": "write /x: no space left on device"}}, "free disk space"),
+    ],
+)
+def test_the_remedy_fits_the_error(event, remedy) -> None:
+    assert event_error(layer("a", "Downloading")) == ""
+    assert event_error(event)
+    assert pull_error("app:1", event_error(event), None).remedy.startswith(remedy)

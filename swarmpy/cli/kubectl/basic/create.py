@@ -70,7 +70,7 @@ def _log_in_to_registry(flags: CreateFlags) -> None:
         typer.echo(f"every node would pull from {flags.docker_server} as {user} (dry run)")
         return
     with SyncClient.connect() as client:
-        login = client.login_registry(flags.docker_server, user, password)
+        login = client.login_registry(flags.docker_server, user, password, verify=False)
     typer.echo(f"every node pulls from {login.registry} as {user}; pods need no imagePullSecrets")
 
 

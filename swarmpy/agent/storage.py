@@ -1,0 +1,57 @@
+"""Reports what this node stores, and removes the containers and images that the leader selects."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import structlog
+
+from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Clock, Runtime
+from swarmpy.pb.objects_pb2 import TaskStatus
+from swarmpy.pb.storage_pb2 import StorageReport, StorageRequest
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+
+log = structlog.get_logger()
+
+REMOVAL_TIME_S = 8.0
+"""No removal starts later than this, so that the report reaches the leader before its timeout."""
+
+
+async def serve_storage_request(
+    runtime: Runtime,
+    clock: Clock,
+    status_of: Callable[[str], TaskStatus | None],
+    request: StorageRequest,
+) -> StorageReport:
+    """Return the report for a request. A failure is listed in it and stops no other removal."""
+    report = StorageReport(request_id=request.id)
+    if not request.remove_task_ids and not request.remove_image_ids:
+        try:
+            report.storage.CopyFrom(await runtime.storage(measure=request.measure))
+        except (SwarmPyError, OSError) as error:
+            report.errors.append(str(error))
+        return report
+    terminated = [
+        task_id
+        for task_id in request.remove_task_ids
+        if (status := status_of(task_id)) is not None and status.state > TASK_STATE_RUNNING
+    ]
+    deadline_s = clock.monotonic() + REMOVAL_TIME_S
+    for kind, ids, remove, removed in (
+        ("task", terminated, runtime.remove, report.removed_task_ids),
+        ("image", request.remove_image_ids, runtime.remove_image, report.removed_image_ids),
+    ):
+        for object_id in ids:
+            if clock.monotonic() >= deadline_s:
+                report.incomplete = True
+                return report
+            try:
+                await remove(object_id)
+            except (SwarmPyError, OSError) as error:
+                log.warning("prune_failed", kind=kind, id=object_id, error=str(error))
+                report.errors.append(str(error))
+            else:
+                log.info("pruned", kind=kind, id=object_id)
+                removed.append(object_id)
+    return report

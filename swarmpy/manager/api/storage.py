@@ -1,0 +1,42 @@
+"""Handlers for the disk usage of nodes and for pruning them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import node_display_name
+from swarmpy.manager.leader import LeaderState
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.storage_pb2 import (
+    GetDiskUsageRequest,
+    GetDiskUsageResponse,
+    PruneNodesRequest,
+    PruneNodesResponse,
+)
+
+
+class Storage:
+    """A node that cannot be queried is listed with an error, and does not fail the call."""
+
+    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
+        self._ctx = ctx
+        self._leader_state = leader_state
+
+    async def get_disk_usage(self, request: GetDiskUsageRequest) -> GetDiskUsageResponse:
+        nodes = await self._nodes(request.nodes)
+        return GetDiskUsageResponse(nodes=await self._leader_state().storage.disk_usage(nodes))
+
+    async def prune_nodes(self, request: PruneNodesRequest) -> PruneNodesResponse:
+        nodes = await self._nodes(request.nodes)
+        pruned = await self._leader_state().storage.prune(
+            nodes, dry_run=request.dry_run, keep_containers=request.keep_containers
+        )
+        return PruneNodesResponse(nodes=pruned)
+
+    async def _nodes(self, references: Sequence[str]) -> list[Node]:
+        """Return the named nodes, or else all, sorted by name. Raises NotFound."""
+        view = await self._ctx.read()
+        nodes = map(view.nodes.resolve, references) if references else view.nodes
+        unique = {node.id: node for node in nodes}
+        return sorted(unique.values(), key=lambda node: (node_display_name(node), node.id))

@@ -1,0 +1,205 @@
+"""Collects the disk usage of nodes, and has them remove unused images and containers.
+
+Nodes list what they store, and the leader decides (core/container/cleanup.py). A node without a
+leader therefore removes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from swarmpy.core.container.cleanup import (
+    Workloads,
+    expired_images,
+    protected_images,
+    prunable_containers,
+    unused_images,
+)
+from swarmpy.core.model.task import is_terminated
+from swarmpy.manager.brokers.fan_out import FanOut
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.base import wait_for_either
+from swarmpy.manager.dispatcher.session_registry import SessionRegistry
+from swarmpy.manager.events import node_display_name
+from swarmpy.manager.version_gate import is_upgraded
+from swarmpy.pb.dispatcher_pb2 import ManagerMessage
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.storage_pb2 import (
+    NodeDiskUsage,
+    NodeStorage,
+    PrunedNode,
+    StorageReport,
+    StorageRequest,
+    StoredContainer,
+    StoredImage,
+    UsageTotal,
+)
+from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
+
+TIMEOUT_S = 13.0
+"""A prune takes two rounds, which must fit into a client's deadline of 30 s."""
+CLEANUP_INTERVAL_S = 60.0
+
+Selection = tuple[Sequence[StoredContainer], Sequence[StoredImage]]
+
+
+class StorageBroker:
+    """Calls may run concurrently."""
+
+    def __init__(self, ctx: ManagerContext, sessions: SessionRegistry) -> None:
+        self._ctx = ctx
+        self._fan_out: FanOut[StorageReport] = FanOut(ctx, sessions, TIMEOUT_S)
+
+    def on_report(self, node_id: str, report: StorageReport) -> None:
+        self._fan_out.on_report(node_id, report.request_id, report)
+
+    async def run(self) -> None:
+        """Remove expired images periodically and after a policy change, until cancelled."""
+        store = self._ctx.store
+        policy = store.view.cluster.spec.image_cleanup
+
+        async def policy_changed() -> None:
+            await store.until(lambda view: view.cluster.spec.image_cleanup != policy, ("clusters",))
+
+        while True:
+            await wait_for_either(self._ctx.clock.sleep(CLEANUP_INTERVAL_S), policy_changed())
+            policy = store.view.cluster.spec.image_cleanup
+            if not policy.disabled:
+                await self._remove_expired()
+
+    async def disk_usage(self, nodes: Sequence[Node]) -> list[NodeDiskUsage]:
+        reports = await self._list(nodes, measure=True)
+        protected, usages = self._protected(), []
+        for node in nodes:
+            report = reports[node.id]
+            usage = NodeDiskUsage(node_id=node.id, hostname=node_display_name(node))
+            usage.errors.extend([*report.errors, *report.storage.warnings])
+            if report.HasField("storage"):
+                _add_totals(usage, report.storage, self._select(report.storage, protected))
+            usages.append(usage)
+        return usages
+
+    async def prune(
+        self, nodes: Sequence[Node], *, dry_run: bool, keep_containers: bool
+    ) -> list[PrunedNode]:
+        """Remove unused images of any age, and the containers of terminated tasks."""
+        listed = await self._list(nodes, measure=True)
+        protected = self._protected()
+        selected = {
+            node_id: self._select(report.storage, protected, keep_containers=keep_containers)
+            for node_id, report in listed.items()
+        }
+        removed = {} if dry_run else await self._remove(selected)
+        results = []
+        for node in nodes:
+            result = _prune_result(node, selected[node.id], removed.get(node.id))
+            result.errors.extend(listed[node.id].errors)
+            results.append(result)
+        return results
+
+    async def _remove_expired(self) -> None:
+        view = self._ctx.store.view
+        nodes = [node for node in view.nodes if node.description.engine.startswith("docker")]
+        reports = await self._list(nodes, measure=False)
+        if any(unused_images(report.storage, ()) for report in reports.values()):
+            protected, policy = self._protected(), view.cluster.spec.image_cleanup
+            await self._remove(
+                {
+                    node_id: ((), expired_images(report.storage, protected, policy))
+                    for node_id, report in reports.items()
+                }
+            )
+
+    def _protected(self) -> frozenset[str]:
+        view = self._ctx.store.view
+        return protected_images(
+            Workloads(
+                view.services, view.tasks, view.cron_jobs, view.revisions, view.stack_revisions
+            )
+        )
+
+    def _select(
+        self, storage: NodeStorage, protected: Collection[str], *, keep_containers: bool = False
+    ) -> Selection:
+        tasks = (self._ctx.store.view.tasks.find(item.task_id) for item in storage.containers)
+        terminated = {task.id for task in tasks if task is not None and is_terminated(task)}
+        containers = [] if keep_containers else prunable_containers(storage, terminated)
+        return containers, unused_images(storage, protected, containers)
+
+    async def _list(self, nodes: Sequence[Node], *, measure: bool) -> dict[str, StorageReport]:
+        """Return a report for every node; it has an error if the node cannot provide one."""
+        skipped = {
+            node.id: StorageReport(errors=[reason])
+            for node in nodes
+            if (reason := _unavailable_reason(node))
+        }
+        request = StorageRequest(measure=measure)
+        wanted = {node.id: request for node in nodes if node.id not in skipped}
+        return skipped | await self._send(wanted)
+
+    async def _remove(self, selected: Mapping[str, Selection]) -> dict[str, StorageReport]:
+        return await self._send(
+            {
+                node_id: StorageRequest(
+                    remove_task_ids=dict.fromkeys(item.task_id for item in containers),
+                    remove_image_ids=[image.id for image in images],
+                )
+                for node_id, (containers, images) in selected.items()
+                if containers or images
+            }
+        )
+
+    async def _send(self, requests: Mapping[str, StorageRequest]) -> dict[str, StorageReport]:
+        def build(round_id: str, node_id: str) -> ManagerMessage:
+            message = ManagerMessage(storage=requests[node_id])
+            message.storage.id = round_id
+            return message
+
+        reports = await self._fan_out.gather(requests, build) if requests else {}
+        missing = StorageReport(errors=["the node is not connected or did not respond in time"])
+        return {node_id: reports.get(node_id, missing) for node_id in requests}
+
+
+def _unavailable_reason(node: Node) -> str:
+    if node.status.state == NODE_STATE_DOWN:
+        return "the node is down"
+    if not is_upgraded(node.description.protocols):
+        return "the node runs an older version of swarmpy; upgrade it"
+    return ""
+
+
+def _add_totals(usage: NodeDiskUsage, storage: NodeStorage, prunable: Selection) -> None:
+    containers, images = prunable
+    usage.file_systems.extend(storage.file_systems)
+    usage.volumes.CopyFrom(storage.volumes)
+    usage.images.CopyFrom(
+        UsageTotal(
+            count=len(storage.images),
+            active=sum(image.containers > 0 for image in storage.images),
+            size_bytes=storage.images_bytes,
+            reclaimable_bytes=sum(image.size_bytes for image in images),
+        )
+    )
+    for total, field in ((usage.containers, "size_bytes"), (usage.logs, "log_bytes")):
+        total.count = len(storage.containers)
+        total.active = sum(item.running for item in storage.containers)
+        total.size_bytes = sum(getattr(item, field) for item in storage.containers)
+        total.reclaimable_bytes = sum(getattr(item, field) for item in containers)
+
+
+def _prune_result(node: Node, selected: Selection, report: StorageReport | None) -> PrunedNode:
+    """Describe what `report` confirms as removed; without a report, all that was selected."""
+    containers, images = selected
+    if report is not None:
+        containers = [item for item in containers if item.task_id in report.removed_task_ids]
+        images = [image for image in images if image.id in report.removed_image_ids]
+    return PrunedNode(
+        node_id=node.id,
+        hostname=node_display_name(node),
+        task_ids=dict.fromkeys(item.task_id for item in containers),
+        images=[next(iter(image.names), image.id) for image in images],
+        reclaimed_bytes=sum(image.size_bytes for image in images)
+        + sum(item.size_bytes + item.log_bytes for item in containers),
+        errors=report.errors if report is not None else (),
+        incomplete=report is not None and report.incomplete,
+    )

@@ -1,0 +1,109 @@
+"""500 deployments, each with a new image and a new secret, use bounded disk, memory and files.
+
+Run it with `pytest -s` to see the figures.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import subprocess
+from pathlib import Path
+
+import psutil
+import pytest
+from docker import APIClient
+
+from swarmpy import SyncClient
+from swarmpy.manifest.load import load_stack
+from swarmpy.pb.specs_pb2 import ClusterSpec
+from swarmpy.runtime.disk_space import tree_bytes
+from tests.e2e.cluster import until
+from tests.e2e.local_swarm import ENGINE, local_swarm
+from tests.registry import Registry, serving
+
+pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(3600)]
+
+STACKS = [f"soak{number}" for number in range(5)]
+ROUNDS, ROUNDS_PER_SAMPLE = 100, 20
+REVISIONS, TASKS_PER_SLOT = 11, 6
+MB = 1_000_000
+STACK = """
+services:
+  web:
+    image: $IMAGE
+    command: [sleep, "3600"]
+    stop_grace_period: 0s
+    network_mode: none
+    secrets: [key]
+    deploy: {update_config: {monitor: 100ms}}
+secrets: {key: {file: ./key}}
+"""
+
+
+def test_500_deployments_stay_within_bounds(tmp_path):
+    registry, file, samples = Registry(), tmp_path / "stack.yaml", []
+    file.write_text(STACK)
+    with (
+        local_swarm(workers=0) as swarm,
+        serving(registry) as host,
+        SyncClient.connect(swarm.host(1)) as client,
+        contextlib.closing(APIClient(ENGINE)) as engine,
+    ):
+        argv = ["docker", "-H", ENGINE, "save", "swarmpy/hello:1"]
+        saved = subprocess.run(argv, capture_output=True, check=True).stdout
+        node, daemon = swarm.nodes[0], psutil.Process(swarm.pid(1))
+        own_images = len(engine.images())
+
+        def deploy(name, version):
+            layer = random.Random(f"{name} {version}").randbytes(100_000)
+            registry.put(name, str(version), saved, layer=layer)
+            (tmp_path / "key").write_text(f"{name} {version}")
+            environment = {"IMAGE": f"{host}/{name}:{version}"}
+            spec = load_stack([file], name=name, environment=environment).spec
+            client.deploy(spec, image_digests=client.resolve_stack_images(spec).digests)
+
+        def is_cleaned_up():
+            return len(engine.images()) - own_images <= len(STACKS) * REVISIONS
+
+        for version in range(1, ROUNDS + 1):
+            for name in STACKS:
+                deploy(name, version)
+            for name in STACKS:
+                client.wait(stack=name, timeout_s=300)
+            if version % ROUNDS_PER_SAMPLE == 0:
+                # A changed policy is applied at once.
+                client.update_cluster(ClusterSpec(image_cleanup={"max_age_s": 1 + version / 1000}))
+                until(is_cleaned_up, 300, "the images of expired revisions are gone")
+                samples.append(
+                    {
+                        "deployments": version * len(STACKS),
+                        "images": len(engine.images()) - own_images,
+                        "containers": len(node.containers(ended=True)),
+                        "secrets": len(list(Path("/dev/shm").glob(f"swarmpy-*-{node.node_id}/*"))),
+                        "engine_bytes": disk_bytes(engine.info()["DockerRootDir"]),
+                        "state_bytes": tree_bytes(node.state_dir),
+                        "rss_bytes": daemon.memory_info().rss,
+                        "descriptors": daemon.num_fds(),
+                        "threads": daemon.num_threads(),
+                    }
+                )
+                print(samples[-1], flush=True)
+        for name in STACKS:
+            client.remove_stack(name)
+        until(lambda: not node.containers(ended=True), 120, "the containers are gone")
+        until(lambda: client.prune() and len(engine.images()) == own_images, 120, "all is pruned")
+
+    warm, last = samples[1], samples[-1]
+    assert last["containers"] <= len(STACKS) * TASKS_PER_SLOT
+    assert last["secrets"] == len(STACKS)
+    assert last["engine_bytes"] <= warm["engine_bytes"] + 10 * MB, "the new layers total 60 MB"
+    assert last["state_bytes"] <= 100 * MB
+    assert last["rss_bytes"] <= warm["rss_bytes"] + 20 * MB
+    assert last["descriptors"] <= warm["descriptors"] + 10
+    assert last["threads"] <= warm["threads"] + 10
+
+
+def disk_bytes(path):
+    listed = subprocess.run(["du", "-sxB1", path], capture_output=True, text=True, check=False)
+    return int(listed.stdout.split()[0])
