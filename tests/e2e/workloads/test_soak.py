@@ -70,7 +70,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
             for name in STACKS:
                 deploy(name, version)
             for name in STACKS:
-                client.wait(stack=name, timeout_s=300)
+                client.wait(stack=name, timeout_s=300, steady_s=0)
             if version % ROUNDS_PER_SAMPLE == 0:
                 # A changed policy is applied at once.
                 client.update_cluster(ClusterSpec(image_cleanup={"max_age_s": 1 + version / 1000}))
