@@ -70,7 +70,6 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Names nodes or their resources, which belong to no namespace and are open to all.": {
         "Placement": "constraints spread",
         "ReattachVolumeRequest": "node",
-        "GetDiskUsageRequest": "nodes",
         "NodePreference": "constraint",
         "Toleration": "key operator value effect",
         "TopologySpread": "topology_key",

@@ -28,6 +28,19 @@ async def room_and_progress_are_told(bench: Bench) -> None:
     assert bench.runtime.progress("no-such-task") == ""
 
 
+async def an_exited_container_outlives_its_files_and_is_listed(bench: Bench) -> None:
+    task = bench.task(Behaviour())
+    await bench.runtime.prepare(task, Dependencies({}, {}, {}))
+    await bench.runtime.start(task.id)
+    for is_running in (True, False):
+        storage = await bench.runtime.storage(measure=False)
+        listed = [(item.task_id, item.running) for item in storage.containers]
+        assert listed == [(task.id, is_running)]
+        await bench.runtime.stop(task.id, 0)
+        bench.runtime.remove_files(task.id)
+    await bench.runtime.remove_image("sha256:" + "0" * 64)  # no-op: it does not exist
+
+
 def _version(number: int) -> Dependencies:
     spec = ConfigSpec(name="motd", entries={"text": str(number).encode()})
     return Dependencies({"c": Config(id="c", spec=spec)}, {}, {}, newest={"configs/motd": "c"})
@@ -36,4 +49,5 @@ def _version(number: int) -> Dependencies:
 FILE_PROMISES: tuple[Promise, ...] = (
     files_change_in_place_while_the_container_runs,
     room_and_progress_are_told,
+    an_exited_container_outlives_its_files_and_is_listed,
 )

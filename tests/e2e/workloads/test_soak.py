@@ -26,7 +26,9 @@ pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(3600)]
 
 STACKS = [f"soak{number}" for number in range(5)]
 ROUNDS, ROUNDS_PER_SAMPLE = 100, 20
-REVISIONS, TASKS_PER_SLOT = 11, 6
+REVISIONS = 11 + 3
+"""The newest ones, and the last good ones of the service and of the stack."""
+TASKS_PER_SLOT = 6
 MB = 1_000_000
 STACK = """
 services:
@@ -64,7 +66,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
             client.deploy(spec, image_digests=client.resolve_stack_images(spec).digests)
 
         def is_cleaned_up():
-            return len(engine.images()) - own_images <= len(STACKS) * REVISIONS
+            return not client.prune(dry_run=True, keep_containers=True)[0].images
 
         for version in range(1, ROUNDS + 1):
             for name in STACKS:
@@ -74,7 +76,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
             if version % ROUNDS_PER_SAMPLE == 0:
                 # A changed policy is applied at once.
                 client.update_cluster(ClusterSpec(image_cleanup={"max_age_s": 1 + version / 1000}))
-                until(is_cleaned_up, 300, "the images of expired revisions are gone")
+                until(is_cleaned_up, 150, "the images of expired revisions are gone")
                 samples.append(
                     {
                         "deployments": version * len(STACKS),
@@ -95,6 +97,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
         until(lambda: client.prune() and len(engine.images()) == own_images, 120, "all is pruned")
 
     warm, last = samples[1], samples[-1]
+    assert last["images"] <= len(STACKS) * REVISIONS
     assert last["containers"] <= len(STACKS) * TASKS_PER_SLOT
     assert last["secrets"] == len(STACKS)
     assert last["engine_bytes"] <= warm["engine_bytes"] + 10 * MB, "the new layers total 60 MB"
