@@ -64,8 +64,8 @@ class StorageBroker:
         while True:
             await wait_for_either(self._ctx.clock.sleep(CLEANUP_INTERVAL_S), policy_changed())
             policy = store.view.cluster.spec.image_cleanup
-            if not policy.disabled:
-                await self._remove_expired()
+            while await self._remove_expired():
+                pass
 
     async def disk_usage(self, nodes: Sequence[Node]) -> list[NodeDiskUsage]:
         reports = await self._list(nodes, measure=True)
@@ -97,18 +97,23 @@ class StorageBroker:
             results.append(result)
         return results
 
-    async def _remove_expired(self) -> None:
+    async def _remove_expired(self) -> bool:
+        """Run one round. Return whether a node made progress but ran out of time."""
         view = self._ctx.store.view
+        if view.cluster.spec.image_cleanup.disabled:
+            return False
         nodes = [node for node in view.nodes if node.description.engine.startswith("docker")]
         reports = await self._list(nodes, measure=False)
-        if any(unused_images(report.storage, ()) for report in reports.values()):
-            protected, policy = self._protected(), view.cluster.spec.image_cleanup
-            await self._remove(
-                {
-                    node_id: ((), expired_images(report.storage, protected, policy))
-                    for node_id, report in reports.items()
-                }
-            )
+        if not any(unused_images(report.storage, ()) for report in reports.values()):
+            return False
+        protected, policy = self._protected(), view.cluster.spec.image_cleanup
+        removed = await self._remove(
+            {
+                node_id: ((), expired_images(report.storage, protected, policy))
+                for node_id, report in reports.items()
+            }
+        )
+        return any(report.incomplete and report.removed_image_ids for report in removed.values())
 
     def _protected(self) -> frozenset[str]:
         view = self._ctx.store.view

@@ -66,13 +66,14 @@ def test_500_deployments_stay_within_bounds(tmp_path):
             client.deploy(spec, image_digests=client.resolve_stack_images(spec).digests)
 
         def is_cleaned_up():
-            return not client.prune(dry_run=True, keep_containers=True)[0].images
+            [left] = client.prune(dry_run=True, keep_containers=True)
+            return not left.images and not left.errors
 
         for version in range(1, ROUNDS + 1):
             for name in STACKS:
                 deploy(name, version)
             for name in STACKS:
-                client.wait(stack=name, timeout_s=300, steady_s=0)
+                client.wait_done(stack=name, timeout_s=300, steady_s=0)
             if version % ROUNDS_PER_SAMPLE == 0:
                 # A changed policy is applied at once.
                 client.update_cluster(ClusterSpec(image_cleanup={"max_age_s": 1 + version / 1000}))

@@ -320,6 +320,29 @@ async def test_stalled_pulls_time_out_and_block_no_other(
         assert error.remedy == f"check {host} and this node's connection to it"
 
 
+async def test_a_queued_pull_that_no_task_waits_for_is_skipped(
+    skipping, clock, registry, host, saved, task
+):
+    clock.monotonic = lambda: 0.0  # the stalled pulls keep their slots
+    registry.stalls = "manifests"
+    for name in ("stalled1", "stalled2", "stalled3", "unwanted", "app"):
+        registry.put(name, "1", saved, layer=f"{name} queued".encode())
+    async with asyncio.timeout(50), asyncio.TaskGroup() as group:
+        for n in (1, 2, 3):
+            group.create_task(skipping.prepare(task(f"{host}/stalled{n}:1", n), NOTHING))
+        while len(set(registry.stalled)) < 3:  # noqa: ASYNC110  the registry runs in threads
+            await asyncio.sleep(0.05)
+        unwanted = task(f"{host}/unwanted:1", 4)
+        queued = group.create_task(skipping.prepare(unwanted, NOTHING))
+        while not skipping.progress(unwanted.id):  # noqa: ASYNC110  there is no event for it
+            await asyncio.sleep(0.05)
+        queued.cancel()
+        await asyncio.wait([queued])
+        registry.pause.set()
+    await skipping.prepare(task(f"{host}/app:1", 5), NOTHING)
+    assert not [request for request in registry.requests if "unwanted" in request]
+
+
 async def test_a_rate_limited_pull_backs_off_and_then_succeeds(
     skipping, clock, registry, host, saved, task
 ):

@@ -93,7 +93,7 @@ class Images:
 
         The pod's `pull_secrets` are tried in order, before the swarm's login for the registry.
         With `may_wait`, the last of them is retried while the registry limits the pull rate.
-        Cancelling the caller does not cancel the pull.
+        Cancelling the caller does not cancel a pull that has started.
 
         Raises:
             ImageMissing: the pull failed, or the pull policy forbids it.
@@ -230,7 +230,14 @@ class Images:
             )
             self._pulls[key] = _Pull(done, progress)
         pull = self._waiting[task_id] = self._pulls[key]
-        await asyncio.shield(asyncio.wrap_future(pull.done))
+        try:
+            await asyncio.shield(asyncio.wrap_future(pull.done))
+        finally:
+            del self._waiting[task_id]
+            if not pull.progress.started and pull not in self._waiting.values():
+                pull.progress.is_abandoned = True
+                if self._pulls.get(key) is pull:
+                    del self._pulls[key]
 
     def _pull(
         self,
@@ -239,8 +246,7 @@ class Images:
         credential: RegistryCredential | None,
         progress: PullProgress,
     ) -> None:
-        present = set(client.images(quiet=True))
-        self._puller.pull(client, reference, credential, progress)
+        present = self._puller.pull(client, reference, credential, progress)
         if (pulled := find_image(client, reference)) is not None:
             self._records.add(pulled.id, reference, is_new=pulled.id not in present)
 

@@ -51,6 +51,8 @@ class PullProgress:
 
     def __init__(self) -> None:
         self.started = False
+        self.is_abandoned = False
+        """No task needs the pull any more, so it is skipped unless it has started."""
         self._layers: dict[str, tuple[int, int]] = {}
         """(downloaded bytes, total bytes) by layer id."""
         self._states: dict[str, tuple[str, int]] = {}
@@ -112,16 +114,23 @@ class Puller:
         reference: str,
         credential: RegistryCredential | None,
         progress: PullProgress,
-    ) -> None:
-        """Pull an image. Raises ImageMissing, or the errors of a lost engine connection."""
+    ) -> set[str]:
+        """Pull an image, and return the ids of the images that the engine had before.
+
+        Raises ImageMissing, or the errors of a lost engine connection.
+        """
         with contextlib.ExitStack() as slot:
             self._slots.acquire()
             slot.callback(self._slots.release)
+            if progress.is_abandoned or self._closed.is_set():
+                raise ConnectionAbortedError("no task is waiting for it")
             progress.started = True
+            present = set(client.images(quiet=True))
             with contextlib.closing(_PullStream(client, reference, credential)) as stream:
                 reason = self._follow(stream, progress, slot)
         if reason:
             raise pull_error(reference, reason, credential)
+        return present
 
     def _follow(
         self, stream: _PullStream, progress: PullProgress, slot: contextlib.ExitStack
