@@ -330,11 +330,11 @@ async def test_a_queued_pull_that_no_task_waits_for_is_skipped(
     async with asyncio.timeout(50), asyncio.TaskGroup() as group:
         for n in (1, 2, 3):
             group.create_task(skipping.prepare(task(f"{host}/stalled{n}:1", n), NOTHING))
-        while len(set(registry.stalled)) < 3:  # noqa: ASYNC110  the registry runs in threads
+        while len(set(registry.stalled)) < 3:
             await asyncio.sleep(0.05)
         unwanted = task(f"{host}/unwanted:1", 4)
         queued = group.create_task(skipping.prepare(unwanted, NOTHING))
-        while not skipping.progress(unwanted.id):  # noqa: ASYNC110  there is no event for it
+        while not skipping.progress(unwanted.id):
             await asyncio.sleep(0.05)
         queued.cancel()
         await asyncio.wait([queued])
