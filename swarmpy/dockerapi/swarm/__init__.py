@@ -1,1 +1,1 @@
-"""The swarm routes of the Docker API."""
+"""The swarm routes of the Docker Engine API, implemented on the SDK."""
