@@ -15,8 +15,9 @@ import pytest
 from docker import APIClient
 
 from swarmpy import SyncClient
+from swarmpy.core.orchestrator.restart import history_needed
 from swarmpy.manifest.load import load_stack
-from swarmpy.pb.specs_pb2 import ClusterSpec
+from swarmpy.pb.specs_pb2 import ClusterSpec, RestartPolicy
 from swarmpy.runtime.disk_space import tree_bytes
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import ENGINE, local_swarm
@@ -26,9 +27,8 @@ pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(3600)]
 
 STACKS = [f"soak{number}" for number in range(5)]
 ROUNDS, ROUNDS_PER_SAMPLE = 100, 20
-REVISIONS = 11 + 3
-"""The newest ones, and the last good ones of the service and of the stack."""
-TASKS_PER_SLOT = 6
+TASKS_PER_SLOT = history_needed(RestartPolicy()) + 1
+"""The restart back-off keeps more tasks, and so more images, than there are revisions."""
 MB = 1_000_000
 STACK = """
 services:
@@ -98,7 +98,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
         until(lambda: client.prune() and len(engine.images()) == own_images, 120, "all is pruned")
 
     warm, last = samples[1], samples[-1]
-    assert last["images"] <= len(STACKS) * REVISIONS
+    assert last["images"] <= len(STACKS) * TASKS_PER_SLOT
     assert last["containers"] <= len(STACKS) * TASKS_PER_SLOT
     assert last["secrets"] == len(STACKS)
     assert last["engine_bytes"] <= warm["engine_bytes"] + 10 * MB, "the new layers total 60 MB"

@@ -294,7 +294,7 @@ async def skipping(docker_host, node_id, tmp_path, clock):
 
 @pytest.mark.parametrize("kind", ["manifests", "blobs"])
 async def test_stalled_pulls_time_out_and_block_no_other(
-    skipping, clock, registry, host, saved, task, kind
+    skipping, clock, engine, registry, host, saved, task, kind
 ):
     registry.stalls = kind
     for name in ("stalled1", "stalled2", "stalled3", "app"):
@@ -313,6 +313,8 @@ async def test_stalled_pulls_time_out_and_block_no_other(
         while not stalled.done():
             clock.skipped_s += 61
             await asyncio.wait([stalled], timeout=0.3)
+        if engine.version()["Version"].startswith("20."):
+            registry.pause.set()  # it keeps the download slots of a cancelled pull
         await skipping.prepare(task(f"{host}/app:1", 4), NOTHING)
     for error in stalled.result():
         assert isinstance(error, ImageMissing)
