@@ -59,9 +59,9 @@ class StoredImage(_message.Message):
     size_bytes: _builtins.int
     """if measured, without the layers that other images share"""
     pulled: _builtins.bool
-    """this node pulled it, and nobody has tagged it or built on it since"""
+    """this node pulled it, and it has no other tag and no child image"""
     containers: _builtins.int
-    """containers on the engine that use it, whoever created them"""
+    """containers on the engine that use it, including those of other users"""
     unused_s: _builtins.float
     """time since it was pulled or last used"""
     @_builtins.property

@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 from docker import APIClient
 from docker.errors import APIError, NotFound
-from requests.exceptions import HTTPError, Timeout
+from requests.exceptions import Timeout
 
 from swarmpy.core.container.cleanup import image_key
 from swarmpy.core.container.images import canonical_repository
@@ -191,11 +191,10 @@ def _measure(client: APIClient, storage: NodeStorage) -> Mapping[str, int]:
     """Set the totals of `storage`, and return the unshared size of each image and container."""
     try:
         response = client.get(engine_url(client, "/system/df"), timeout=MEASURE_TIMEOUT_S)
-        response.raise_for_status()
     except Timeout:
         storage.warnings.append(f"the engine measured no sizes within {MEASURE_TIMEOUT_S} s")
         return {}
-    except HTTPError:
+    if not response.ok:
         storage.warnings.append(f"the engine measured no sizes: {error_text(response)}")
         return {}
     found = response.json()

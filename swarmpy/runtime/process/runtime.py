@@ -179,7 +179,7 @@ class ProcessRuntime:
             )
         if measure:
             for entry, directory in zip(storage.containers, directories, strict=True):
-                entry.log_bytes = await asyncio.to_thread(tree_bytes, *directory.log_files())
+                entry.log_bytes = await asyncio.to_thread(tree_bytes, *directory.log_files)
             volumes = list(self._volumes.glob("*"))
             storage.volumes.count = len(volumes)
             storage.volumes.size_bytes = await asyncio.to_thread(tree_bytes, *volumes)

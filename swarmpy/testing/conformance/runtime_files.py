@@ -33,7 +33,7 @@ async def an_exited_container_outlives_its_files_and_is_listed(bench: Bench) -> 
     await bench.runtime.prepare(task, Dependencies({}, {}, {}))
     await bench.runtime.start(task.id)
     for is_running in (True, False):
-        storage = await bench.runtime.storage(measure=False)
+        storage = await bench.runtime.storage(measure=not is_running)
         listed = [(item.task_id, item.running) for item in storage.containers]
         assert listed == [(task.id, is_running)]
         await bench.runtime.stop(task.id, 0)

@@ -17,7 +17,7 @@ from docker import APIClient
 from swarmpy import SyncClient
 from swarmpy.core.orchestrator.restart import history_needed
 from swarmpy.manifest.load import load_stack
-from swarmpy.pb.specs_pb2 import ClusterSpec, RestartPolicy
+from swarmpy.pb.specs_pb2 import ClusterSpec, TaskSpec
 from swarmpy.runtime.disk_space import tree_bytes
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import ENGINE, local_swarm
@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(3600)]
 
 STACKS = [f"soak{number}" for number in range(5)]
 ROUNDS, ROUNDS_PER_SAMPLE = 100, 20
-TASKS_PER_SLOT = history_needed(RestartPolicy()) + 1
+TASKS_PER_SLOT = history_needed(TaskSpec().restart) + 1
 """The restart back-off keeps more tasks, and so more images, than there are revisions."""
 MB = 1_000_000
 STACK = """

@@ -215,7 +215,7 @@ class _PullStream:
                 return
             self._socket = connection.sock
         try:
-            for line in response.iter_lines(chunk_size=None):
+            for line in response.iter_lines(chunk_size=None):  # type: ignore[call-overload]
                 if line:
                     self._events.put(json.loads(line))
         finally:
@@ -279,7 +279,7 @@ def auth_headers(
 ) -> dict[str, bytes]:
     """Return the headers that log in with `credential`, or else with the host's `docker login`."""
     if credential is None:
-        header = auth.get_config_header(client, registry_of(image))  # type: ignore[no-untyped-call]
+        header = auth.get_config_header(client, registry_of(image))
     else:
-        header = auth.encode_header(auth_config(credential))  # type: ignore[no-untyped-call]
+        header = auth.encode_header(auth_config(credential))
     return {"X-Registry-Auth": header} if header else {}
