@@ -233,11 +233,11 @@ class Node:
     # Planned restarts
 
     async def _finish_takeover(self, agent: Agent) -> None:
-        """Let the previous daemon exit once this one serves all ports."""
+        """Keep the node from being ready until it serves all ports; then end any takeover."""
 
         def conditions() -> Iterator[NodeCondition]:
-            if self._overlap.is_taking_over and agent.session_state.is_connected:
-                yield condition(Reason.STARTING, "taking over from the previous daemon")
+            if agent.session_state.is_connected:
+                yield condition(Reason.STARTING, "the daemon does not serve its ports yet")
 
         with self._status.including(conditions):
             await agent.serving.wait()
