@@ -12,12 +12,14 @@ import time
 
 PAUSE_S = 0.1
 TIMEOUT_S = 15
+REQUESTS_MIN = 10
 
 
 def send(target, keep_alive, stop, result):
     host, _, address = target.rpartition("@")
     connection = http.client.HTTPConnection(address, timeout=TIMEOUT_S)
-    while not stop.wait(PAUSE_S):
+    while not stop.is_set() or result["succeeded"] + len(result["failed"]) < REQUESTS_MIN:
+        time.sleep(PAUSE_S)
         began_s = time.monotonic()
         try:
             connection.request("GET", "/", headers={"Host": host or address})
