@@ -18,6 +18,7 @@ from swarmpy.manager.auth.join import EXPIRED_TOKEN_RETENTION_MS, TokenExpiryCon
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.dispatcher.agents import SessionHandler
+from swarmpy.manager.dispatcher.attachments import Attachments
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.dispatcher.streams import AgentStreams
 from swarmpy.manager.leader import LeaderState
@@ -142,6 +143,7 @@ async def test_every_rpc_has_one_handler_with_matching_types() -> None:
             SessionHandler(ctx, lambda: leader_state),
             Membership(ctx, lambda: leader_state),
             AgentStreams(ctx, lambda: leader_state),
+            Attachments(ctx),
         ],
     }
     for service, handlers in handlers_by_service.items():
