@@ -53,7 +53,7 @@ class PeerLink(asyncio.Protocol):
         """
         self._on_frames = on_frames
         sock = self._transport.get_extra_info("socket")
-        if sys.platform == "linux" and sock is not None:
+        if sys.platform == "linux" and sock is not None and sock.family != socket.AF_UNIX:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_MS)
         self._transport.set_protocol(self)
         self._transport.resume_reading()
