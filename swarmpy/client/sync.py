@@ -206,6 +206,7 @@ class SyncClient:
     secrets = _blocking(Client.secrets)
     remove_secret = _blocking(Client.remove_secret)
     replace_service = _blocking(Client.replace_service)
+    check_service = _blocking(Client.check_service)
     swap_service = _blocking(Client.swap_service)
     replace_node_spec = _blocking(Client.replace_node_spec)
     relabel_file = _blocking(Client.relabel_file)
