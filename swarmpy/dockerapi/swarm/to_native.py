@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import base64
 import posixpath
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from swarmpy.core.container.template import is_template
-from swarmpy.core.scheduler.constraint import is_key
+from swarmpy.core.scheduler.constraint import HOSTNAME, is_key
 from swarmpy.core.update.strategies import set_update_all_at_once
 from swarmpy.core.validation.errors import REPLICAS_MAX
 from swarmpy.core.validation.task import MEMORY_LIMIT_MIN_BYTES, NANO_CPUS_MIN
@@ -32,6 +33,8 @@ STACK_LABEL = "com.docker.stack.namespace"
 DEFAULT_BRIDGE = "bridge"
 """The engine's default network, which a task without attachments is on."""
 SECRETS_DIRECTORY = "/run/secrets"
+UNUSABLE_BIND_SOURCE = "/dev/null/bind-source-must-be-an-absolute-path"
+"""A path that cannot exist, so that the tasks fail as in Docker Swarm, and their error says why."""
 MOUNT_TYPES = {
     "volume": types.MOUNT_TYPE_VOLUME,
     "bind": types.MOUNT_TYPE_BIND,
@@ -55,6 +58,9 @@ PROTOCOLS = {"tcp": types.PROTOCOL_TCP, "udp": types.PROTOCOL_UDP, "sctp": types
 PUBLISH_MODES = {"ingress": types.PUBLISH_MODE_MESH, "host": types.PUBLISH_MODE_HOST}
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 """Kernel name -> Go name."""
+CONSTRAINT = re.compile(r"\s*([\w.-]+)\s*([=!]=)(.*)")
+"""The form that Docker Swarm accepts: a key, an operator and a value."""
+_LABEL_KEY = re.compile(r"((?:node|engine)\.labels\.)(.*)", re.IGNORECASE)
 SELINUX_FIELDS = ("User", "Role", "Type", "Level")
 
 
@@ -255,7 +261,7 @@ def _mount(source: Json, result: Conversion) -> types.Mount:
     propagation = bind.get("Propagation", "")
     return types.Mount(
         type=MOUNT_TYPES[kind],
-        source=source.get("Source", ""),
+        source=_mount_source(kind, source.get("Source", ""), place, result),
         target=source.get("Target", ""),
         read_only=source.get("ReadOnly", False),
         propagation="" if propagation == "rprivate" else propagation,
@@ -264,6 +270,17 @@ def _mount(source: Json, result: Conversion) -> types.Mount:
         tmpfs_bytes=tmpfs.get("SizeBytes"),
         tmpfs_mode=tmpfs.get("Mode"),
     )
+
+
+def _mount_source(kind: str, path: str, place: str, result: Conversion) -> str:
+    """Docker Swarm accepts these two mistakes, and its clients rely on the service being stored."""
+    if kind == "tmpfs" and path:
+        result.ignore(f"{place}: Source", "a tmpfs mount has none")
+        return ""
+    if kind == "bind" and path and not path.startswith("/") and not is_template(path):
+        result.warnings.append(f"{place}: tasks will fail: Source {path!r} is not an absolute path")
+        return UNUSABLE_BIND_SOURCE
+    return path
 
 
 def _declare_volume(name: str, options: Json, place: str, result: Conversion) -> None:
@@ -355,7 +372,8 @@ def _set_swap(source: Json, task: TaskSpec) -> None:
 
 def _set_placement(source: Json, task: TaskSpec, result: Conversion) -> None:
     placement = Placement(
-        constraints=source.get("Constraints"), max_replicas_per_node=source.get("MaxReplicas", 0)
+        constraints=[_constraint(text, result) for text in source.get("Constraints", ())],
+        max_replicas_per_node=source.get("MaxReplicas", 0),
     )
     for preference in source.get("Preferences", ()):
         key = preference.get("Spread", {}).get("SpreadDescriptor", "")
@@ -370,6 +388,20 @@ def _set_placement(source: Json, task: TaskSpec, result: Conversion) -> None:
         )
     if placement.ByteSize():
         task.placement.CopyFrom(placement)
+
+
+def _constraint(text: str, result: Conversion) -> str:
+    """Docker Swarm ignores the case of keys, and accepts an unknown key, which no node meets."""
+    match = CONSTRAINT.fullmatch(text)
+    if match is None or is_key(match[1]):
+        return text
+    key, operator, value = match.groups()
+    label = _LABEL_KEY.fullmatch(key)
+    key = label[1].lower() + label[2] if label else key.lower()
+    if is_key(key):
+        return f"{key}{operator}{value.strip()}"
+    result.warnings.append(f"tasks will stay pending: constraint {text!r} has an unknown key")
+    return f"{HOSTNAME}==(unknown key {key})"
 
 
 def _set_networks(attachments: list[Json], names: Mapping[str, str], result: Conversion) -> None:

@@ -153,3 +153,34 @@ def test_an_update_keeps_what_docker_cannot_express():
     del spec.task.containers[0].mounts[:2]
     spec.docker.CopyFrom(updated.docker)
     assert updated == spec
+
+
+@pytest.mark.parametrize(
+    ("kind", "source", "warning"),
+    [
+        ("bind", "/dev/null/bind-source-must-be-an-absolute-path", "tasks will fail"),
+        ("tmpfs", "", "Source has no effect"),
+    ],
+)
+def test_a_mount_source_that_docker_swarm_accepts_gets_a_warning(kind, source, warning):
+    container = {"Image": "a", "Mounts": [{"Type": kind, "Source": "etc", "Target": "/data"}]}
+    result = to_native(decode_service_spec({"TaskTemplate": {"ContainerSpec": container}}), {})
+    assert result.spec.task.containers[0].mounts[0].source == source
+    assert [warning in text for text in result.warnings] == [True]
+
+
+@pytest.mark.parametrize(
+    ("written", "native", "warnings"),
+    [
+        ("node.role == worker", "node.role == worker", 0),
+        ("Node.Labels.Zone != North", "node.labels.Zone!=North", 0),
+        ("node.label != a", "node.hostname==(unknown key node.label)", 1),
+    ],
+)
+def test_constraint_keys_are_read_as_in_docker_swarm(written, native, warnings):
+    result = to_native(
+        decode_service_spec(service(task={"Placement": {"Constraints": [written]}})), {}
+    )
+    validate_service(result.spec)
+    assert result.spec.task.placement.constraints == [native]
+    assert len(result.warnings) == warnings
