@@ -7,6 +7,7 @@ from typing import Any
 
 import typer.main
 
+from swarmpy.cli.lazy import load_command
 from swarmpy.cli.main import app
 
 WIDTH = 92
@@ -39,6 +40,7 @@ something would change, and 1 on any error.
 
 def reference() -> str:
     """Return the reference as Markdown."""
+    load_command.cache_clear()  # a command that has run keeps the help flags of that context
     root = typer.main.get_command(app)
     sections = [text for command in _commands(root, None, "swarmpy") for text in command]
     return "\n".join([INTRODUCTION, *sections]).rstrip() + "\n"
