@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from difflib import get_close_matches
 from functools import cache
 from importlib.util import find_spec
+from keyword import iskeyword
 from typing import Any, ClassVar, TypeVar
 
 import typer
@@ -131,7 +132,8 @@ class LazyGroup(TyperGroup):
 @cache
 def load_command(packages: tuple[str, ...], name: str) -> Any:
     """Import the command's module from the first package that has it, and return the command."""
-    candidates = (f"{package}.{name.replace('-', '_')}" for package in packages)
+    module_name = f"{name}_" if iskeyword(name) else name.replace("-", "_")
+    candidates = (f"{package}.{module_name}" for package in packages)
     module = importlib.import_module(next(filter(find_spec, candidates)))
     command = typer.main.get_command(module.app)
     command.name = name

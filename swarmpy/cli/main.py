@@ -40,6 +40,7 @@ COMMANDS = {
     "docker-context": "Create a context for the docker CLI.",
     "node": "Manage nodes.",
     "stack": "Manage stacks.",
+    "import": "Write Compose files for the stacks of a Docker Swarm.",
     "service": "Manage services.",
     "cronjob": "Manage cron jobs.",
     "task": "Inspect tasks, fetch their logs and run commands in them.",

@@ -25,6 +25,12 @@ def export_stack_file(stack: StackSpec) -> tuple[str, list[str]]:
 
     Secret data is never exported: each secret refers to a file of the same name.
     """
+    document, missing = export_stack_document(stack)
+    return dump_compose(document), missing
+
+
+def export_stack_document(stack: StackSpec) -> tuple[dict[str, Any], list[str]]:
+    """As `export_stack_file`, but return the document for `dump_compose`."""
     prefix = f"{stack.name}_"
 
     def short(name: str) -> str:
@@ -50,11 +56,14 @@ def export_stack_file(stack: StackSpec) -> tuple[str, list[str]]:
     for section, names in _referenced_names(services).items():
         for name in sorted(names - own[section].keys()):
             own[section][name] = {"external": True}
-    document = {"name": stack.name, "services": services, **non_empty(own)}
-    text = yaml.dump(
+    return {"name": stack.name, "services": services, **non_empty(own)}, missing
+
+
+def dump_compose(document: dict[str, Any]) -> str:
+    """Return the YAML text that Compose reads back as `document`, without interpolating it."""
+    return yaml.dump(
         _escaped(document), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100
     )
-    return text, missing
 
 
 class _Dumper(yaml.SafeDumper):

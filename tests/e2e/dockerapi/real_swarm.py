@@ -45,8 +45,11 @@ class DockerHttp:
 
 
 @contextlib.contextmanager
-def real_swarm() -> Iterator[Path]:
-    """Yield the socket of a manager with the demo images, in a network namespace of its own."""
+def real_swarm(*, isolated: bool = True) -> Iterator[Path]:
+    """Yield the socket of a manager with the demo images.
+
+    It has its own network namespace if `isolated`. Otherwise a SwarmPy node can use its engine.
+    """
     scripts = REPO_ROOT / "scripts"
     with state_directory() as root:
         path = root / "docker.sock"
@@ -54,6 +57,7 @@ def real_swarm() -> Iterator[Path]:
             **os.environ,
             "SWARMPY_ENGINE_ROOT": str(root),
             "SWARMPY_ENGINE_BRIDGE": "realswarm0",
+            "SWARMPY_ENGINE_ADDRESS": "10.97.0.1/24",
             "DOCKER_HOST": f"unix://{path}",
             "DOCKER_SERVICE_PREFER_OFFLINE_IMAGE": "1",
         }
@@ -63,7 +67,7 @@ def real_swarm() -> Iterator[Path]:
 
         try:
             start = 'PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && exec "$0" start'
-            run("unshare", "--net", "sh", "-c", start, scripts / "engine")
+            run(*(["unshare", "--net"] if isolated else []), "sh", "-c", start, scripts / "engine")
             run(scripts / "demo-image")
             body = {"ListenAddr": "127.0.0.1:2377", "AdvertiseAddr": "127.0.0.1"}
             status, response = DockerHttp(path)("POST", "/swarm/init", body)

@@ -1,0 +1,1 @@
+"""`swarmpy import`: converts a running Docker Swarm to Compose files."""
