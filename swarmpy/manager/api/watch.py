@@ -109,18 +109,26 @@ class WatchFilter:
     def batch(self, view: View, index: int, commit: Commit) -> WatchBatch | None:
         """Return the changes of a commit that match this watch, or None if there are none."""
         if commit.resync:
-            return WatchBatch(index=index, resync=True, changes=self._snapshot(view))
+            return self._snapshot(view, index)
         changes = list(self._changes(view, commit.changes))
         return WatchBatch(index=commit.index, changes=changes) if changes else None
 
-    def _snapshot(self, view: View) -> Iterator[WatchChange]:
+    def _snapshot(self, view: View, index: int) -> WatchBatch:
+        """Each object is copied once, directly into the batch: there can be many thousands."""
+        batch = WatchBatch(index=index, resync=True)
+        add = batch.changes.add
         for table in self.tables:
             rows: Iterable[Any] = view.table(table)
             if table == "tasks" and self._services and not self._stack_id:
                 rows = view.tasks.by("service_id", min(self._services))
-            for row in rows:
-                if self._matches(view, table, row):
-                    yield self._to_change(table, row)
+            if self._is_filtered or table == kubernetes_object.TABLE:
+                rows = [row for row in rows if self._matches(view, table, row)]
+            if table in {"secrets", kubernetes_object.TABLE}:  # these are redacted
+                batch.changes.extend(self._to_change(table, row) for row in rows)
+            else:
+                for row in rows:
+                    getattr(add(), FIELD_OF[table]).CopyFrom(row)
+        return batch
 
     def _changes(self, view: View, changes: Iterable[RowChange]) -> Iterator[WatchChange]:
         for change in changes:
