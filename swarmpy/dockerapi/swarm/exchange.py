@@ -87,6 +87,9 @@ class Filters:
     def __getitem__(self, key: str) -> Sequence[str]:
         return self._values.get(key, ())
 
+    def __bool__(self) -> bool:
+        return any(self._values.values())
+
     def allows(self, key: str, value: str) -> bool:
         return not self[key] or value in self[key]
 

@@ -86,14 +86,7 @@ _cached_view = lru_cache(maxsize=CACHED_SPECS)(_view)
 """The key is the whole input, so callers with different permissions can share the cache."""
 
 
-def encode_service(
-    service: Service,
-    snapshot: Snapshot,
-    tasks: Iterable[Task] | None = None,
-    *,
-    insert_defaults: bool = False,
-) -> str:
-    """Return a service's JSON. With its `tasks`, it includes their counts."""
+def encode_service(service: Service, snapshot: Snapshot, *, insert_defaults: bool = False) -> str:
     stack = snapshot.stack_of(service)
     view = view_of(service.spec, stack, snapshot)
     spec = encode(_with_defaults(json.loads(view.spec))) if insert_defaults else view.spec
@@ -108,8 +101,6 @@ def encode_service(
     text += "}"
     if service.rollout.state in UPDATE_STATES:
         text += f',"UpdateStatus":{encode(update_status(service))}'
-    if tasks is not None:
-        text += f',"ServiceStatus":{encode(_service_status(service, tasks))}'
     if is_job(service):
         status = {
             "JobIteration": _iteration(service),
@@ -117,6 +108,11 @@ def encode_service(
         }
         text += f',"JobStatus":{encode(status)}'
     return text + "}"
+
+
+def with_task_counts(text: str, service: Service, tasks: Iterable[Task]) -> str:
+    """Add ServiceStatus to a service's JSON."""
+    return f'{text[:-1]},"ServiceStatus":{encode(_service_status(service, tasks))}}}'
 
 
 def _with_defaults(spec: Json) -> Json:

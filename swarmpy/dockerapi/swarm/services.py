@@ -30,10 +30,11 @@ from swarmpy.dockerapi.swarm.exchange import (
     version_of,
 )
 from swarmpy.dockerapi.swarm.from_native import mode_of
+from swarmpy.dockerapi.swarm.list_cache import ListCache
 from swarmpy.dockerapi.swarm.networks import HOST, ensure_host_network, find_network
 from swarmpy.dockerapi.swarm.schema import TEXT, Json, Struct, decode, decode_service_spec
 from swarmpy.dockerapi.swarm.service_rules import reject_invalid, reject_port_conflict
-from swarmpy.dockerapi.swarm.service_view import encode_service, view_of
+from swarmpy.dockerapi.swarm.service_view import encode_service, view_of, with_task_counts
 from swarmpy.dockerapi.swarm.snapshot import (
     REMOVAL_WAIT_S,
     Snapshot,
@@ -68,14 +69,28 @@ async def list_services(request: Request) -> Response:
     )
     tables = ("services", "networks", "stacks", *(["tasks"] if with_status else []))
     snapshot = await read(client_of(request), *tables)
+    services = [
+        row
+        for row in snapshot.rows("services")
+        if not (row.removing or is_attachment(row.spec.task))
+    ]
+    if filters:
+        services = [row for row in services if _matches(filters, row, snapshot)]
+    cache = ListCache() if filters else ListCache.of(request, "services")
+    texts = cache.encode(
+        services,
+        snapshot,
+        lambda row: (row.id, row.version),
+        lambda row: encode_service(row, snapshot),
+    )
+    if not with_status:
+        return await respond_list(texts)
     tasks: defaultdict[str, list[Task]] = defaultdict(list)
-    for task in snapshot.tables.get("tasks", {}).values():
+    for task in snapshot.tables["tasks"].values():
         tasks[task.service_id].append(task)
     return await respond_list(
-        encode_service(service, snapshot, tasks[service.id] if with_status else None)
-        for service in snapshot.rows("services")
-        if not (service.removing or is_attachment(service.spec.task))
-        and _matches(filters, service, snapshot)
+        with_task_counts(text, row, tasks[row.id])
+        for text, row in zip(texts, services, strict=True)
     )
 
 

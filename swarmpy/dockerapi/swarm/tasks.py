@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Hashable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 
@@ -25,6 +25,7 @@ from swarmpy.dockerapi.swarm.exchange import (
     respond_encoded,
     respond_list,
 )
+from swarmpy.dockerapi.swarm.list_cache import ListCache
 from swarmpy.dockerapi.swarm.nodes import find_node
 from swarmpy.dockerapi.swarm.service_view import STATES, TaskEncoder
 from swarmpy.dockerapi.swarm.snapshot import Snapshot, read, read_service
@@ -52,6 +53,14 @@ async def list_tasks(request: Request) -> Response:
     tasks: list[Task] = snapshot.rows("tasks") if filters.allows("runtime", "container") else []
     if attachments := {row.id for row in services.values() if is_attachment(row.spec.task)}:
         tasks = [task for task in tasks if task.service_id not in attachments]
+    if not filters:
+        versions = {row.id: row.version for row in services.values()}
+
+        def key_of(task: Task) -> Hashable:
+            return task.id, task.version, versions.get(task.service_id)
+
+        cache = ListCache.of(request, "tasks")
+        return await respond_list(cache.encode(tasks, snapshot, key_of, encoder.encode))
     if node_ids:
         tasks = [task for task in tasks if task.node_id in node_ids]
     if filters["id"] or filters["name"]:

@@ -12,14 +12,13 @@ from swarmpy.dockerapi.errors import EXCEPTION_HANDLERS
 from swarmpy.dockerapi.swarm.routes import ROUTES
 from tests.kubernetes.apiserver.simulated import with_api
 
-APP = Starlette(routes=ROUTES, exception_handlers=EXCEPTION_HANDLERS)
-
 
 class Docker:
     """Calling it returns the status and the parsed body."""
 
     def __init__(self, client):
         self.client = client
+        self.app = Starlette(routes=ROUTES, exception_handlers=EXCEPTION_HANDLERS)
 
     async def __call__(self, method, path, body=None, headers=(), **query):
         texts = {k: json.dumps(v) if isinstance(v, dict) else v for k, v in query.items()}
@@ -38,7 +37,7 @@ class Docker:
         async def send(message):
             sent.append(message)
 
-        await APP(scope, incoming.get, send)
+        await self.app(scope, incoming.get, send)
         content = b"".join(message["body"] for message in sent[1:])
         return sent[0]["status"], json.loads(content or b"null")
 

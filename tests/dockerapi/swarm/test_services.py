@@ -243,3 +243,25 @@ async def test_a_stacks_configs_and_volumes_do_not_become_kubernetes_objects(doc
     await api.swarm.run_for(15)
     assert list(api.store.view.stacks) == []
     assert [row.spec.name for row in api.store.view.volumes] == ["shop_data"]
+
+
+@simulated
+async def test_repeated_listings_show_every_change(docker, api):
+    async def assert_current():
+        """List during a change, and compare with a new server once it is complete."""
+        for path in ("/services", "/tasks"):
+            await docker.get(path)
+        await api.swarm.run_for(30)
+        for path in ("/services", "/tasks"):
+            assert await docker.get(path) == await Docker(api.client).get(path)
+
+    await docker.create(service())
+    await docker.create(service("other"))
+    await assert_current()
+    await docker.update("web", lambda spec: container_of(spec).update(Image="hello:2"))
+    await assert_current()
+    await docker("DELETE", "/services/other")
+    await assert_current()
+    [row] = await docker.get("/services", status=1)
+    assert container_of(row["Spec"])["Image"] == "hello:2"
+    assert row["ServiceStatus"]["RunningTasks"] == 1
