@@ -67,3 +67,12 @@ def test_an_export_loads_to_the_same_spec(tmp_path: Path, text: str) -> None:
     told = [f"{one.field}: {one.before} -> {one.after}" for one in differences(before, after, {})]
     assert told == []
     assert missing == []
+
+
+def test_an_object_with_an_explicit_name_keeps_it(tmp_path):
+    text = SERVICE % "volumes: ['data:/data'], networks: [back]"
+    spec = read(tmp_path, text + "volumes: {data: {name: pgdata}}\nnetworks: {back: {name: lan}}")
+    exported = read(tmp_path, export_stack_file(spec)[0])
+    assert [volume.name for volume in exported.volumes] == ["pgdata"]
+    assert {network.name for network in exported.networks} == {"lan", "shop_default"}
+    assert exported.services == spec.services

@@ -54,6 +54,9 @@ def export_stack_document(stack: StackSpec) -> tuple[dict[str, Any], list[str]]:
         "secrets": {short(item.name): _secret(item, short(item.name)) for item in stack.secrets},
     }
     for section, names in _referenced_names(services).items():
+        for item in getattr(stack, section):
+            if not item.name.startswith(prefix):  # otherwise it would get the prefix when loaded
+                own[section][item.name] = {"name": item.name, **own[section][item.name]}
         for name in sorted(names - own[section].keys()):
             own[section][name] = {"external": True}
     return {"name": stack.name, "services": services, **non_empty(own)}, missing
