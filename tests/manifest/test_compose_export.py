@@ -76,3 +76,17 @@ def test_an_object_with_an_explicit_name_keeps_it(tmp_path):
     assert [volume.name for volume in exported.volumes] == ["pgdata"]
     assert {network.name for network in exported.networks} == {"lan", "shop_default"}
     assert exported.services == spec.services
+
+
+def test_an_external_object_keeps_a_name_that_starts_with_the_stack_name(tmp_path):
+    text = SERVICE % "volumes: ['data:/data']"
+    spec = read(tmp_path, text + "volumes: {data: {name: shop_data, external: true}}")
+    document, missing = export_stack_file(spec)
+    assert read(tmp_path, document).services == spec.services
+    assert missing == []
+
+
+def test_two_objects_with_one_key_are_reported(tmp_path):
+    text = SERVICE % "volumes: ['data:/data', 'old:/old']"
+    spec = read(tmp_path, text + "volumes: {data: {}, old: {name: data, external: true}}")
+    assert export_stack_file(spec)[1] == ["volumes.data (external, and its key data is taken)"]

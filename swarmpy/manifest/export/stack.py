@@ -53,12 +53,18 @@ def export_stack_document(stack: StackSpec) -> tuple[dict[str, Any], list[str]]:
         "configs": {short(item.name): _config(item) for item in stack.configs},
         "secrets": {short(item.name): _secret(item, short(item.name)) for item in stack.secrets},
     }
-    for section, names in _referenced_names(services).items():
+    with_full_names = [export_service(service, str)[0] for service in stack.services]
+    with_full_names += [export_cron_job(cron_job, str)[0] for cron_job in stack.cron_jobs]
+    for section, names in _referenced_names(with_full_names).items():
         for item in getattr(stack, section):
             if not item.name.startswith(prefix):  # otherwise it would get the prefix when loaded
                 own[section][item.name] = {"name": item.name, **own[section][item.name]}
-        for name in sorted(names - own[section].keys()):
-            own[section][name] = {"external": True}
+        for name in sorted(names - {item.name for item in getattr(stack, section)}):
+            key = short(name)
+            if key in own[section]:
+                missing.append(f"{section}.{name} (external, and its key {key} is taken)")
+            elif (section, key) != ("networks", "default"):
+                own[section][key] = {"external": True, **({} if key == name else {"name": name})}
     return {"name": stack.name, "services": services, **non_empty(own)}, missing
 
 
@@ -91,12 +97,12 @@ NOT_EXPORTED = (
 )
 
 
-def _referenced_names(services: dict[str, Any]) -> dict[str, set[str]]:
+def _referenced_names(services: Iterable[dict[str, Any]]) -> dict[str, set[str]]:
     """Return the names that services refer to, by section."""
     found: dict[str, set[str]] = {
         key: set() for key in ("networks", "volumes", "configs", "secrets")
     }
-    for service in services.values():
+    for service in services:
         found["networks"].update(set(service.get("networks", ())) - {"default"})
         for mount in service.get("volumes", ()):
             if mount["type"] == "volume" and mount.get("source"):
