@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from typer.testing import CliRunner
 
-from swarmpy.cli.diagnose.problems import GOSSIP_REMEDY, path_problems
+from swarmpy.cli.diagnose.problems import GOSSIP_REMEDY, Causes, path_problems
 from swarmpy.cli.local import readiness
 from swarmpy.cli.main import app
 from swarmpy.client.local import LocalClient
@@ -58,8 +58,8 @@ def test_a_node_token_from_an_older_manager_is_revoked(run, control):
 
 def test_a_lost_address_is_not_reported_as_a_closed_port():
     probe, nodes = NodeProbe(from_id="a", to_id="b"), {"a": Node(id="a"), "b": Node(id="b")}
-    assert [problem.remedy for problem in path_problems(probe, nodes)] == [GOSSIP_REMEDY]
+    assert [problem.remedy for problem in path_problems(probe, nodes, Causes())] == [GOSSIP_REMEDY]
     nodes["b"] = Node(id="b", description=NodeDescription(missing_addresses=["10.0.0.2"]))
-    [problem] = path_problems(probe, nodes)
+    [problem] = path_problems(probe, nodes, Causes())
     assert "no longer has the address 10.0.0.2" in problem.description
     assert "--advertise-addr" in problem.remedy

@@ -173,9 +173,11 @@ RPC_REQUESTS = {
         "namespace": "shop",
         "account": manifests("old")["ServiceAccount"]["metadata"]["name"],
     },
+    "CreateService": {"spec": builders.service_spec("other")},
     "DeleteObjects": {"objects": [control_pb2.ObjectName(kind="stack", name="shop")]},
     "DeployStack": {"spec": STACK},
     "Rebalance": {},
+    "UpdateService": {"service": "shop_target", "spec": builders.service_spec("shop_target")},
     "WriteKubernetesObjects": {
         "writes": [{"kind": "ConfigMap", "namespace": "shop", "name": "old", "delete": True}]
     },
@@ -186,6 +188,7 @@ RPCS = [
     for service in module.DESCRIPTOR.services_by_name.values()
     for method in service.methods
     if "dry_run" in method.input_type.fields_by_name
+    and method.name != "PruneNodes"  # changes engines, not the store: simulation/test_storage.py
 ]
 
 
