@@ -57,7 +57,7 @@ networks:
   plain: {driver: overlay, driver_opts: {encrypted: "false"}}
 """
 NODE_PORTS = {7947, 80, 443, 8080, 8081, 8082}
-MANAGER_PORTS = {2377, 2378, 6443}
+MANAGER_PORTS = {2374, 2377, 2378, 6443}
 WIREGUARD = "swarmpy.dataplane.wireguard"  # only where the kernel has none
 HELPERS = {"swarmpy.gossip", "swarmpy.ingress.worker", WIREGUARD}
 FIREWALL = """

@@ -282,8 +282,10 @@ def test_changing_a_load_balancers_selector_fails_no_request(cluster: Cluster) -
         until(lambda: len(answers) > 10, 30, "blue responds")
         cluster.swarmpy(first, "balancer", "select", "site", "colour=green")
         moved = time.monotonic()
-        until(lambda: answers[-1][0] > moved + 4, 30, "enough time has passed")
-        enough.set()
+        try:
+            until(lambda: sum(at > moved + 2 for at, _ in answers) >= 20, 60, "20 more responses")
+        finally:
+            enough.set()
         requests.result()
     assert all(output for _, output in answers), "no request fails meanwhile"
     assert {output[0] for at, output in answers if at < moved - 2} <= blue
