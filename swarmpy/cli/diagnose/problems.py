@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from ipaddress import ip_address
 
 from swarmpy.client.address import API_PORT
 from swarmpy.core.network.connectivity import NAMES, PUBLISHED, VIRTUAL
@@ -101,11 +102,12 @@ def _nat_problem(
     ports = (port for probe in inbound for port in probe.ports if port.purpose in {API, CLUSTER})
     if not inbound or any(result.HasField("stream_s") for result in (*inbound, *ports)):
         return None
-    if local.source_address not in {"", advertised, local.private_address}:
+    source = local.source_address
+    if source not in {"", advertised, local.private_address} and not ip_address(source).is_loopback:
         return NetworkProblem(
             f"{name} is unreachable at its advertised address {advertised}; its connections come "
-            f"from {local.source_address}, so it is behind NAT or advertises the wrong address",
-            f"on {name}: swarmpy start --advertise-addr {local.source_address}",
+            f"from {source}, so it is behind NAT or advertises the wrong address",
+            f"on {name}: swarmpy start --advertise-addr {source}",
         )
     if not local.private_address:
         return None
