@@ -43,6 +43,7 @@ SHARE = "mount //nas/media"
 COMMANDS = {
     "stack deploy": ["-c compose.yaml shop"],
     "rebalance": [""],
+    "system prune": [""],
     "apply": ["-f new.yaml", "-f new.yaml --prune --all"],
     "diff": ["-f new.yaml"],
     "replace": ["-f changed.yaml"],
@@ -60,7 +61,7 @@ COMMANDS = {
     "expose": ["deployment web --port=80"],
     "autoscale": ["deployment web --max=2"],
 }
-"""Command -> arguments that would change the store. Rebalance has its own test with tasks."""
+"""Command -> arguments that would change the store. Rebalance and prune have tests with tasks."""
 EXIT_CODES = {"stack deploy": 2, "diff": 1}
 """These commands report through their exit code that something would change."""
 
