@@ -11,19 +11,11 @@ from pathlib import Path
 import pytest
 
 from tests.e2e import hosts as test_hosts
-from tests.e2e import systemd_guest
 from tests.e2e.hosts import Host
 from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
 from tests.e2e.paths import REPO_ROOT
 
 SCRIPTS = REPO_ROOT / "scripts"
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_setupnodes(config: pytest.Config) -> None:
-    """Download the guest's packages for the long tier. The workers' sandboxes have no network."""
-    if config.getoption("markexpr").startswith("long") and systemd_guest.is_supported():
-        subprocess.run([systemd_guest.SCRIPT, "fetch"], check=False)  # its test reports a failure
 
 
 @pytest.fixture(scope="session")
