@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from ipaddress import ip_address
 
 from swarmpy.client.address import API_PORT
 from swarmpy.core.network.connectivity import NAMES, PUBLISHED, VIRTUAL
@@ -103,7 +102,7 @@ def _nat_problem(
     if not inbound or any(result.HasField("stream_s") for result in (*inbound, *ports)):
         return None
     source = local.source_address
-    if source not in {"", advertised, local.private_address} and not ip_address(source).is_loopback:
+    if source not in {"", advertised, local.private_address} and not source.startswith("127."):
         return NetworkProblem(
             f"{name} is unreachable at its advertised address {advertised}; its connections come "
             f"from {source}, so it is behind NAT or advertises the wrong address",
