@@ -327,7 +327,7 @@ def test_an_external_address_works_on_whichever_node_has_it(
             "ip", "-n", FABRIC, "neigh", "flush", "to", EXTERNAL_IP
         )  # stands in for a gratuitous ARP
         seen = {(name, CLIENT) for name in hostnames_of(cluster.hosts, "t_blue")}
-        assert {tuple(request_address(EXTERNAL_IP, 8091)) for _ in range(16)} == seen
+        assert {tuple(request_address(EXTERNAL_IP, 8091)) for _ in range(40)} == seen
         run("ip", "-n", host.namespace, "addr", "del", f"{EXTERNAL_IP}/24", "dev", "eth0")
 
 
