@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import array  # noqa: F401  socket.recv_fds imports it on first use, after privileges are dropped
 import gc
 import os
 import socket
