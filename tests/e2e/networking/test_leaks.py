@@ -96,7 +96,7 @@ def host_state(host: Host) -> Counter[str]:
 
 def is_clean(host: Host) -> bool:
     """Return whether no network or volume of the stacks remains."""
-    return not any("swb" in line or "brief" in line for line in host_state(host))
+    return not any(re.search(r"swb\d|brief", line) for line in host_state(host))
 
 
 def count_open_files(cluster: Cluster, host: Host) -> int:
