@@ -1,0 +1,47 @@
+"""Who a dashboard request is from, and the SDK client that has this user's rights."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Protocol
+
+from swarmpy.errors import PermissionDenied
+
+if TYPE_CHECKING:
+    from starlette.requests import HTTPConnection
+
+    from swarmpy.client.client import Client
+
+CLOSE_UNAUTHENTICATED = 4401
+"""The WebSocket close code that makes the front end show the login page."""
+
+
+class Unauthenticated(PermissionDenied):
+    """The request has no valid session. The HTTP status is 401."""
+
+
+@dataclass(frozen=True, slots=True)
+class Session:
+    client: Client
+    """The managers authorize and audit its calls as `user`. The authenticator closes it."""
+    user: str
+    can_log_out: bool = False
+
+
+class Authenticator(Protocol):
+    async def authenticate(self, connection: HTTPConnection) -> Session:
+        """Return the session of a request or WebSocket. Raises Unauthenticated."""
+        ...
+
+
+class LocalAuthenticator:
+    """For `swarmpy ui`: whoever knows the secret URL has the rights of the command's user."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._session: Session | None = None
+
+    async def authenticate(self, connection: HTTPConnection) -> Session:
+        if self._session is None:
+            self._session = Session(self._client, (await self._client.check_access()).user)
+        return self._session
