@@ -1,0 +1,123 @@
+"""The interface to the files in a node's volumes: archives, and copies between nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Protocol
+
+from swarmpy.pb.objects_pb2 import Volume
+
+if TYPE_CHECKING:
+    from swarmpy.interfaces.transfer import TransferStream
+
+
+@dataclass(frozen=True, slots=True)
+class CopyResult:
+    """The totals of one export, import or synchronization pass."""
+
+    entries: int = 0
+    """Files, directories and links, including the root directory."""
+    data_bytes: int = 0
+    """The content of all files, without holes."""
+    sent_bytes: int = 0
+    """The part of `data_bytes` that was transferred."""
+    warnings: tuple[str, ...] = ()
+
+
+Progress = Callable[[CopyResult], None]
+"""Called on the event loop with the totals so far, a few times per second at most."""
+
+
+@dataclass(frozen=True, slots=True)
+class Staging:
+    """Identifies a staging copy on a node."""
+
+    volume_id: str
+    id: str
+    """Chosen by the caller: letters, digits and hyphens, such as "move-<id>"."""
+
+
+class VolumeData(Protocol):
+    """Reads and replaces the data of this node's volumes.
+
+    New data is written to a staging copy, which tasks and `Runtime.volume_ids` do not see. A
+    staging copy survives restarts and stays until `discard`, also after an error or a `commit`.
+    Calls for the same staging copy run one at a time.
+
+    No call ends its stream, so the caller can exchange its own frames before and after it.
+
+    Every call can raise:
+        WrongState: the volume's data is not a local directory, or a file cannot be read or written.
+        StorageFull: the disk is full.
+        EngineUnavailable: the engine does not respond.
+    """
+
+    async def has_data(self, volume: Volume) -> bool:
+        """Return whether the volume exists on this node and is not empty."""
+
+    async def in_use(self, volume: Volume) -> bool:
+        """Return whether a running container mounts the volume, whoever started it."""
+
+    async def export_archive(self, volume: Volume, stream: TransferStream) -> CopyResult:
+        """Send the volume as an archive.
+
+        Raises:
+            NotFound: the volume does not exist on this node.
+        """
+
+    async def import_archive(
+        self, volume: Volume, staging_id: str, stream: TransferStream
+    ) -> CopyResult:
+        """Unpack an archive, which lasts until the stream ends, into a new staging copy.
+
+        On return, the copy is verified and durable.
+
+        Raises:
+            InvalidInput: it is not an archive, or it has an entry that is not allowed.
+            StorageCorrupt: the archive is truncated or damaged.
+        """
+
+    async def sync_source(self, volume: Volume, stream: TransferStream) -> CopyResult:
+        """Serve one pass of the peer's `sync_target`. Either side may have opened the stream.
+
+        Returns once the target has confirmed the pass. The source keeps no state between passes.
+
+        Raises:
+            NotFound: the volume does not exist on this node.
+        """
+
+    async def sync_target(
+        self,
+        volume: Volume,
+        staging_id: str,
+        stream: TransferStream,
+        progress: Progress | None = None,
+    ) -> CopyResult:
+        """Create or update a staging copy from the peer's `sync_source`, receiving only changes.
+
+        On return, the copy is verified and durable. It equals the source if nothing wrote to the
+        source during the pass. A pass that failed or was interrupted can be repeated.
+
+        Raises:
+            StorageCorrupt: the verification failed; another pass repairs the copy.
+            WrongState: the copy is already committed, or both nodes share the volume's directory.
+        """
+
+    async def commit(self, volume: Volume, staging_id: str) -> None:
+        """Atomically replace the volume's data with a staging copy, creating the volume if needed.
+
+        Until `discard`, which frees the replaced data, repeating the call changes nothing. After a
+        crash in the middle, the volume has its old or its new data; a new volume may be empty.
+
+        Raises:
+            NotFound: there is no such staging copy.
+            WrongState: the last import or pass did not finish.
+            InUse: a running container mounts the volume.
+        """
+
+    async def discard(self, staging: Staging) -> None:
+        """Remove a staging copy, if it exists. This never affects the volume."""
+
+    async def staged(self) -> list[Staging]:
+        """Return this node's staging copies, including committed ones."""
