@@ -14,6 +14,7 @@ from swarmpy.pb import access_pb2 as _access_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
+from swarmpy.pb import volume_move_pb2 as _volume_move_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -2047,6 +2048,7 @@ class Volume(_message.Message):
     CANDIDATE_NODE_IDS_FIELD_NUMBER: _builtins.int
     CONFIRMED_AT_MS_FIELD_NUMBER: _builtins.int
     HAS_SUB_PATHS_FIELD_NUMBER: _builtins.int
+    HOLD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2076,6 +2078,8 @@ class Volume(_message.Message):
     def candidate_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """nodes that report holding its data while it is bound to another node"""
 
+    @_builtins.property
+    def hold(self) -> _volume_move_pb2.VolumeHold: ...
     def __init__(
         self,
         *,
@@ -2093,10 +2097,11 @@ class Volume(_message.Message):
         candidate_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         confirmed_at_ms: _builtins.int = ...,
         has_sub_paths: _builtins.bool = ...,
+        hold: _volume_move_pb2.VolumeHold | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["hold", b"hold", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["candidate_node_ids", b"candidate_node_ids", "confirmed_at_ms", b"confirmed_at_ms", "created_at_ms", b"created_at_ms", "has_sub_paths", b"has_sub_paths", "id", b"id", "made_like", b"made_like", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["candidate_node_ids", b"candidate_node_ids", "confirmed_at_ms", b"confirmed_at_ms", "created_at_ms", b"created_at_ms", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "made_like", b"made_like", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -61,8 +61,9 @@ class Daemon:
         self._ids = IdSource(world.rng(f"{host.name}/ids/{boot}"))
         self._rng = world.rng(f"{host.name}/daemon/{boot}")
         self.store: Store | None = None
-        """Set on managers, as is `raft`."""
+        """Set on managers, as are `raft` and `manager`."""
         self.raft: RaftNode | None = None
+        self.manager: Manager | None = None
         self._neighbours = FakeNeighbours(FakeGossip(host.clock), host.name, f"{host.name}:7947")
         """It has no keys and is therefore inactive. gossip_sim simulates gossip separately."""
         self._running_agent: Agent | None = None
@@ -163,7 +164,7 @@ class Daemon:
             neighbours=self._neighbours,
             kubernetes=Backend(),
         )
-        self.store, self.raft = store, raft
+        self.store, self.raft, self.manager = store, raft, manager
         server = await transport.serve(f"{host.name}:{API_PORT}", manager.register)
         cleanup.push_async_callback(server.stop, 0)
         group.create_task(raft.run(), name=f"{host.name}/raft")

@@ -19,6 +19,7 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import BalancedPort
 from swarmpy.pb.types_pb2 import PortConfig, TaskState
+from swarmpy.pb.volume_move_pb2 import VolumeHold
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,6 +234,14 @@ class SetVolumeNodes:
 
 
 @dataclass(frozen=True, slots=True)
+class SetVolumeHold:
+    """Set a volume's hold, or with None end it."""
+
+    volume_id: str
+    hold: VolumeHold | None
+
+
+@dataclass(frozen=True, slots=True)
 class SetRevisionOutcome:
     """Record the outcome of a stack revision's rollout."""
 
@@ -275,6 +284,7 @@ Action: TypeAlias = (
     | RecordSchedule
     | RemoveVolume
     | SetVolumeNodes
+    | SetVolumeHold
     | SetRevisionOutcome
     | DeleteRow
     | RecordEvent

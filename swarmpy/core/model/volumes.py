@@ -74,6 +74,11 @@ def is_bound(volume: Volume) -> bool:
     return volume.spec.scope != VOLUME_SCOPE_NODE and bool(volume.node_ids)
 
 
+def is_held(volume: Volume) -> bool:
+    """Return whether a hold keeps the volume's tasks from running (core/volumes/hold.py)."""
+    return volume.HasField("hold") and not volume.hold.live
+
+
 def is_sub_path(path: str) -> bool:
     """Return whether a path is relative and has no component that leaves its directory."""
     return not path.startswith("/") and ".." not in path.split("/") and "\0" not in path
@@ -184,16 +189,8 @@ def volume_affinity_of(task: Task, used: list[VolumeUse]) -> VolumeAffinity:
     """Return the node affinity and the drivers that a task's volumes require."""
     drivers = tuple(sorted({use.declared.spec.driver for use in used} - {"", "local"}))
     for use in used:
-        if use.has_name_conflict:
-            return VolumeAffinity(
-                conflict=f"volume {use.name} belongs to another service; rename volume "
-                f"{use.source} or this service"
-            )
-        if use.volume is not None and use.volume.candidate_node_ids and not use.volume.node_ids:
-            return VolumeAffinity(
-                conflict=f"volume {use.name} has no node, but its data exists (swarmpy volume ls): "
-                f"swarmpy volume reattach {use.name} NODE"
-            )
+        if reason := _unavailable_reason(use):
+            return VolumeAffinity(conflict=reason)
     bound = [use for use in used if use.node_id]
     if not bound:
         return VolumeAffinity(drivers=drivers)
@@ -211,6 +208,26 @@ def volume_affinity_of(task: Task, used: list[VolumeUse]) -> VolumeAffinity:
             f"node {task.node_id}; use volume scope node, or do not use global mode"
         )
     return VolumeAffinity(first.node_id, ", ".join(use.name for use in bound), drivers)
+
+
+def _unavailable_reason(use: VolumeUse) -> str:
+    """Return why no task can use a volume now, or ""."""
+    if use.has_name_conflict:
+        return (
+            f"volume {use.name} belongs to another service; rename volume {use.source} or this "
+            "service"
+        )
+    if use.volume is not None and is_held(use.volume):
+        return (
+            f"volume {use.name} is held for a {use.volume.hold.purpose}; the task starts when "
+            "that has finished"
+        )
+    if use.volume is not None and use.volume.candidate_node_ids and not use.volume.node_ids:
+        return (
+            f"volume {use.name} has no node, but its data exists (swarmpy volume ls): "
+            f"swarmpy volume reattach {use.name} NODE"
+        )
+    return ""
 
 
 def invalid_slot_mounts(spec: ServiceSpec, find: VolumeLookup) -> list[str]:

@@ -40,6 +40,7 @@ from swarmpy.core.model.actions import (
     SetReplicas,
     SetRevisionOutcome,
     SetRollout,
+    SetVolumeHold,
     SetVolumeNodes,
     StartAt,
 )
@@ -48,8 +49,9 @@ from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
 from swarmpy.core.model.service import resize
 from swarmpy.core.model.task import is_serving, is_valid_transition
-from swarmpy.core.model.volumes import VolumeLookup, new_volume, volume_uses
+from swarmpy.core.model.volumes import VolumeLookup, is_held, new_volume, volume_uses
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
+from swarmpy.core.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
 from swarmpy.manager.queries.service_revisions import revert_to_revision
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
@@ -75,13 +77,15 @@ def volume_finder(view: View) -> VolumeLookup:
 
 
 def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> bool:
-    """Bind a task's volumes to a node. Return False if one of them is bound elsewhere.
+    """Bind a task's volumes to a node. Return False if one is held or bound elsewhere.
 
     `task` is the object being written, and the ids of its volumes are recorded in it.
     """
     used = volume_uses(task, volume_finder(tx.view)) if tx.view.volumes else ()
     if not used:
         return True
+    if any(use.volume is not None and is_held(use.volume) for use in used):
+        return False
     claimed: dict[str, str] = {}
     for use in used:
         if use.has_name_conflict:
@@ -146,10 +150,10 @@ def apply_actions(tx: Transaction, actions: Iterable[Action], ids: IdSource, now
                 _create(tx, action, ids)
             case RecordSchedule():
                 _record_schedule(tx, action)
-            case DeleteTask(task_id):
-                tx.tasks.delete(task_id)
-            case DeleteRow(table, row_id):
-                tx.table(table).delete(row_id)
+            case SetVolumeHold():
+                _edit_volume(tx, action)
+            case DeleteTask() | DeleteRow():
+                _delete(tx, action)
             case (
                 AllocateBalancer()
                 | AllocateSubnet()
@@ -201,6 +205,13 @@ def _create(tx: Transaction, action: CreateTask | CreateRun | RecordEvent, ids: 
             tx.events.create(_with_id(event, ids))
 
 
+def _delete(tx: Transaction, action: DeleteTask | DeleteRow) -> None:
+    if isinstance(action, DeleteTask):
+        tx.tasks.delete(action.task_id)
+    else:
+        tx.table(action.table).delete(action.row_id)
+
+
 def _extend_drain(tx: Transaction, task: Task, desired_state: int) -> None:
     is_stopping = desired_state > task.desired_state and is_serving(task)
     if is_stopping and (service := tx.view.services.find(task.service_id)) is not None:
@@ -250,6 +261,13 @@ def _record_schedule(tx: Transaction, action: RecordSchedule) -> None:
     with tx.cron_jobs.edit(action.cron_job_id) as cron_job:
         cron_job.considered_until_ms = action.until_ms
         cron_job.last_scheduled_at_ms = action.started_ms or cron_job.last_scheduled_at_ms
+
+
+def _edit_volume(tx: Transaction, action: SetVolumeHold) -> None:
+    with tx.volumes.edit(action.volume_id) as volume:
+        volume.ClearField("hold")
+        if action.hold is not None:
+            volume.hold.CopyFrom(action.hold)
 
 
 def _edit_other(
@@ -378,17 +396,27 @@ def _edit_task(
 
 
 def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: int) -> None:
-    """Assign a task to a node, or shut it down if one of its volumes is now bound elsewhere."""
+    """Assign a task to a node, or shut it down if one of its volumes is now unavailable there."""
     with tx.tasks.edit(task_id) as task:
         assert task.node_id in {"", node_id}, "a task never moves"
         if not claim_volumes(tx, task, node_id, ids):
             task.desired_state = TASK_STATE_SHUTDOWN
+            _replace_if_held(tx, task, ids)
             return
         task.node_id = node_id
         task.pending_reason = ""
         task.nominated_node_id = ""
         _set_state(task, TASK_STATE_ASSIGNED, now_ms)
         _set_service_variables(tx, task)
+
+
+def _replace_if_held(tx: Transaction, task: Task, ids: IdSource) -> None:
+    """Give a task that was allocated before a hold began a replacement that waits for its end."""
+    used = volume_uses(task, volume_finder(tx.view))
+    if any(use.volume is not None and is_held(use.volume) for use in used):
+        siblings = tx.view.tasks.by("service_id", task.service_id)
+        node_id = "" if task.bound_by else task.node_id
+        _create(tx, CreateTask(replacement_of(task, siblings, node_id)), ids)
 
 
 def _set_state(task: Task, state: TaskState.ValueType, now_ms: int) -> None:

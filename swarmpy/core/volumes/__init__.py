@@ -1,0 +1,1 @@
+"""Decisions about holds on volumes and moves of volumes between nodes."""

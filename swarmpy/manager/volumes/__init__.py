@@ -1,0 +1,1 @@
+"""Holds on volumes, and moves of volumes between nodes."""
