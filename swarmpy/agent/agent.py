@@ -34,6 +34,7 @@ from swarmpy.agent.tasks.live_files import LiveFiles
 from swarmpy.agent.tasks.pull_reports import PullReports
 from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
+from swarmpy.agent.transfers import NodeTransfers
 from swarmpy.agent.volumes import VolumeSync
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.network.gossip_endpoints import node_announcement
@@ -58,6 +59,7 @@ from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.objects_pb2 import ManagerStatus, Network, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NodeRole
+from swarmpy.rpc.transfer_port import TransferPort
 from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup, cancel_and_wait
 
@@ -125,6 +127,9 @@ class Agent:
     """Returns the configured addresses that the host has lost."""
     metrics_address: str = ""
     """host:port of the TLS metrics listener; empty if it is disabled."""
+    transfer_port: TransferPort | None = None
+    """If None, transfers between nodes pass through the leader."""
+    transfers: NodeTransfers = field(init=False)
     session_state: SessionState = field(default_factory=SessionState)
     """Kept up to date by `run`."""
     serving: asyncio.Event = field(default_factory=asyncio.Event)
@@ -133,6 +138,9 @@ class Agent:
     _detach_requested: asyncio.Event = field(default_factory=asyncio.Event, init=False)
     _detached: asyncio.Event = field(default_factory=asyncio.Event, init=False)
     _worker: Worker | None = field(init=False, default=None)
+
+    def __post_init__(self) -> None:
+        self.transfers = NodeTransfers(self.transport, self.clock, self.transfer_port)
 
     def tasks(self) -> list[Task]:
         """Return the local tasks, each with its last reported status."""
@@ -199,6 +207,7 @@ class Agent:
             routes=routes,
             overlays=overlays,
             volumes=volumes,
+            transfers=self.transfers,
             disk=DiskWatch(self.runtime, self.clock),
             engine=EngineWatch(self.runtime, self.clock),
             description=NodeDescriber(
@@ -262,6 +271,8 @@ class Agent:
             group.create_task(gossip_sync.run(), name="gossip sync")
             if dns is not None:
                 group.create_task(dns.run(), name="dns")
+            if self.transfer_port is not None:
+                group.create_task(self.transfer_port.run(), name="transfer port")
             session = self._maintain_session(components, context.dependencies)
             group.create_task(session, name="session")
             group.create_task(self._report_serving(routes), name="serving")
@@ -361,12 +372,11 @@ class Agent:
         """
         host, _, port = address.rpartition(":")
         is_own_nat = self.private_address and host == self.address  # it may not route this back
-        channel = self.transport.channel(
-            f"{self.private_address}:{port}" if is_own_nat else address
-        )
+        target = f"{self.private_address}:{port}" if is_own_nat else address
+        channel = self.transport.channel(target)
         session = Session(DispatcherStub(channel), components)
         try:
-            with self.session_state.tracking(session, address):
+            with self.session_state.tracking(session, address), self.transfers.using_leader(target):
                 await session.run(hello)
         except NotLeader as error:
             return error.leader, session.was_accepted

@@ -23,6 +23,7 @@ from swarmpy.agent.storage import serve_storage_request
 from swarmpy.agent.stream import Stream
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.worker import Worker
+from swarmpy.agent.transfers import NodeTransfers
 from swarmpy.agent.usage import measure_usage
 from swarmpy.agent.volumes import VolumeSync
 from swarmpy.core.cluster.protocol_versions import (
@@ -127,6 +128,7 @@ class SessionComponents:
     routes: RouteSync
     overlays: OverlaySync
     volumes: VolumeSync
+    transfers: NodeTransfers
     disk: DiskWatch
     engine: EngineWatch
     description: NodeDescriber
@@ -237,7 +239,7 @@ class Session:
                     components.on_ca(message.ca)
                 case "probe" | "usage" | "ingress" | "storage":
                     group.create_task(self._report(message))
-                case "logs" | "exec":
+                case "logs" | "exec" | "transfer":
                     group.create_task(self._serve(message))
                 case unknown:
                     log.warning("unknown_message", message=unknown)
@@ -264,6 +266,9 @@ class Session:
             log.warning("role_change_failed", role=NodeRole.Name(role), error=error.message)
 
     async def _serve(self, message: ManagerMessage) -> None:
+        if message.HasField("transfer"):  # these have their own limit
+            await self._components.transfers.accept(message.transfer)
+            return
         if self._requests.locked():
             log.warning("request_dropped", limit=MAX_CONCURRENT_REQUESTS)
             return

@@ -21,7 +21,12 @@ from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.lifecycle.overlap import Overlap
 from swarmpy.daemon.metrics.exporter import Exporter
-from swarmpy.daemon.roles.backends import create_ingress, create_overlay, create_runtime
+from swarmpy.daemon.roles.backends import (
+    create_ingress,
+    create_overlay,
+    create_runtime,
+    create_transfer_port,
+)
 from swarmpy.daemon.roles.data_plane import open_data_plane
 from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.gossip import GossipComponent
@@ -183,6 +188,7 @@ class Node:
             published_address=settings.published_on,
             metrics_address=settings.metrics_address,
             missing_addresses=addresses.missing,
+            transfer_port=create_transfer_port(settings, lambda: self._identity),
         )
         if settings.address_change_pending:
             agent.apply_address_change()

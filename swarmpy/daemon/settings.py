@@ -24,6 +24,7 @@ CLUSTER_PORT = 2377
 """Raft and the join protocol, over TLS."""
 GOSSIP_PORT = 7947
 """UDP and TCP between all nodes. Docker Swarm uses 7946."""
+TRANSFER_PORT = 7950
 DOCKER_PORT = 2374
 """The engine itself may use 2375 and 2376."""
 DEFAULT_ENGINE = "unix:///var/run/docker.sock"
@@ -45,6 +46,7 @@ OPTIONAL_PORTS = (
     "metrics_tls_port",
     "kubernetes_port",
     "docker_port",
+    "transfer_port",
 )
 RUNTIMES = ("auto", "docker", "process")
 DATA_PLANES = ("auto", "nftables", "ipvs", "mesh")
@@ -120,6 +122,8 @@ class Settings:
     """The Kubernetes API port of a manager; 0 disables it."""
     docker_port: int = DOCKER_PORT
     """The Docker API's TLS port on a manager; 0 disables it."""
+    transfer_port: int = TRANSFER_PORT
+    """The port for images and volumes from other nodes; with 0 they pass through the leader."""
     hostname: str = ""
     """The node's name. Defaults to the hostname of the host."""
     generic_resources: dict[str, int] = field(default_factory=dict)
@@ -244,7 +248,7 @@ def _check_ports(settings: Settings) -> None:
         minimum = 1 if name in REQUIRED_PORTS else 0
         if not minimum <= port <= 65535:
             raise InvalidInput(f"invalid {name} {port}: expected a number from {minimum} to 65535")
-        if name == "docker_port" and port == DOCKER_PORT:
+        if (name, port) in {("docker_port", DOCKER_PORT), ("transfer_port", TRANSFER_PORT)}:
             continue  # nodes from before this setting may use its default for something else
         if port and port in used:
             raise InvalidInput(

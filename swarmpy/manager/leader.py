@@ -14,6 +14,7 @@ from swarmpy.manager.brokers.ingress import IngressBroker
 from swarmpy.manager.brokers.logs import LogBroker
 from swarmpy.manager.brokers.stats import StatsCollector
 from swarmpy.manager.brokers.storage import StorageBroker
+from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.cancel_scope import CancelScopeGroup
 from swarmpy.manager.certs.acme_certificates import AcmeIssuer
 from swarmpy.manager.certs.ca_rotation import CaRotator
@@ -52,6 +53,7 @@ class LeaderState:
         self.liveness = LivenessMonitor(ctx, self.sessions)
         self.logs = LogBroker(ctx, self.sessions)
         self.execs = ExecBroker(ctx, self.sessions)
+        self.transfers = TransferBroker(ctx, self.sessions)
         self.connectivity = ConnectivityBroker(ctx, self.sessions)
         self.stats = StatsCollector(ctx, self.sessions)
         self.autoscaler = Autoscaler(ctx, self.stats)

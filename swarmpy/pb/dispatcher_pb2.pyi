@@ -10,6 +10,7 @@ from google.protobuf.internal import containers as _containers
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
+from swarmpy.pb import transfer_pb2 as _transfer_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -409,6 +410,7 @@ class ManagerMessage(_message.Message):
     INGRESS_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
     STORAGE_FIELD_NUMBER: _builtins.int
+    TRANSFER_FIELD_NUMBER: _builtins.int
     CA_FIELD_NUMBER: _builtins.int
     role: _types_pb2.NodeRole.ValueType
     """the node's desired role"""
@@ -445,6 +447,8 @@ class ManagerMessage(_message.Message):
     @_builtins.property
     def storage(self) -> _storage_pb2.StorageRequest: ...
     @_builtins.property
+    def transfer(self) -> _transfer_pb2.TransferRequest: ...
+    @_builtins.property
     def ca(self) -> Global___CaUpdate:
         """during a CA rotation: in each session, and for each phase"""
 
@@ -465,13 +469,14 @@ class ManagerMessage(_message.Message):
         ingress: Global___IngressQuestion | None = ...,
         left: Global___LeftTasks | None = ...,
         storage: _storage_pb2.StorageRequest | None = ...,
+        transfer: _transfer_pb2.TransferRequest | None = ...,
         ca: Global___CaUpdate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "storage", b"storage", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "storage", b"storage", "transfer", b"transfer", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "storage", b"storage", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "storage", b"storage", "transfer", b"transfer", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignments", "diff", "acknowledged", "managers", "logs", "exec", "role", "gossip", "probe", "usage", "ingress", "left", "storage", "ca"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignments", "diff", "acknowledged", "managers", "logs", "exec", "role", "gossip", "probe", "usage", "ingress", "left", "storage", "transfer", "ca"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 

@@ -5,6 +5,7 @@ import warnings
 
 from swarmpy.pb import dispatcher_pb2 as swarmpy_dot_pb_dot_dispatcher__pb2
 from swarmpy.pb import join_pb2 as swarmpy_dot_pb_dot_join__pb2
+from swarmpy.pb import transfer_pb2 as swarmpy_dot_pb_dot_transfer__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -49,6 +50,16 @@ class DispatcherStub:
                 '/swarmpy.v1.Dispatcher/AttachExec',
                 request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.ExecOutput.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.ExecInput.FromString,
+                _registered_method=True)
+        self.OpenTransfer = channel.stream_stream(
+                '/swarmpy.v1.Dispatcher/OpenTransfer',
+                request_serializer=swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.FromString,
+                _registered_method=True)
+        self.AttachTransfer = channel.stream_stream(
+                '/swarmpy.v1.Dispatcher/AttachTransfer',
+                request_serializer=swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.FromString,
                 _registered_method=True)
         self.RenewCertificate = channel.unary_unary(
                 '/swarmpy.v1.Dispatcher/RenewCertificate',
@@ -107,6 +118,20 @@ class DispatcherServicer:
 
     def AttachExec(self, request_iterator, context):
         """The agent's side of one ExecRequest. The first frame identifies the request.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def OpenTransfer(self, request_iterator, context):
+        """Opens a transfer stream to another node, if the stored state allows it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AttachTransfer(self, request_iterator, context):
+        """The agent's side of one TransferRequest. The first frame identifies the request.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -178,6 +203,16 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.AttachExec,
                     request_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.ExecOutput.FromString,
                     response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.ExecInput.SerializeToString,
+            ),
+            'OpenTransfer': grpc.stream_stream_rpc_method_handler(
+                    servicer.OpenTransfer,
+                    request_deserializer=swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.SerializeToString,
+            ),
+            'AttachTransfer': grpc.stream_stream_rpc_method_handler(
+                    servicer.AttachTransfer,
+                    request_deserializer=swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.SerializeToString,
             ),
             'RenewCertificate': grpc.unary_unary_rpc_method_handler(
                     servicer.RenewCertificate,
@@ -296,6 +331,60 @@ class Dispatcher:
             '/swarmpy.v1.Dispatcher/AttachExec',
             swarmpy_dot_pb_dot_dispatcher__pb2.ExecOutput.SerializeToString,
             swarmpy_dot_pb_dot_dispatcher__pb2.ExecInput.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def OpenTransfer(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/swarmpy.v1.Dispatcher/OpenTransfer',
+            swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.SerializeToString,
+            swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AttachTransfer(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/swarmpy.v1.Dispatcher/AttachTransfer',
+            swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.SerializeToString,
+            swarmpy_dot_pb_dot_transfer__pb2.TransferFrame.FromString,
             options,
             channel_credentials,
             insecure,

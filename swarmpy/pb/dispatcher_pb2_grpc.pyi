@@ -7,6 +7,7 @@ from collections import abc as _abc
 from grpc import aio as _aio
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
 from swarmpy.pb import join_pb2 as _join_pb2
+from swarmpy.pb import transfer_pb2 as _transfer_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -40,6 +41,10 @@ class DispatcherStub:
     """Sends the lines for one LogRequest. The manager ends the call when no client is reading."""
     AttachExec: _grpc.StreamStreamMultiCallable[_dispatcher_pb2.ExecOutput, _dispatcher_pb2.ExecInput]
     """The agent's side of one ExecRequest. The first frame identifies the request."""
+    OpenTransfer: _grpc.StreamStreamMultiCallable[_transfer_pb2.TransferFrame, _transfer_pb2.TransferFrame]
+    """Opens a transfer stream to another node, if the stored state allows it."""
+    AttachTransfer: _grpc.StreamStreamMultiCallable[_transfer_pb2.TransferFrame, _transfer_pb2.TransferFrame]
+    """The agent's side of one TransferRequest. The first frame identifies the request."""
     RenewCertificate: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.RenewCertificateRequest, _dispatcher_pb2.RenewCertificateResponse]
     """Issues a new certificate for the calling node, with the role in its spec."""
     ReportCa: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.ReportCaRequest, _dispatcher_pb2.ReportCaResponse]
@@ -66,6 +71,10 @@ class DispatcherAsyncStub(DispatcherStub):
     """Sends the lines for one LogRequest. The manager ends the call when no client is reading."""
     AttachExec: _aio.StreamStreamMultiCallable[_dispatcher_pb2.ExecOutput, _dispatcher_pb2.ExecInput]  # type: ignore[assignment]
     """The agent's side of one ExecRequest. The first frame identifies the request."""
+    OpenTransfer: _aio.StreamStreamMultiCallable[_transfer_pb2.TransferFrame, _transfer_pb2.TransferFrame]  # type: ignore[assignment]
+    """Opens a transfer stream to another node, if the stored state allows it."""
+    AttachTransfer: _aio.StreamStreamMultiCallable[_transfer_pb2.TransferFrame, _transfer_pb2.TransferFrame]  # type: ignore[assignment]
+    """The agent's side of one TransferRequest. The first frame identifies the request."""
     RenewCertificate: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.RenewCertificateRequest, _dispatcher_pb2.RenewCertificateResponse]  # type: ignore[assignment]
     """Issues a new certificate for the calling node, with the role in its spec."""
     ReportCa: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.ReportCaRequest, _dispatcher_pb2.ReportCaResponse]  # type: ignore[assignment]
@@ -107,6 +116,22 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_dispatcher_pb2.ExecInput], _abc.AsyncIterator[_dispatcher_pb2.ExecInput]]:
         """The agent's side of one ExecRequest. The first frame identifies the request."""
+
+    @_abc_1.abstractmethod
+    def OpenTransfer(
+        self,
+        request_iterator: _MaybeAsyncIterator[_transfer_pb2.TransferFrame],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_transfer_pb2.TransferFrame], _abc.AsyncIterator[_transfer_pb2.TransferFrame]]:
+        """Opens a transfer stream to another node, if the stored state allows it."""
+
+    @_abc_1.abstractmethod
+    def AttachTransfer(
+        self,
+        request_iterator: _MaybeAsyncIterator[_transfer_pb2.TransferFrame],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_transfer_pb2.TransferFrame], _abc.AsyncIterator[_transfer_pb2.TransferFrame]]:
+        """The agent's side of one TransferRequest. The first frame identifies the request."""
 
     @_abc_1.abstractmethod
     def RenewCertificate(

@@ -34,9 +34,11 @@ async def read_frame(
         raise InvalidInput(f"a frame does not contain a valid {kind.__name__}") from error
 
 
-async def write_frame(writer: asyncio.StreamWriter, message: Message) -> None:
+async def write_frame(
+    writer: asyncio.StreamWriter, message: Message, max_bytes: int = FRAME_MAX_BYTES
+) -> None:
     """Send one message. Raises OSError if the connection is closed."""
-    put_frame(writer, message)
+    put_frame(writer, message, max_bytes)
     await writer.drain()
 
 

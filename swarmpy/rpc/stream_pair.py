@@ -8,10 +8,10 @@ from typing import TypeAlias
 Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-def streams_of(transport: asyncio.Transport) -> Streams:
+def streams_of(transport: asyncio.Transport, buffer_bytes: int = 64 << 10) -> Streams:
     """Return streams for a transport that has not started reading."""
     loop = asyncio.get_running_loop()
-    reader = asyncio.StreamReader(loop=loop)
+    reader = asyncio.StreamReader(buffer_bytes, loop=loop)
     protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
     transport.set_protocol(protocol)
     protocol.connection_made(transport)

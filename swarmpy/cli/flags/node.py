@@ -134,6 +134,10 @@ class NodeFlags:
     docker_port: Annotated[
         int, typer.Option(help="Docker API port (TLS) on a manager; 0 disables it.")
     ] = 2374
+    transfer_port: Annotated[
+        int,
+        typer.Option(help="Port for image and volume transfers; 0 disables it."),
+    ] = 7950
     hostname: Annotated[str, typer.Option(help="Hostname of the node.")] = ""
     generic_resource: Annotated[
         list[str],
@@ -199,6 +203,7 @@ class NodeFlags:
             metrics_tls_port=self.metrics_tls_port,
             kubernetes_port=self.kubernetes_port,
             docker_port=self.docker_port,
+            transfer_port=self.transfer_port,
             hostname=self.hostname,
             generic_resources=counts(self.generic_resource),
             cluster_domain=self.cluster_domain,

@@ -8,12 +8,16 @@ from __future__ import annotations
 import ipaddress
 import os
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from swarmpy.daemon.settings import Settings
 from swarmpy.interfaces import Clock, NameServer, Overlay
 from swarmpy.listening_sockets import ListeningSockets
+from swarmpy.rpc.address import join_address
+from swarmpy.rpc.transfer_port import TransferPort
+from swarmpy.security.node_identity import NodeIdentity
 
 if TYPE_CHECKING:
     from swarmpy.ingress.http_router import HttpRouter
@@ -123,3 +127,12 @@ def has_net_admin() -> bool:
         if line.startswith("CapEff:"):
             return bool(int(line.split()[1], 16) >> CAP_NET_ADMIN & 1)
     return False
+
+
+def create_transfer_port(settings: Settings, identity: Callable[[], NodeIdentity]) -> TransferPort:
+    """Return the transfer port. If it is disabled, the node still connects to those of others."""
+    listen, advertised = (
+        join_address(host, settings.transfer_port) if settings.transfer_port else ""
+        for host in (settings.listen_address, settings.advertise_address)
+    )
+    return TransferPort(identity, listen, advertised)

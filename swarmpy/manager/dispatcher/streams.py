@@ -1,4 +1,4 @@
-"""Handles the streams that agents open in response to log and exec requests."""
+"""Handles the streams that agents open for logs, exec and transfers."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import ExecOutput, LogChunk, PublishLogsResponse
+from swarmpy.pb.transfer_pb2 import TransferFrame
 from swarmpy.rpc.peer import Peer
 
 
@@ -26,3 +27,15 @@ class AgentStreams:
     async def attach_exec(self, peer: Peer, frames: AsyncIterator[ExecOutput], send: Send) -> None:
         require_node(self._ctx.store.view, peer)
         await self._leader_state().execs.attach(peer, frames, send)
+
+    async def open_transfer(
+        self, peer: Peer, frames: AsyncIterator[TransferFrame], send: Send
+    ) -> None:
+        require_node(self._ctx.store.view, peer)
+        await self._leader_state().transfers.relay(peer, frames, send)
+
+    async def attach_transfer(
+        self, peer: Peer, frames: AsyncIterator[TransferFrame], send: Send
+    ) -> None:
+        require_node(self._ctx.store.view, peer)
+        await self._leader_state().transfers.attach(peer, frames, send)

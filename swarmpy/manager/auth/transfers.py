@@ -1,0 +1,26 @@
+"""Which transfer streams a node may open to another node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeAlias
+
+from swarmpy.errors import PermissionDenied
+from swarmpy.pb.transfer_pb2 import TransferRequest
+from swarmpy.store.view import View
+
+Rule: TypeAlias = Callable[[View, str, str, str], bool]
+"""(view, caller's node id, serving node's id, subject) -> whether the stream is allowed."""
+
+NODE_RULES: dict[str, Rule] = {}
+"""By kind of stream. Only the leader opens the kinds that are not listed."""
+
+
+def require_transfer_allowed(view: View, caller_id: str, request: TransferRequest) -> None:
+    """Raise PermissionDenied unless the stored state gives the caller a need for this stream."""
+    rule = NODE_RULES.get(request.kind)
+    if rule is None or not rule(view, caller_id, request.node_id, request.subject):
+        raise PermissionDenied(
+            f"node {caller_id} may not open a {request.kind} transfer of {request.subject} "
+            f"to node {request.node_id}"
+        )
