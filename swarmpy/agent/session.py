@@ -301,6 +301,8 @@ class Session:
             elif message.HasField("ingress"):
                 ingress_report = await components.routes.http.report()
                 answer = IngressAnswer(question_id=message.ingress.id, report=ingress_report)
+                if message.ingress.services_only:
+                    del answer.report.upstreams[:], answer.report.routes[:]
                 report = AgentMessage(ingress=answer)
             elif message.HasField("storage"):
                 storage = await serve_storage_request(

@@ -15,6 +15,8 @@ MAX_CONCURRENT_SAMPLES = 16
 
 async def measure_usage(runtime: Runtime, clock: Clock, request: UsageRequest) -> UsageReport:
     """Return the tasks' usage, omitting those that are not running or cannot be measured."""
+    if request.quick:
+        return await _measure_quickly(runtime, clock, request)
     semaphore = asyncio.Semaphore(MAX_CONCURRENT_SAMPLES)
 
     async def sample(task_id: str) -> TaskUsage | None:
@@ -36,3 +38,20 @@ async def measure_usage(runtime: Runtime, clock: Clock, request: UsageRequest) -
         samples = [group.create_task(sample(task_id)) for task_id in request.task_ids]
     usages = [usage for sampled in samples if (usage := sampled.result()) is not None]
     return UsageReport(request_id=request.id, usages=usages)
+
+
+async def _measure_quickly(runtime: Runtime, clock: Clock, request: UsageRequest) -> UsageReport:
+    report = UsageReport(request_id=request.id)
+    try:
+        usages = await runtime.sample_usage(request.task_ids)
+    except (SwarmPyError, OSError):
+        return report
+    at_ms = int(clock.now() * 1000)
+    for task_id, usage in usages.items():
+        report.usages.add(
+            task_id=task_id,
+            cpu_seconds=usage.cpu_seconds,
+            memory_bytes=usage.memory_bytes,
+            at_ms=at_ms,
+        )
+    return report

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.client.calls import Calls
+from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import (
     GetBackupRequest,
     GetUnlockKeyRequest,
@@ -10,7 +11,13 @@ from swarmpy.pb.control_pb2 import (
     RotateUnlockKeyRequest,
     UpdateClusterRequest,
 )
+from swarmpy.pb.dashboard_pb2 import (
+    CreateDashboardLinkRequest,
+    DashboardLink,
+    RevokeDashboardTicketRequest,
+)
 from swarmpy.pb.keys_pb2 import BackupContent
+from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, MetricHistory
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest, Health
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.pb.specs_pb2 import AcmeExternalAccount, ClusterSpec
@@ -24,6 +31,52 @@ class ClusterCalls(Calls):
             NoLeader: the managers have lost quorum.
         """
         return await self._connection.read(lambda c: c.GetHealth, GetHealthRequest())
+
+    async def metric_history(
+        self,
+        *,
+        service: str = "",
+        task: str = "",
+        node: str = "",
+        nodes: bool = False,
+        latest_only: bool = False,
+    ) -> MetricHistory:
+        """Return the last hour of samples of one service, task or node, or of all nodes.
+
+        The leader takes a sample every 30 s and keeps it in memory, so a new leader has none.
+
+        Raises:
+            InvalidInput: not exactly one subject is given.
+            NotFound: the subject does not exist.
+        """
+        if sum(map(bool, (service, task, node, nodes))) != 1:
+            raise InvalidInput("give exactly one of service, task, node and nodes")
+        request = GetMetricHistoryRequest(
+            service=service or None,
+            task=task or None,
+            node=node or None,
+            nodes=nodes or None,
+            latest_only=latest_only,
+        )
+        return await self._connection.read(lambda c: c.GetMetricHistory, request)
+
+    async def create_dashboard_link(self, *, token: str = "") -> DashboardLink:
+        """Return a link that logs a browser in once, as the caller or as the account of `token`.
+
+        Raises:
+            WrongState: the dashboard is not enabled.
+        """
+        request = CreateDashboardLinkRequest(token=token)
+        return await self._connection.read(lambda c: c.CreateDashboardLink, request)
+
+    async def revoke_dashboard_ticket(self, ticket: str) -> None:
+        """Invalidate a login link's code or a session cookie on all managers.
+
+        Raises:
+            PermissionDenied: it is invalid, has expired or is already revoked.
+        """
+        request = RevokeDashboardTicketRequest(ticket=ticket)
+        await self._connection.write(lambda c: c.RevokeDashboardTicket, request)
 
     async def update_cluster(
         self,

@@ -216,6 +216,12 @@ class Runtime(Protocol):
     async def usage(self, task_id: str) -> Usage:
         """Return the total resource usage of the task's containers."""
 
+    async def sample_usage(self, task_ids: Sequence[str]) -> dict[str, Usage]:
+        """Return the CPU and memory usage of many tasks, cheaply enough to do so periodically.
+
+        Tasks that are not running or cannot be measured are omitted.
+        """
+
     def exec(
         self,
         task_id: str,

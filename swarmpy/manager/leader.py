@@ -29,6 +29,7 @@ from swarmpy.manager.controllers.registry import ORCHESTRATION_CONTROLLERS, PLAC
 from swarmpy.manager.dispatcher.liveness import LivenessMonitor
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.dispatcher.statuses import StatusBatcher
+from swarmpy.manager.health.sampler import MetricSampler
 from swarmpy.manager.kubernetes.controller import KubernetesController
 from swarmpy.task_group import TaskGroup
 
@@ -58,6 +59,7 @@ class LeaderState:
         self.stats = StatsCollector(ctx, self.sessions)
         self.autoscaler = Autoscaler(ctx, self.stats)
         self.ingress = IngressBroker(ctx, self.sessions)
+        self.metrics = MetricSampler(ctx, self.stats, self.ingress)
         self.storage = StorageBroker(ctx, self.sessions)
 
     def enter(self) -> AbstractAsyncContextManager[None]:
@@ -79,6 +81,7 @@ class LeaderState:
             group.create_task(GossipKeyRotator(ctx).run(), name="gossip keys")
             group.create_task(CaRotator(ctx).run(), name="ca rotation")
             group.create_task(self.autoscaler.run(), name="autoscaler")
+            group.create_task(self.metrics.run(), name="metric history")
             group.create_task(self.storage.run(), name="image cleanup")
             group.create_task(FileVersionReaper(ctx).run(), name="outdated files")
             group.create_task(HostCertificateIssuer(ctx).run(), name="host certificates")

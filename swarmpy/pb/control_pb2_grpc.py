@@ -5,7 +5,9 @@ import warnings
 
 from swarmpy.pb import audit_pb2 as swarmpy_dot_pb_dot_audit__pb2
 from swarmpy.pb import control_pb2 as swarmpy_dot_pb_dot_control__pb2
+from swarmpy.pb import dashboard_pb2 as swarmpy_dot_pb_dot_dashboard__pb2
 from swarmpy.pb import dispatcher_pb2 as swarmpy_dot_pb_dot_dispatcher__pb2
+from swarmpy.pb import metric_history_pb2 as swarmpy_dot_pb_dot_metric__history__pb2
 from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 from swarmpy.pb import storage_pb2 as swarmpy_dot_pb_dot_storage__pb2
@@ -68,6 +70,21 @@ class ControlStub:
                 '/swarmpy.v1.Control/GetHealth',
                 request_serializer=swarmpy_dot_pb_dot_monitoring__pb2.GetHealthRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_monitoring__pb2.Health.FromString,
+                _registered_method=True)
+        self.GetMetricHistory = channel.unary_unary(
+                '/swarmpy.v1.Control/GetMetricHistory',
+                request_serializer=swarmpy_dot_pb_dot_metric__history__pb2.GetMetricHistoryRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_metric__history__pb2.MetricHistory.FromString,
+                _registered_method=True)
+        self.CreateDashboardLink = channel.unary_unary(
+                '/swarmpy.v1.Control/CreateDashboardLink',
+                request_serializer=swarmpy_dot_pb_dot_dashboard__pb2.CreateDashboardLinkRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_dashboard__pb2.DashboardLink.FromString,
+                _registered_method=True)
+        self.RevokeDashboardTicket = channel.unary_unary(
+                '/swarmpy.v1.Control/RevokeDashboardTicket',
+                request_serializer=swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketResponse.FromString,
                 _registered_method=True)
         self.CreateToken = channel.unary_unary(
                 '/swarmpy.v1.Control/CreateToken',
@@ -541,6 +558,27 @@ class ControlServicer:
 
     def GetHealth(self, request, context):
         """Returns the problems of the objects that the caller may read, and totals.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetMetricHistory(self, request, context):
+        """Returns the last hour of usage and request statistics. A new leader starts with none.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CreateDashboardLink(self, request, context):
+        """Issues a link that logs a browser in to the dashboard once.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RevokeDashboardTicket(self, request, context):
+        """Uses up a login link or ends a session. Fails if that has already happened.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1124,6 +1162,21 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.GetHealth,
                     request_deserializer=swarmpy_dot_pb_dot_monitoring__pb2.GetHealthRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_monitoring__pb2.Health.SerializeToString,
+            ),
+            'GetMetricHistory': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetMetricHistory,
+                    request_deserializer=swarmpy_dot_pb_dot_metric__history__pb2.GetMetricHistoryRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_metric__history__pb2.MetricHistory.SerializeToString,
+            ),
+            'CreateDashboardLink': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateDashboardLink,
+                    request_deserializer=swarmpy_dot_pb_dot_dashboard__pb2.CreateDashboardLinkRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_dashboard__pb2.DashboardLink.SerializeToString,
+            ),
+            'RevokeDashboardTicket': grpc.unary_unary_rpc_method_handler(
+                    servicer.RevokeDashboardTicket,
+                    request_deserializer=swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketResponse.SerializeToString,
             ),
             'CreateToken': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateToken,
@@ -1723,6 +1776,87 @@ class Control:
             '/swarmpy.v1.Control/GetHealth',
             swarmpy_dot_pb_dot_monitoring__pb2.GetHealthRequest.SerializeToString,
             swarmpy_dot_pb_dot_monitoring__pb2.Health.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetMetricHistory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/GetMetricHistory',
+            swarmpy_dot_pb_dot_metric__history__pb2.GetMetricHistoryRequest.SerializeToString,
+            swarmpy_dot_pb_dot_metric__history__pb2.MetricHistory.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateDashboardLink(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/CreateDashboardLink',
+            swarmpy_dot_pb_dot_dashboard__pb2.CreateDashboardLinkRequest.SerializeToString,
+            swarmpy_dot_pb_dot_dashboard__pb2.DashboardLink.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RevokeDashboardTicket(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/RevokeDashboardTicket',
+            swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketRequest.SerializeToString,
+            swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketResponse.FromString,
             options,
             channel_credentials,
             insecure,

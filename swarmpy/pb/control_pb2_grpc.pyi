@@ -9,7 +9,9 @@ from collections import abc as _abc
 from grpc import aio as _aio
 from swarmpy.pb import audit_pb2 as _audit_pb2
 from swarmpy.pb import control_pb2 as _control_pb2
+from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
+from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
@@ -45,6 +47,12 @@ class ControlStub:
     GetBackup: _grpc.UnaryStreamMultiCallable[_control_pb2.GetBackupRequest, _control_pb2.BackupChunk]
     GetHealth: _grpc.UnaryUnaryMultiCallable[_monitoring_pb2.GetHealthRequest, _monitoring_pb2.Health]
     """Returns the problems of the objects that the caller may read, and totals."""
+    GetMetricHistory: _grpc.UnaryUnaryMultiCallable[_metric_history_pb2.GetMetricHistoryRequest, _metric_history_pb2.MetricHistory]
+    """Returns the last hour of usage and request statistics. A new leader starts with none."""
+    CreateDashboardLink: _grpc.UnaryUnaryMultiCallable[_dashboard_pb2.CreateDashboardLinkRequest, _dashboard_pb2.DashboardLink]
+    """Issues a link that logs a browser in to the dashboard once."""
+    RevokeDashboardTicket: _grpc.UnaryUnaryMultiCallable[_dashboard_pb2.RevokeDashboardTicketRequest, _dashboard_pb2.RevokeDashboardTicketResponse]
+    """Uses up a login link or ends a session. Fails if that has already happened."""
     CreateToken: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateTokenRequest, _control_pb2.CreateTokenResponse]
     ListTokens: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListTokensRequest, _control_pb2.ListTokensResponse]
     RevokeToken: _grpc.UnaryUnaryMultiCallable[_control_pb2.RevokeTokenRequest, _control_pb2.RevokeTokenResponse]
@@ -168,6 +176,12 @@ class ControlAsyncStub(ControlStub):
     GetBackup: _aio.UnaryStreamMultiCallable[_control_pb2.GetBackupRequest, _control_pb2.BackupChunk]  # type: ignore[assignment]
     GetHealth: _aio.UnaryUnaryMultiCallable[_monitoring_pb2.GetHealthRequest, _monitoring_pb2.Health]  # type: ignore[assignment]
     """Returns the problems of the objects that the caller may read, and totals."""
+    GetMetricHistory: _aio.UnaryUnaryMultiCallable[_metric_history_pb2.GetMetricHistoryRequest, _metric_history_pb2.MetricHistory]  # type: ignore[assignment]
+    """Returns the last hour of usage and request statistics. A new leader starts with none."""
+    CreateDashboardLink: _aio.UnaryUnaryMultiCallable[_dashboard_pb2.CreateDashboardLinkRequest, _dashboard_pb2.DashboardLink]  # type: ignore[assignment]
+    """Issues a link that logs a browser in to the dashboard once."""
+    RevokeDashboardTicket: _aio.UnaryUnaryMultiCallable[_dashboard_pb2.RevokeDashboardTicketRequest, _dashboard_pb2.RevokeDashboardTicketResponse]  # type: ignore[assignment]
+    """Uses up a login link or ends a session. Fails if that has already happened."""
     CreateToken: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateTokenRequest, _control_pb2.CreateTokenResponse]  # type: ignore[assignment]
     ListTokens: _aio.UnaryUnaryMultiCallable[_control_pb2.ListTokensRequest, _control_pb2.ListTokensResponse]  # type: ignore[assignment]
     RevokeToken: _aio.UnaryUnaryMultiCallable[_control_pb2.RevokeTokenRequest, _control_pb2.RevokeTokenResponse]  # type: ignore[assignment]
@@ -324,6 +338,30 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_monitoring_pb2.Health, _abc.Awaitable[_monitoring_pb2.Health]]:
         """Returns the problems of the objects that the caller may read, and totals."""
+
+    @_abc_1.abstractmethod
+    def GetMetricHistory(
+        self,
+        request: _metric_history_pb2.GetMetricHistoryRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_metric_history_pb2.MetricHistory, _abc.Awaitable[_metric_history_pb2.MetricHistory]]:
+        """Returns the last hour of usage and request statistics. A new leader starts with none."""
+
+    @_abc_1.abstractmethod
+    def CreateDashboardLink(
+        self,
+        request: _dashboard_pb2.CreateDashboardLinkRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dashboard_pb2.DashboardLink, _abc.Awaitable[_dashboard_pb2.DashboardLink]]:
+        """Issues a link that logs a browser in to the dashboard once."""
+
+    @_abc_1.abstractmethod
+    def RevokeDashboardTicket(
+        self,
+        request: _dashboard_pb2.RevokeDashboardTicketRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dashboard_pb2.RevokeDashboardTicketResponse, _abc.Awaitable[_dashboard_pb2.RevokeDashboardTicketResponse]]:
+        """Uses up a login link or ends a session. Fails if that has already happened."""
 
     @_abc_1.abstractmethod
     def CreateToken(

@@ -11,6 +11,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarmpy.pb import access_pb2 as _access_pb2
+from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
@@ -158,6 +159,7 @@ class Cluster(_message.Message):
     CA_ROTATION_FIELD_NUMBER: _builtins.int
     KUBERNETES_FORMAT_FIELD_NUMBER: _builtins.int
     ACME_EXTERNAL_ACCOUNT_FIELD_NUMBER: _builtins.int
+    DASHBOARD_TICKETS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -189,6 +191,10 @@ class Cluster(_message.Message):
     def acme_external_account(self) -> _specs_pb2.AcmeExternalAccount:
         """valid for the directory in spec.acme"""
 
+    @_builtins.property
+    def dashboard_tickets(self) -> _dashboard_pb2.DashboardTickets:
+        """never returned by the control API"""
+
     def __init__(
         self,
         *,
@@ -206,10 +212,11 @@ class Cluster(_message.Message):
         ca_rotation: Global___CaRotation | None = ...,
         kubernetes_format: _builtins.int = ...,
         acme_external_account: _specs_pb2.AcmeExternalAccount | None = ...,
+        dashboard_tickets: _dashboard_pb2.DashboardTickets | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,6 +9,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarmpy.pb import access_pb2 as _access_pb2
+from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
 import builtins as _builtins
@@ -2041,6 +2042,7 @@ class ClusterSpec(_message.Message):
     SHARED_HOSTS_FIELD_NUMBER: _builtins.int
     DEFAULT_POD_SECURITY_FIELD_NUMBER: _builtins.int
     IMAGE_CLEANUP_FIELD_NUMBER: _builtins.int
+    DASHBOARD_FIELD_NUMBER: _builtins.int
     DOCKER_FIELD_NUMBER: _builtins.int
     heartbeat_s: _builtins.float
     """default 2"""
@@ -2077,6 +2079,8 @@ class ClusterSpec(_message.Message):
     @_builtins.property
     def image_cleanup(self) -> Global___ImageCleanupPolicy: ...
     @_builtins.property
+    def dashboard(self) -> _dashboard_pb2.DashboardSettings: ...
+    @_builtins.property
     def docker(self) -> Global___DockerSpec: ...
     def __init__(
         self,
@@ -2094,11 +2098,12 @@ class ClusterSpec(_message.Message):
         shared_hosts: _abc.Iterable[_builtins.str] | None = ...,
         default_pod_security: _builtins.str = ...,
         image_cleanup: Global___ImageCleanupPolicy | None = ...,
+        dashboard: _dashboard_pb2.DashboardSettings | None = ...,
         docker: Global___DockerSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "docker", b"docker", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "rebalance", b"rebalance"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "dashboard", b"dashboard", "docker", b"docker", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "rebalance", b"rebalance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "default_pod_security", b"default_pod_security", "docker", b"docker", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "shared_hosts", b"shared_hosts", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "dashboard", b"dashboard", "default_pod_security", b"default_pod_security", "docker", b"docker", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "shared_hosts", b"shared_hosts", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__node_certificate_grace_s: _TypeAlias = _typing.Literal["node_certificate_grace_s"]  # noqa: Y015
     _WhichOneofArgType__node_certificate_grace_s: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s"]  # noqa: Y015

@@ -16,6 +16,7 @@ from swarmpy.errors import InvalidInput
 
 IMPERSONATE: Final = "swarmpy-impersonate"
 KUBERNETES_SOURCE: Final = "swarmpy-kubernetes-source"
+DASHBOARD_SOURCE: Final = "swarmpy-dashboard-source"
 DOCKER_SOURCE: Final = "swarmpy-docker-source"
 """The address of that API's client. Managers trust these only on their local socket."""
 

@@ -272,6 +272,10 @@ class FakeRuntime:
         ]
         return sum(used, Usage(0.0, 0, 0))
 
+    async def sample_usage(self, task_ids: Sequence[str]) -> dict[str, Usage]:
+        usages = {one: await self.usage(one) for one in task_ids if self._task_containers(one)}
+        return {task_id: usage for task_id, usage in usages.items() if usage.pids}
+
     async def exec(
         self,
         task_id: str,

@@ -9,7 +9,9 @@ from typing import Any
 from swarmpy.core.cluster.settings import merge_settings
 from swarmpy.errors import WrongState
 from swarmpy.pb import control_pb2 as api
+from swarmpy.pb.dashboard_pb2 import DashboardLink, RevokeDashboardTicketResponse
 from swarmpy.pb.keys_pb2 import BackupContent
+from swarmpy.pb.metric_history_pb2 import MetricHistory
 from swarmpy.pb.monitoring_pb2 import Health
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.pb.transaction_pb2 import Changes, StoreSnapshot
@@ -50,6 +52,18 @@ class FakeCluster(FakeSwarm):
     async def GetHealth(self, request: Any, context: Any) -> Health:
         self.called("GetHealth")
         return Health(totals={"nodes": 1})
+
+    async def GetMetricHistory(self, request: Any, context: Any) -> MetricHistory:
+        self.called("GetMetricHistory")
+        return MetricHistory(series=[{"service_id": request.service}])
+
+    async def CreateDashboardLink(self, request: Any, context: Any) -> DashboardLink:
+        self.called("CreateDashboardLink")
+        return DashboardLink(user=request.token)
+
+    async def RevokeDashboardTicket(self, request: Any, context: Any) -> Any:
+        self.called("RevokeDashboardTicket")
+        return RevokeDashboardTicketResponse()
 
     async def RotateCa(self, request: Any, context: Any) -> Cluster:
         self.called("RotateCa")

@@ -104,6 +104,9 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     control.put("accounts", Account(spec=AccountSpec(name="blog_writer")))
     assert (await client.certify_account("blog_writer")).pem.count(b"BEGIN CERTIFICATE") == 2
     assert (await client.check_access()).allowed
+    assert (await client.metric_history(service="web")).series[0].service_id == "web"
+    assert (await client.create_dashboard_link(token="t")).user == "t"
+    await client.revoke_dashboard_ticket("ticket")
     assert len((await client.audit_entries()).entries) == 1
 
     async def request():

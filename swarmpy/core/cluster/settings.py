@@ -7,6 +7,7 @@ from itertools import combinations
 
 from swarmpy.core.allocator.subnets import SUBNET_PREFIX_LENGTH
 from swarmpy.core.auth.pod_security import LEVELS
+from swarmpy.core.cluster.dashboard import check_dashboard
 from swarmpy.core.cluster.gossip_profile import PROFILES
 from swarmpy.core.container.cleanup import check_cleanup_policy
 from swarmpy.core.routes.host_claims import ANY_HOST
@@ -44,6 +45,7 @@ def check_settings(settings: ClusterSpec, faults: ErrorList) -> None:
     check_rebalance(settings.rebalance, faults.under("rebalance"))
     check_cleanup_policy(settings.image_cleanup, faults.under("image_cleanup"))
     check_acme(settings.acme, faults.under("acme"))
+    check_dashboard(settings.dashboard, faults.under("dashboard"))
     if (profile := settings.gossip_profile) and profile not in PROFILES:
         known = f"one of {', '.join(PROFILES)}"
         faults.add("gossip_profile", f"is {profile!r}", known, "use lan for less traffic")

@@ -10,6 +10,7 @@ from swarmpy.core.routes.host_certificates import directory_of
 from swarmpy.core.validation.route import validate_external_account
 from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.errors import WrongState
+from swarmpy.manager.api.dashboard import change_dashboard
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import Send
 from swarmpy.manager.version_gate import require_upgraded, require_upgraded_managers
@@ -55,6 +56,8 @@ class Clusters:
                     cluster.unlock_key = new_key if request.autolock else b""
                 if request.settings.HasField("acme"):
                     self._change_acme(tx, cluster, request)
+                if request.settings.HasField("dashboard"):
+                    change_dashboard(self._ctx, tx.view, cluster, request.settings.dashboard)
                 merge_settings(cluster.spec, request.settings)
 
         await self._ctx.write(decide)
@@ -162,6 +165,7 @@ def _redacted(cluster: Cluster) -> Cluster:
         copy.ca_rotation.ClearField("new_key_pem")
     copy.ClearField("unlock_key")
     copy.ClearField("gossip_keys")
+    copy.ClearField("dashboard_tickets")
     copy.ClearField("acme_key_pem")
     if copy.HasField("acme_external_account"):
         copy.acme_external_account.ClearField("hmac_key")

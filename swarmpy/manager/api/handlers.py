@@ -9,8 +9,9 @@ from swarmpy.manager.api.audit import Audit
 from swarmpy.manager.api.auth import Accounts, Tokens
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.api.cron_jobs import CronJobs
+from swarmpy.manager.api.dashboard import Dashboard
 from swarmpy.manager.api.files import Configs, FileLabels, Secrets
-from swarmpy.manager.api.health import HealthSummary
+from swarmpy.manager.api.health import HealthSummary, Metrics
 from swarmpy.manager.api.images import Images
 from swarmpy.manager.api.load_balancers import LoadBalancers
 from swarmpy.manager.api.networks import Networks, Routes
@@ -42,5 +43,7 @@ def control_handlers(
         *(handler(ctx) for handler in (Explain, Rebalance, Watch, Events, HealthSummary)),
         *(handler(ctx, leader_state) for handler in (Nodes, Logs, Exec, Usage, Routes)),
         Storage(ctx, leader_state),
+        Metrics(ctx, leader_state),
+        Dashboard(ctx),
         Audit(ctx, transport),
     ]

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 
+from swarmpy.errors import InvalidInput
+from swarmpy.manager.api.lookup import find_node, find_task
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.health.snapshot import take_snapshot
 from swarmpy.manager.health.summary import health_of
+from swarmpy.manager.leader import LeaderState
+from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, MetricHistory, MetricSeries
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest, Health
 
 
@@ -20,3 +25,24 @@ class HealthSummary:
         view, call = await self._ctx.read(), CALLER.get()
         rights = None if call is None else call.authorize(view)
         return await asyncio.to_thread(health_of, take_snapshot(self._ctx), rights)
+
+
+class Metrics:
+    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
+        self._ctx = ctx
+        self._leader_state = leader_state
+
+    async def get_metric_history(self, request: GetMetricHistoryRequest) -> MetricHistory:
+        view = await self._ctx.read()
+        if request.service:
+            subjects = [MetricSeries(service_id=view.services.resolve(request.service).id)]
+        elif request.task:
+            subjects = [MetricSeries(task_id=find_task(view, request.task).id)]
+        elif request.node:
+            subjects = [MetricSeries(node_id=find_node(view, request.node).id)]
+        elif request.nodes:
+            subjects = [MetricSeries(node_id=node.id) for node in view.nodes]
+        else:
+            raise InvalidInput("missing subject: expected a service, a task, a node or all nodes")
+        history = self._leader_state().metrics.history
+        return history.read(subjects, self._ctx.now_ms, latest_only=request.latest_only)

@@ -25,11 +25,21 @@ from swarmpy.manager.forwarding import AUDITED, FOR_ACCOUNT
 from swarmpy.manager.server import Behaviour, Context, Method, prepended
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_STARTED, AuditEntry
 from swarmpy.pb.control_pb2 import WatchRequest
-from swarmpy.rpc.call_metadata import DOCKER_SOURCE, KUBERNETES_SOURCE, impersonation_in
+from swarmpy.rpc.call_metadata import (
+    DASHBOARD_SOURCE,
+    DOCKER_SOURCE,
+    KUBERNETES_SOURCE,
+    impersonation_in,
+)
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.view import View
 
 GROUPS_MAX: Final = 16
+SOURCE_KEYS: Final = {
+    "kubernetes": KUBERNETES_SOURCE,
+    "docker": DOCKER_SOURCE,
+    "dashboard": DASHBOARD_SOURCE,
+}
 NAMED_TABLES: Final = (
     "services", "cron_jobs", "configs", "secrets", "volumes", "networks", "load_balancers",
     "accounts",
@@ -131,7 +141,7 @@ class _Call:
     def _caller(self) -> AuditEntry:
         peer, metadata, view = self._peer, self._metadata, self._ctx.store.view
         entry = AuditEntry(api="grpc", source="local" if peer.local else _address(self._context))
-        for api, key in (("kubernetes", KUBERNETES_SOURCE), ("docker", DOCKER_SOURCE)):
+        for api, key in SOURCE_KEYS.items():
             if peer.local and key in metadata:
                 entry.api, entry.source = api, audit.printable(str(metadata[key]))
         account_id = str(metadata.get(FOR_ACCOUNT, "")) if peer.is_manager else peer.account_id

@@ -7,6 +7,7 @@ caller's certificate in the `FOR_CREDENTIAL` metadata.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextvars import ContextVar
 from typing import Any, Final
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
@@ -23,6 +24,8 @@ from swarmpy.security.trust import root_names
 from swarmpy.store.view import View
 
 FOR_CREDENTIAL: Final = "swarmpy-for-credential"
+PRESENTED: ContextVar[PeerCertificate | None] = ContextVar("presented", default=None)
+"""The credential of the call that is being served."""
 
 
 def certificate_of(peer: Peer, metadata: Mapping[str, Any], account_id: str) -> PeerCertificate:
@@ -92,6 +95,7 @@ async def while_valid(
 ) -> bytes | None:
     """Serve a call. A streaming call is aborted as soon as the certificate becomes invalid."""
     require_valid(ctx.store.view, certificate)
+    PRESENTED.set(certificate)
     # A connection can outlive its certificate, and with it the record of its revocation.
     if 0 < certificate.expires_at_s < ctx.clock.now():
         raise PermissionDenied(

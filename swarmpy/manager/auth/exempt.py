@@ -50,6 +50,10 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Checked for the call as a whole: it needs `create` on the account's token subresource.": {
         "CreateAccountTokenRequest": "namespace account audiences ttl_s dry_run",
     },
+    "A signed credential, which the handler verifies.": {
+        "CreateDashboardLinkRequest": "token",
+        "RevokeDashboardTicketRequest": "ticket",
+    },
     "Checked for the call as a whole, or in prune_stack, which does nothing for accounts.": {
         "RelabelFileRequest": "config secret version labels expected_data",
         "RemoveServiceRequest": "prune_stack release_name",

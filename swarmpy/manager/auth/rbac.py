@@ -240,9 +240,21 @@ def _for_resolve_images(view: View, request: ResolveImagesRequest) -> Iterable[A
             )
 
 
+def _for_metric_history(view: View, request: Any) -> Iterable[AccessQuestion]:
+    if request.service:
+        return _on_service("get")(view, request)
+    if request.task:
+        return [permission_for(view, "get", "pods", find_task(view, request.task))]
+    return [AccessQuestion(verb="list", resource="nodes")]
+
+
 REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "CheckAccess": lambda _view, _request: (),
     "GetHealth": lambda _view, _request: (),  # the handler omits what the caller may not read
+    "GetMetricHistory": _for_metric_history,
+    # The caller gets a link only for itself, or for a token that it holds.
+    "CreateDashboardLink": lambda _view, _request: (),
+    "RevokeDashboardTicket": lambda _view, _request: (),  # holding the ticket is the permission
     "CreateAccountToken": lambda _view, request: [
         AccessQuestion(
             verb="create",

@@ -20,7 +20,7 @@ class IngressBroker:
         self._ctx = ctx
         self._fan_out: FanOut[IngressAnswer] = FanOut(ctx, sessions, TIMEOUT_S)
 
-    async def run(self) -> GetIngressResponse:
+    async def run(self, *, services_only: bool = False) -> GetIngressResponse:
         """Return the router reports of nodes that are not down, and list the unresponsive ones."""
         node_ids = [
             node.id
@@ -29,7 +29,9 @@ class IngressBroker:
         ]
         replies = await self._fan_out.gather(
             node_ids,
-            lambda round_id, _node_id: ManagerMessage(ingress=IngressQuestion(id=round_id)),
+            lambda round_id, _node_id: ManagerMessage(
+                ingress=IngressQuestion(id=round_id, services_only=services_only)
+            ),
         )
         return GetIngressResponse(
             nodes=[

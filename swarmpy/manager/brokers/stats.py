@@ -1,4 +1,4 @@
-"""Collects the resource usage of running tasks from their nodes, on demand. It is not stored."""
+"""Collects the resource usage of running tasks from their nodes, on demand."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class StatsCollector:
         """Accept a node's usage report."""
         self._fan_out.on_report(node_id, report.request_id, report)
 
-    async def sample(self, tasks: Iterable[Task]) -> dict[str, TaskUsage]:
+    async def sample(self, tasks: Iterable[Task], *, quick: bool = False) -> dict[str, TaskUsage]:
         """Return cumulative usage by task id. Tasks that no node reports are omitted."""
         task_ids_by_node: defaultdict[str, list[str]] = defaultdict(list)
         for task in tasks:
@@ -35,14 +35,15 @@ class StatsCollector:
         reports = await self._fan_out.gather(
             task_ids_by_node,
             lambda round_id, node_id: ManagerMessage(
-                usage=UsageRequest(id=round_id, task_ids=task_ids_by_node[node_id])
+                usage=UsageRequest(id=round_id, task_ids=task_ids_by_node[node_id], quick=quick)
             ),
         )
+        requested = {node_id: set(task_ids) for node_id, task_ids in task_ids_by_node.items()}
         return {
             usage.task_id: usage
             for node_id, report in reports.items()
             for usage in report.usages
-            if usage.task_id in task_ids_by_node[node_id]
+            if usage.task_id in requested[node_id]
         }
 
 

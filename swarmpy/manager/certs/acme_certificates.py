@@ -28,6 +28,7 @@ from swarmpy.core.routes.host_certificates import (
 from swarmpy.errors import InvalidInput, Unavailable
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import run_periodically
+from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.objects_pb2 import Certificate
 from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings
@@ -105,7 +106,7 @@ class AcmeIssuer:
     async def run_once(self) -> None:
         """Obtain the next certificate that is due, or else update one renewal window."""
         view, now_ms = self._ctx.store.view, self._ctx.now_ms
-        hosts = [host for host, is_acme in hosts_to_certify(view.routes).items() if is_acme]
+        hosts = [host for host, is_acme in hosts_to_certify(served_routes(view)).items() if is_acme]
         if not hosts:
             return
         config, rows = _config_of(view), {host: _row_of(view, host) for host in hosts}

@@ -13,6 +13,7 @@ import structlog
 from swarmpy.core.routes.host_certificates import hosts_to_certify, is_worth_keeping, renewal_ms
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import run_periodically
+from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.objects_pb2 import Certificate
 from swarmpy.security.trust import issuer_of
 from swarmpy.store.transaction import Transaction
@@ -56,14 +57,14 @@ class HostCertificateIssuer:
 
     def _due(self, view: View) -> Iterator[str]:
         """Yield the hosts that need a new certificate now."""
-        for host, is_acme in hosts_to_certify(view.routes).items():
+        for host, is_acme in hosts_to_certify(served_routes(view)).items():
             rows = _signed_by_cluster(view, host)
             if not is_acme and not (rows and self._is_current(view, rows[0])):
                 yield host
 
     def _obsolete(self, view: View) -> Iterator[Certificate]:
         """Yield the certificates that no route needs, except ACME ones that are still valid."""
-        hosts = hosts_to_certify(view.routes) if len(view.certificates) else {}
+        hosts = hosts_to_certify(served_routes(view)) if len(view.certificates) else {}
         for row in view.certificates:
             if hosts.get(row.host) != row.acme and not is_worth_keeping(row, self._ctx.now_ms):
                 yield row

@@ -21,6 +21,7 @@ from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.dispatcher.task_tokens import TaskTokens
+from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.dispatcher_pb2 import (
     Assignment,
     AssignmentDiff,
@@ -92,7 +93,7 @@ def assignments_for(
     assignments.update(_policies_for(assignments, balancers))
     node = view.nodes.find(node_id)
     if node is not None and is_ingress_node(node):
-        assignments.update((("routes", route.id), route) for route in view.routes)
+        assignments.update((("routes", route.id), route) for route in served_routes(view))
         certificates = server_certificates(view)
         assignments.update(
             (("server_certificates", certificate.id), certificate) for certificate in certificates

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.routes.host_certificates import certificates_in_use
+from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.objects_pb2 import Route
 from swarmpy.store.view import View
@@ -16,10 +17,10 @@ CHAIN_KEY, PRIVATE_KEY_KEY = "tls.crt", "tls.key"
 
 def server_certificates(view: View) -> Iterator[ServerCertificate]:
     """Yield the certificates that routers serve. Only nodes with a router get the private keys."""
-    for route in view.routes:
+    for route in served_routes(view):
         if route.spec.tls.secret and (certificate := _in_secret(view, route)) is not None:
             yield certificate
-    for row in certificates_in_use(view.routes, view.certificates):
+    for row in certificates_in_use(served_routes(view), view.certificates):
         if row.chain_pem:
             yield ServerCertificate(
                 id=row.id, hosts=[row.host], chain_pem=row.chain_pem, key_pem=row.key_pem

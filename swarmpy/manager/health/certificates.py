@@ -12,6 +12,7 @@ from swarmpy.core.routes.host_certificates import hosts_to_certify
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.dispatcher.certificates import CHAIN_KEY
 from swarmpy.manager.health.workloads import Finding
+from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import Route
 from swarmpy.security.certificates import read_certificate
@@ -47,12 +48,12 @@ def certificate_states(view: View) -> Iterator[CertificateState]:
             )
     by_host: dict[str, list[Route]] = {}
     by_secret: dict[str, list[Route]] = {}
-    for route in view.routes:
+    for route in served_routes(view):
         for host in hosts_to_certify([route]):
             by_host.setdefault(host, []).append(route)
         if route.spec.tls.secret:
             by_secret.setdefault(route.spec.tls.secret, []).append(route)
-    is_acme = hosts_to_certify(view.routes)
+    is_acme = hosts_to_certify(served_routes(view))
     for row in view.certificates:
         if row.chain_pem and is_acme.get(row.host) == row.acme:
             yield CertificateState(

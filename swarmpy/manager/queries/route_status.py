@@ -32,7 +32,7 @@ def problems_of_route(view: View, route: Route, now_s: float) -> list[str]:
     }
     return [
         *route_problems(route, competing.values(), ports),
-        *_certificate_problems(view, route.spec, now_s),
+        *certificate_problems(view, route.spec, now_s),
     ]
 
 
@@ -53,7 +53,7 @@ def validate_route_certificates(view: View, spec: StackSpec, now_s: float) -> No
     errors.raise_any()
 
 
-def _certificate_problems(view: View, route: RouteSpec, now_s: float) -> Iterator[str]:
+def certificate_problems(view: View, route: RouteSpec, now_s: float) -> Iterator[str]:
     name = route.tls.secret
     if name:
         secret = _stored_secret(view, name)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from swarmpy.core.cluster.dashboard import dashboard_route
 from swarmpy.core.model.labels import first_label
 from swarmpy.core.network.balancer import has_labels
 from swarmpy.core.scheduler.context import SchedulingContext
-from swarmpy.pb.objects_pb2 import Cluster, LoadBalancer, Task
+from swarmpy.pb.objects_pb2 import Cluster, LoadBalancer, Route, Task
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.store.view import View
 
@@ -19,6 +20,12 @@ def cluster_settings(view: View) -> ClusterSpec:
     """Return the cluster settings, or an empty spec before bootstrap."""
     cluster: Cluster | None = next(iter(view.clusters), None)
     return ClusterSpec() if cluster is None else cluster.spec
+
+
+def served_routes(view: View) -> list[Route]:
+    """Return the stored routes, and the dashboard's if it is behind an ingress host."""
+    route = dashboard_route(cluster_settings(view).dashboard)
+    return [*view.routes, *([] if route is None else [route])]
 
 
 def selected_tasks(view: View, row: LoadBalancer) -> list[Task]:

@@ -160,6 +160,10 @@ class Containers:
     async def task_ids(self) -> list[str]:
         return list(await self._container_ids())
 
+    async def ids(self, task_id: str) -> dict[str, str]:
+        """Return the ids of a task's containers by name."""
+        return dict((await self._container_ids()).get(task_id, {}))
+
     async def names(self, task_id: str) -> list[str]:
         """Return the names of a task's containers in order, with the sandbox last."""
         names = list((await self._container_ids()).get(task_id, ()))

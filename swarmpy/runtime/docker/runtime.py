@@ -39,6 +39,7 @@ from swarmpy.runtime.docker.mounts import find_mount_conflicts
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
 from swarmpy.runtime.docker.state import container_of, read_usage
 from swarmpy.runtime.docker.storage import EngineStorage
+from swarmpy.runtime.docker.usage import UsageSampler
 from swarmpy.runtime.docker.volumes import remove_volume, stopped_tasks_using, volume_ids
 from swarmpy.runtime.host_resources import host_generic_resources
 
@@ -70,6 +71,7 @@ class DockerRuntime:
         self._containers = Containers(self._engine, node_id, address, directory, clock, dns_server)
         self._storage = EngineStorage(self._engine, node_id, self._containers.pull_records, clock)
         self._events = EventWatch(self._engine, node_id, clock)
+        self._sampler = UsageSampler(self._engine, self._containers)
         self._exits = ExitCauses(self._engine, clock)
 
     def use_docker_socket(self, path: Path) -> None:
@@ -292,6 +294,9 @@ class DockerRuntime:
             )
         )
         return sum(used, Usage(0.0, 0, 0))
+
+    async def sample_usage(self, task_ids: Sequence[str]) -> dict[str, Usage]:
+        return await self._sampler.sample(task_ids)
 
     async def exec(
         self,

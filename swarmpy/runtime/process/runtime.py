@@ -44,6 +44,7 @@ from swarmpy.runtime.process.state import (
     container_of,
     session_usage,
     signal_of,
+    task_usages,
     wait_for_exit,
 )
 from swarmpy.runtime.process.task_directory import (
@@ -399,6 +400,9 @@ class ProcessRuntime:
         sessions = [started.pid for started in runs if started is not None]
         used = [await asyncio.to_thread(session_usage, session) for session in sessions]
         return sum(used, Usage(0.0, 0, 0))
+
+    async def sample_usage(self, task_ids: Sequence[str]) -> dict[str, Usage]:
+        return await asyncio.to_thread(task_usages, self._root, task_ids)
 
     async def exec(
         self,

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from swarmpy.core.container.state import Container, Exit
@@ -15,7 +15,7 @@ from swarmpy.interfaces import Usage
 from swarmpy.linux import pidfd_open
 from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.process import cgroup
-from swarmpy.runtime.process.task_directory import TaskDirectory
+from swarmpy.runtime.process.task_directory import TaskDirectory, directories_of
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -29,7 +29,25 @@ def is_alive(pid: int) -> bool:
 
 def session_usage(session: int) -> Usage:
     """Return the total resource usage of the processes in a session."""
-    members = [fields for fields in _all() if int(fields[3]) == session]
+    return _usage_of([fields for fields in _all() if int(fields[3]) == session])
+
+
+def task_usages(root: Path, task_ids: Iterable[str]) -> dict[str, Usage]:
+    """Return the usage of those tasks that have processes, from one pass over /proc."""
+    owners = {
+        started.pid: task_id
+        for task_id in task_ids
+        for directory in directories_of(root, task_id)
+        if (started := directory.started()) is not None
+    }
+    members: dict[str, list[list[str]]] = {}
+    for fields in _all():
+        if (task_id := owners.get(int(fields[3]), "")) and fields[0] not in {"Z", "X"}:
+            members.setdefault(task_id, []).append(fields)
+    return {task_id: _usage_of(processes) for task_id, processes in members.items()}
+
+
+def _usage_of(members: list[list[str]]) -> Usage:
     return Usage(
         cpu_seconds=sum(int(member[11]) + int(member[12]) for member in members) / _TICKS_PER_S,
         memory_bytes=sum(int(member[21]) for member in members) * _PAGE_BYTES,

@@ -278,10 +278,17 @@ async def a_program_may_be_left_early(bench: Bench) -> None:
 
 
 async def what_a_container_uses_is_measured(bench: Bench) -> None:
-    usage = await bench.runtime.usage(await bench.running(Behaviour()))
+    task_id = await bench.running(Behaviour())
+    usage = await bench.runtime.usage(task_id)
     assert usage.memory_bytes > 0
     assert usage.pids >= 1
     assert usage.cpu_seconds >= 0
+    sampled = await bench.runtime.sample_usage([task_id, "missing"])
+    assert list(sampled) == [task_id]
+    assert sampled[task_id].memory_bytes > 0
+    assert sampled[task_id].cpu_seconds >= usage.cpu_seconds
+    await bench.runtime.stop(task_id, GRACE_S)
+    assert await bench.runtime.sample_usage([task_id]) == {}
 
 
 PROMISES: tuple[Promise, ...] = (

@@ -1,0 +1,129 @@
+"""A bounded buffer with the last hour of metric samples, and the rates that are stored in it."""
+
+from __future__ import annotations
+
+import math
+from array import array
+from collections import deque
+from collections.abc import Container, Sequence
+from dataclasses import dataclass, field
+from itertools import zip_longest
+from typing import Final
+
+from swarmpy.core.routes.stats import DURATIONS_S
+from swarmpy.pb.http_pb2 import ServedReport
+from swarmpy.pb.metric_history_pb2 import MetricHistory, MetricSeries
+
+RETENTION_MS: Final = 3_600_000
+SAMPLES_MAX: Final = 140
+"""An hour at the regular interval, and the quicker samples with which a leader starts."""
+SERIES_MAX: Final = 10_000
+"""For each of services, tasks and nodes. Further ones get no series."""
+USAGE_FIELDS: Final = ("cpu_cores", "memory_bytes")
+REQUEST_FIELDS: Final = ("requests_per_s", "errors_per_s", "latency_p50_s", "latency_p95_s")
+SERVER_ERROR: Final = 5
+
+
+class SeriesTable:
+    """One series for each subject of a kind, with 4 bytes for each value."""
+
+    def __init__(self, fields: Sequence[str]) -> None:
+        self._fields = fields
+        self._values: dict[str, array[float]] = {}
+        """The fields of each sample in turn. Every series ends at the newest sample."""
+
+    def append(self, samples: dict[str, Sequence[float]], existing: Container[str]) -> None:
+        """Add a sample to every series, and drop those whose subject no longer exists."""
+        width = len(self._fields)
+        missing = [math.nan] * width
+        self._values = {key: values for key, values in self._values.items() if key in existing}
+        for key in samples:
+            if key not in self._values and len(self._values) < SERIES_MAX:
+                self._values[key] = array("f")
+        for key, values in self._values.items():
+            values.extend(samples.get(key, missing))
+            del values[: -SAMPLES_MAX * width]
+
+    def fill(self, series: MetricSeries, key: str, count: int) -> bool:
+        """Copy the newest `count` samples of a subject. Return whether it has any value."""
+        width = len(self._fields)
+        values = self._values.get(key, array("f"))[-count * width :]
+        padding = [math.nan] * (count - len(values) // width)
+        found = False
+        for offset, name in enumerate(self._fields):
+            column = values[offset::width]
+            if not all(map(math.isnan, column)):
+                getattr(series, name).extend([*padding, *column])
+                found = True
+        return found
+
+
+class History:
+    """The sample times, and the series. A round appends to each of them once."""
+
+    def __init__(self) -> None:
+        self.times_ms: deque[int] = deque(maxlen=SAMPLES_MAX)
+        self.services = SeriesTable(USAGE_FIELDS)
+        self.requests = SeriesTable(REQUEST_FIELDS)
+        self.tasks = SeriesTable(USAGE_FIELDS)
+        self.nodes = SeriesTable(USAGE_FIELDS)
+
+    def read(
+        self, subjects: Sequence[MetricSeries], now_ms: int, *, latest_only: bool = False
+    ) -> MetricHistory:
+        """Return the samples of `subjects`, each of which has only its id set."""
+        times_ms = [at_ms for at_ms in self.times_ms if at_ms >= now_ms - RETENTION_MS]
+        history = MetricHistory(at_ms=times_ms[-1:] if latest_only else times_ms)
+        count = len(history.at_ms)
+        for series in subjects if count else ():
+            if series.service_id:
+                found = self.services.fill(series, series.service_id, count)
+                found |= self.requests.fill(series, series.service_id, count)
+            elif series.task_id:
+                found = self.tasks.fill(series, series.task_id, count)
+            else:
+                found = self.nodes.fill(series, series.node_id, count)
+            if found:
+                history.series.append(series)
+        return history
+
+
+@dataclass(slots=True)
+class RequestCounts:
+    """The requests to one service between two samples."""
+
+    errors: int = 0
+    durations: list[int] = field(default_factory=list)
+    """Histogram counts, with the buckets of `DURATIONS_S`."""
+
+    def add_increase(self, before: ServedReport | None, now: ServedReport) -> None:
+        """Add what a router has counted since its previous report.
+
+        A router's counters fall if one of its workers restarts. That interval is skipped.
+        """
+        before = before or ServedReport()
+        pairs = zip_longest(now.durations, before.durations, fillvalue=0)
+        increases = [new - old for new, old in pairs]
+        if any(increase < 0 for increase in increases):
+            return
+        totals = zip_longest(self.durations, increases, fillvalue=0)
+        self.durations = [total + increase for total, increase in totals]
+        errors = now.answers.get(SERVER_ERROR, 0) - before.answers.get(SERVER_ERROR, 0)
+        self.errors += max(0, errors)
+
+    def sample(self, seconds: float) -> list[float]:
+        """Return the values of `REQUEST_FIELDS`."""
+        rates = [sum(self.durations) / seconds, self.errors / seconds]
+        return [*rates, quantile(self.durations, 0.5), quantile(self.durations, 0.95)]
+
+
+def quantile(counts: Sequence[int], fraction: float) -> float:
+    """Estimate a duration quantile by linear interpolation in its bucket. NaN without requests."""
+    rank, lower_s = fraction * sum(counts), 0.0
+    if not rank:
+        return math.nan
+    for count, upper_s in zip(counts, DURATIONS_S, strict=False):
+        if rank <= count:
+            return lower_s + (upper_s - lower_s) * rank / count
+        rank, lower_s = rank - count, upper_s
+    return DURATIONS_S[-1]
