@@ -7,8 +7,7 @@ import socket
 from collections.abc import Callable
 
 import uvicorn
-from starlette.applications import Starlette
-from starlette.routing import Mount
+from starlette.types import ASGIApp
 
 from swarmpy import Client
 from swarmpy.daemon.clock import SystemClock
@@ -18,11 +17,13 @@ from swarmpy.kubernetes.apiserver.server import ApiServer
 HOST = "127.0.0.1"
 
 
-def serve_local_api(port: int, ready: Callable[[str], None], *, path_prefix: str = "") -> None:
+def serve_local_api(
+    port: int, ready: Callable[[str], None], app_of: Callable[[Client], ASGIApp] | None = None
+) -> None:
     """Serve until interrupted.
 
-    `ready` is called with the listening address, such as "127.0.0.1:8001". The API is served at
-    "/", or under `path_prefix`, which can act as a secret.
+    `ready` is called with the listening address, such as "127.0.0.1:8001". `app_of` returns the
+    app to serve; the default is `kubernetes_app`.
 
     Raises:
         InvalidInput: the port is in use.
@@ -35,14 +36,17 @@ def serve_local_api(port: int, ready: Callable[[str], None], *, path_prefix: str
             remedy="use --port 0 to pick a free port",
         ) from error
     with listener:
-        asyncio.run(_serve(listener, ready, path_prefix))
+        asyncio.run(_serve(listener, ready, app_of or kubernetes_app))
 
 
-async def _serve(listener: socket.socket, ready: Callable[[str], None], path_prefix: str) -> None:
+def kubernetes_app(client: Client) -> ASGIApp:
+    return ApiServer(client, SystemClock().now).app()
+
+
+async def _serve(
+    listener: socket.socket, ready: Callable[[str], None], app_of: Callable[[Client], ASGIApp]
+) -> None:
     async with await Client.connect() as client:
-        asgi_app = ApiServer(client, SystemClock().now).app()
-        if path_prefix:
-            asgi_app = Starlette(routes=[Mount(f"/{path_prefix}", asgi_app)])
-        config = uvicorn.Config(asgi_app, lifespan="off", log_level="warning", ws="wsproto")
+        config = uvicorn.Config(app_of(client), lifespan="off", log_level="warning", ws="wsproto")
         ready(f"{HOST}:{listener.getsockname()[1]}")
         await uvicorn.Server(config).serve([listener])

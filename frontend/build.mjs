@@ -1,0 +1,25 @@
+// Bundles the front end into the directory given as the first argument.
+import { copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { build } from "esbuild";
+
+const outdir = process.argv[2] ?? "../swarmpy/dashboard/static";
+rmSync(outdir, { recursive: true, force: true });
+await build({
+  entryPoints: { app: "src/main.tsx", style: "src/styles/index.css" },
+  outdir,
+  bundle: true,
+  splitting: true,
+  format: "esm",
+  target: ["es2022", "chrome123", "firefox120", "safari17.5"],
+  minify: true,
+  legalComments: "none",
+  logLevel: "warning",
+});
+for (const name of ["index.html", "icon.svg"]) copyFileSync(`src/${name}`, `${outdir}/${name}`);
+
+const { dependencies } = JSON.parse(readFileSync("package.json", "utf8"));
+const notices = Object.entries(dependencies).map(
+  ([name, version]) =>
+    `${name} ${version}\n\n${readFileSync(`node_modules/${name}/LICENSE`, "utf8").trim()}\n`,
+);
+writeFileSync(`${outdir}/LICENSES.txt`, notices.join(`\n${"-".repeat(80)}\n\n`));

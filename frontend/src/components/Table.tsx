@@ -1,0 +1,123 @@
+import { ChevronLeft, ChevronRight, Search } from "lucide";
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { count } from "../format";
+import { type Params, useView } from "../live";
+import { useQuery } from "../router";
+import { Empty, Icon, Loaded } from "./basics";
+
+export interface Column<Row> {
+  title: string;
+  cell: (row: Row) => ComponentChildren;
+  /** Hidden on a phone. */
+  optional?: boolean;
+}
+
+interface TableProps<Row> {
+  /** The accessible name; unique on its page. */
+  label: string;
+  columns: Column<Row>[];
+  empty?: ComponentChildren;
+}
+
+export function Table<Row>({ label, columns, rows, empty }: TableProps<Row> & { rows: Row[] }) {
+  if (!rows.length) return <Empty>{empty ?? `No ${label.toLowerCase()}.`}</Empty>;
+  const classOf = (column: Column<Row>) => (column.optional ? "optional" : undefined);
+  return (
+    <section class="scroll" aria-label={label} tabIndex={0}>
+      <table>
+        <thead>
+          <tr>
+            {columns.map((column) => (
+              <th key={column.title} scope="col" class={classOf(column)}>
+                {column.title}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rows.map((row, index) => (
+            <tr key={(row as { id?: string }).id ?? index}>
+              {columns.map((column) => (
+                <td key={column.title} class={classOf(column)}>
+                  {column.cell(row)}
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </section>
+  );
+}
+
+/** The result of `paged` in swarmpy/dashboard/views.py. */
+export interface Paged<Row> {
+  rows: Row[];
+  total: number;
+  offset: number;
+  limit: number;
+}
+
+/** A live table that the server searches and pages. `filters` are shown beside the search field. */
+export function PagedTable<Row>(
+  props: TableProps<Row> & { view: string; params?: Params; filters?: ComponentChildren },
+) {
+  const [search, setSearch] = useQuery("search");
+  const [offset, setOffset] = useState(0);
+  const view = useView<Paged<Row>>(props.view, { ...props.params, search, offset });
+  const prompt = `Search ${props.label.toLowerCase()}`;
+  return (
+    <div class="card">
+      <div class="toolbar">
+        <label class="search">
+          <Icon of={Search} />
+          <input
+            type="search"
+            aria-label={prompt}
+            placeholder={prompt}
+            value={search}
+            onInput={(event) => {
+              setSearch(event.currentTarget.value);
+              setOffset(0);
+            }}
+          />
+        </label>
+        {props.filters}
+        {view.data && <Pager page={view.data} onChange={setOffset} />}
+      </div>
+      <Loaded view={view}>
+        {({ rows }) => (
+          <Table {...props} rows={rows} empty={search ? "Nothing matches." : props.empty} />
+        )}
+      </Loaded>
+    </div>
+  );
+}
+
+export function Pager(props: { page: Paged<unknown>; onChange: (offset: number) => void }) {
+  const { offset, limit, total } = props.page;
+  if (total <= limit) return <span class="pager">{count(total)} total</span>;
+  const end = Math.min(total, offset + limit);
+  return (
+    <span class="pager">
+      {count(offset + 1)}–{count(end)} of {count(total)}
+      <button
+        type="button"
+        aria-label="Previous page"
+        disabled={offset === 0}
+        onClick={() => props.onChange(offset - limit)}
+      >
+        <Icon of={ChevronLeft} />
+      </button>
+      <button
+        type="button"
+        aria-label="Next page"
+        disabled={end === total}
+        onClick={() => props.onChange(end)}
+      >
+        <Icon of={ChevronRight} />
+      </button>
+    </span>
+  );
+}

@@ -1,0 +1,5 @@
+import { Page } from "../components/basics";
+
+export function Overview() {
+  return <Page title="Overview" />;
+}

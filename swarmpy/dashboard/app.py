@@ -1,0 +1,99 @@
+"""The dashboard's ASGI app: static assets, one WebSocket for live views, and POSTs for actions."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from starlette.applications import Starlette
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+from starlette.routing import BaseRoute, Mount, Route, WebSocketRoute
+from starlette.staticfiles import StaticFiles
+from starlette.websockets import WebSocket
+
+from swarmpy import errors
+from swarmpy.dashboard.auth import CLOSE_UNAUTHENTICATED, Authenticator, Unauthenticated
+from swarmpy.dashboard.live import CLOSE_RECONNECT, LiveConnection
+from swarmpy.dashboard.pages import ACTIONS, VIEWS
+from swarmpy.dashboard.views import Params, error_model
+from swarmpy.interfaces.clock import Clock
+
+STATIC = Path(__file__).with_name("static")
+BODY_MAX_BYTES = 2 << 20
+STATUS_OF: Sequence[tuple[type[errors.SwarmPyError], int]] = (
+    (Unauthenticated, 401),
+    (errors.PermissionDenied, 403),
+    (errors.NotFound, 404),
+    (errors.InvalidInput, 400),
+    (errors.Unavailable, 503),
+    (errors.SwarmPyError, 409),
+)
+
+
+def create_app(
+    authenticator: Authenticator, clock: Clock, *, routes: Sequence[BaseRoute] = ()
+) -> Starlette:
+    """Return the app, with any further `routes`. All its URLs are relative to its mount point."""
+
+    async def live(socket: WebSocket) -> None:
+        await socket.accept()
+        try:
+            session = await authenticator.authenticate(socket)
+        except Unauthenticated:
+            await socket.close(CLOSE_UNAUTHENTICATED)
+        except errors.SwarmPyError:
+            await socket.close(CLOSE_RECONNECT)
+        else:
+            await LiveConnection(socket, session, VIEWS, clock).serve()
+
+    async def act(request: Request) -> Response:
+        try:
+            session = await authenticator.authenticate(request)
+            action = ACTIONS.get(request.path_params["name"])
+            if action is None:
+                raise errors.NotFound("unknown action", remedy="reload the page")
+            return JSONResponse(await action(session.client, await read_params(request)))
+        except errors.SwarmPyError as error:
+            return error_response(error)
+
+    return Starlette(
+        routes=[
+            WebSocketRoute("/api/live", live),
+            Route("/api/actions/{name}", act, methods=["POST"]),
+            *routes,
+            Mount("/", _Assets(directory=STATIC, html=True)),
+        ]
+    )
+
+
+def error_response(error: errors.SwarmPyError) -> Response:
+    status = next(code for kind, code in STATUS_OF if isinstance(error, kind))
+    return JSONResponse({"error": error_model(error)}, status)
+
+
+async def read_params(request: Request) -> Params:
+    """Return the JSON object in a request's body. Raises InvalidInput."""
+    body = bytearray()
+    async for chunk in request.stream():
+        body += chunk
+        if len(body) > BODY_MAX_BYTES:
+            raise errors.InvalidInput(f"the request is larger than {BODY_MAX_BYTES >> 20} MiB")
+    try:
+        values = json.loads(body)
+    except (ValueError, RecursionError):
+        values = None
+    if not isinstance(values, dict):
+        raise errors.InvalidInput("invalid request body: expected a JSON object")
+    return Params(values)
+
+
+class _Assets(StaticFiles):
+    """Browsers revalidate the assets, so that they get new ones after an upgrade."""
+
+    def file_response(self, *args: Any, **kwargs: Any) -> Response:
+        response = super().file_response(*args, **kwargs)
+        response.headers["Cache-Control"] = "no-cache"
+        return response

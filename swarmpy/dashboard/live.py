@@ -1,0 +1,160 @@
+"""Serves the live views of one browser tab over one WebSocket.
+
+Browser to server: {"id": 1, "view": "service", "params": {...}} subscribes; {"id": 1} unsubscribes.
+Server to browser: {"id": 1, "data": ...}, {"id": 1, "error": ...}, {"id": 1, "end": true} when a
+stream ends, and {"status": ...} as a heartbeat.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Mapping
+from typing import Any
+
+import structlog
+from starlette.websockets import WebSocket, WebSocketDisconnect, WebSocketState
+
+from swarmpy.dashboard.auth import Session
+from swarmpy.dashboard.cache import WatchCache
+from swarmpy.dashboard.permissions import Permissions
+from swarmpy.dashboard.views import Json, Params, Stream, View, ViewContext, error_model
+from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
+from swarmpy.interfaces.clock import Clock
+from swarmpy.task_group import TaskGroup
+
+log = structlog.get_logger(__name__)
+
+SUBSCRIPTIONS_MAX = 32
+REQUEST_MAX_CHARS = 64 * 1024
+HEARTBEAT_S = 2.0
+RULES_REFRESH_S = 10.0
+RETRY_S = 2.0
+PAUSE_PER_BUSY_S = 4
+"""A view pauses this many times as long as it took, which bounds its share of the CPU."""
+PAUSE_MAX_S = 5.0
+CLOSE_INVALID = 1008
+CLOSE_RECONNECT = 1012
+BUG = SwarmPyError("internal error in the dashboard", remedy="the server's log has the details")
+
+
+class LiveConnection:
+    def __init__(
+        self, socket: WebSocket, session: Session, views: Mapping[str, View | Stream], clock: Clock
+    ) -> None:
+        self._socket = socket
+        self._session = session
+        self._views = views
+        self._clock = clock
+        self._cache = WatchCache(session.client)
+        self._permissions = Permissions(session.client)
+        self._subscriptions: dict[int, asyncio.Task[None]] = {}
+
+    async def serve(self) -> None:
+        """Serve an accepted socket until it closes."""
+        async with TaskGroup() as group:
+            jobs = (self._cache.run(), self._send_heartbeats(), self._close_when_rules_change())
+            background = [group.create_task(job) for job in jobs]
+            while (request := await self._receive()) is not None:
+                if previous := self._subscriptions.pop(request["id"], None):
+                    previous.cancel()
+                if len(self._subscriptions) >= SUBSCRIPTIONS_MAX:
+                    error = InvalidInput(f"more than {SUBSCRIPTIONS_MAX} views are open")
+                    await self._send({"id": request["id"], "error": error_model(error)})
+                elif "view" in request:
+                    self._subscriptions[request["id"]] = group.create_task(self._run(request))
+            for task in (*background, *self._subscriptions.values()):
+                task.cancel()
+
+    async def _receive(self) -> Json | None:
+        """Return the next request, or None once the socket is closed. Close it on invalid input."""
+        message = await self._socket.receive()
+        if message["type"] != "websocket.receive":
+            return None
+        text = message.get("text") or ""
+        with contextlib.suppress(ValueError, RecursionError):
+            request = json.loads(text) if len(text) <= REQUEST_MAX_CHARS else None
+            if (
+                isinstance(request, dict)
+                and isinstance(request.get("id"), int)
+                and isinstance(request.get("view", ""), str)
+                and isinstance(request.get("params", {}), dict)
+            ):
+                return request
+        await self._close(CLOSE_INVALID)
+        return None
+
+    async def _send(self, message: Json) -> None:
+        if self._socket.application_state == WebSocketState.CONNECTED:
+            with contextlib.suppress(WebSocketDisconnect, RuntimeError):  # `_receive` notices it
+                await self._socket.send_text(json.dumps(message, separators=(",", ":")))
+
+    async def _close(self, code: int) -> None:
+        with contextlib.suppress(WebSocketDisconnect, RuntimeError):
+            await self._socket.close(code)
+
+    async def _send_heartbeats(self) -> None:
+        while True:
+            error = self._cache.error
+            status = {
+                "user": self._session.user,
+                "can_log_out": self._session.can_log_out,
+                "now_ms": int(self._clock.now() * 1000),
+                "error": error and error_model(error),
+            }
+            await self._send({"status": status})
+            await self._clock.sleep(HEARTBEAT_S)
+
+    async def _close_when_rules_change(self) -> None:
+        """A watch does not retract objects that it has sent, so new rules need a new cache."""
+        while True:
+            with contextlib.suppress(SwarmPyError):
+                await self._permissions.is_admin()  # loads the cluster-wide rules
+                if await self._permissions.refresh():
+                    await self._close(CLOSE_RECONNECT)
+                    return
+            await self._clock.sleep(RULES_REFRESH_S)
+
+    async def _run(self, request: Json) -> None:
+        key, params = request["id"], Params(request.get("params", {}))
+        try:
+            match self._views.get(request["view"]):
+                case View() as view:
+                    await self._run_view(key, view, params)
+                case Stream() as stream:
+                    async with contextlib.aclosing(stream.messages(self._context(params))) as items:
+                        async for item in items:
+                            await self._send({"id": key, "data": item})
+                    await self._send({"id": key, "end": True})
+                case None:
+                    raise NotFound("unknown view", remedy="reload the page")  # noqa: TRY301
+        except SwarmPyError as error:
+            await self._send({"id": key, "error": error_model(error)})
+        except Exception:  # one broken view must not take down the others
+            log.exception("dashboard_view_failed", view=request["view"])
+            await self._send({"id": key, "error": error_model(BUG)})
+
+    async def _run_view(self, key: int, view: View, params: Params) -> None:
+        sent: dict[str, Any] = {}
+        while True:
+            version, started_s = self._cache.version(view.tables), self._clock.monotonic()
+            try:
+                if view.tables:
+                    await self._cache.until_loaded()
+                    version, started_s = self._cache.version(view.tables), self._clock.monotonic()
+                message = {"id": key, "data": await view.render(self._context(params))}
+            except SwarmPyError as error:
+                message = {"id": key, "error": error_model(error)}
+            busy_s = self._clock.monotonic() - started_s
+            if message != sent:
+                await self._send(sent := message)
+            pause_s = max(view.throttle_s, min(busy_s * PAUSE_PER_BUSY_S, PAUSE_MAX_S))
+            await self._clock.sleep(pause_s)
+            refresh_s = RETRY_S if "error" in message else view.refresh_s
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(None if refresh_s is None else refresh_s - pause_s):
+                    await self._cache.until_changed(view.tables, version)
+
+    def _context(self, params: Params) -> ViewContext:
+        return ViewContext(self._session, self._cache.state, self._permissions, self._clock, params)

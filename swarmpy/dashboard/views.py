@@ -1,0 +1,166 @@
+"""The building blocks of pages: live views, streams, actions and paged lists."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeAlias, TypeVar
+
+from swarmpy.client.client import Client
+from swarmpy.dashboard.auth import Session
+from swarmpy.dashboard.cache import SwarmState
+from swarmpy.dashboard.permissions import Permissions
+from swarmpy.errors import InvalidInput, SwarmPyError
+from swarmpy.interfaces.clock import Clock
+from swarmpy.pb.access_pb2 import AccessQuestion
+
+T = TypeVar("T")
+Json: TypeAlias = dict[str, Any]
+
+PAGE_SIZE = 50
+NUMBER_MAX = 2**53
+ITEMS_PER_STEP = 200
+
+
+@dataclass(frozen=True, slots=True)
+class Params:
+    """The parameters that the browser sent. The accessors raise InvalidInput."""
+
+    values: Mapping[str, Any]
+
+    def text(self, name: str, default: str | None = None) -> str:
+        value = self.values.get(name, default)
+        if not isinstance(value, str) or not _is_unicode(value):
+            raise InvalidInput(f"invalid parameter {name!r}: expected text")
+        return value
+
+    def number(self, name: str, default: int | None = None) -> int:
+        value = self.values.get(name, default)
+        if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value <= NUMBER_MAX:
+            raise InvalidInput(f"invalid parameter {name!r}: expected a whole number, 0 or more")
+        return value
+
+    def flag(self, name: str) -> bool:
+        return self.values.get(name) is True
+
+
+def _is_unicode(text: str) -> bool:
+    """JSON can contain unpaired surrogates, which protobuf rejects."""
+    try:
+        text.encode()
+    except UnicodeEncodeError:
+        return False
+    return True
+
+
+@dataclass(frozen=True, slots=True)
+class ViewContext:
+    session: Session
+    state: SwarmState
+    """Empty at first, unless the view lists `tables`."""
+    permissions: Permissions
+    clock: Clock
+    params: Params
+
+    @property
+    def client(self) -> Client:
+        return self.session.client
+
+    @property
+    def now_ms(self) -> int:
+        return int(self.clock.now() * 1000)
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """A JSON model that is computed again when its inputs change, and sent if it differs."""
+
+    render: Callable[[ViewContext], Awaitable[Json]]
+    """A SwarmPyError is shown in place of the view, which is then retried."""
+    tables: Sequence[str] = ()
+    """The tables of `cache.TABLES` whose changes trigger it."""
+    refresh_s: float | None = None
+    """Also compute it this often, for data that cannot be watched."""
+    throttle_s: float = 0.25
+    """The shortest pause between two computations."""
+
+
+@dataclass(frozen=True, slots=True)
+class Stream:
+    """A sequence of messages, such as log lines. It starts again after a reconnection."""
+
+    messages: Callable[[ViewContext], AsyncGenerator[Json, None]]
+
+
+Action: TypeAlias = Callable[[Client, Params], Awaitable[Json]]
+"""Handles a POST. The `message` of its result is shown to the user."""
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """A button that runs an action. It is shown only to users who have the permission."""
+
+    action: str
+    label: str
+    params: Json
+    permission: AccessQuestion
+    confirm: str = ""
+    """The consequence, which the user must confirm first."""
+    danger: bool = False
+    number: tuple[str, str, int] | None = None
+    """A number to ask for: its parameter name, label and initial value."""
+
+
+async def permitted(ctx: ViewContext, subject: str, offers: Iterable[Offer]) -> list[Json]:
+    """Return the models of the offers that the user may take. `subject` names their object."""
+    return [
+        {
+            "action": offer.action,
+            "label": offer.label,
+            "subject": subject,
+            "params": offer.params,
+            "confirm": offer.confirm,
+            "danger": offer.danger,
+            "number": offer.number,
+        }
+        for offer in offers
+        if await ctx.permissions.allows(offer.permission)
+    ]
+
+
+async def map_in_steps(function: Callable[[Any], T], items: Iterable[Any]) -> list[T]:
+    """Map over many items without holding up the event loop."""
+    results = []
+    for count, item in enumerate(list(items), 1):
+        results.append(function(item))
+        if count % ITEMS_PER_STEP == 0:
+            await asyncio.sleep(0)
+    return results
+
+
+async def paged(
+    ctx: ViewContext,
+    items: Sequence[T],
+    row_of: Callable[[T], Json],
+    text_of: Callable[[T], str],
+) -> Json:
+    """Return the page of sorted `items` that the parameters `search` and `offset` select.
+
+    An item matches if its `text_of` contains every word of the search.
+    """
+    if words := ctx.params.text("search", "").lower().split():
+        texts = await map_in_steps(lambda item: text_of(item).lower(), items)
+        items = [
+            item
+            for item, text in zip(items, texts, strict=True)
+            if all(word in text for word in words)
+        ]
+    last_page = max(0, len(items) - 1) // PAGE_SIZE * PAGE_SIZE
+    offset = min(ctx.params.number("offset", 0), last_page)
+    rows = [row_of(item) for item in items[offset : offset + PAGE_SIZE]]
+    return {"rows": rows, "total": len(items), "offset": offset, "limit": PAGE_SIZE}
+
+
+def error_model(error: SwarmPyError) -> Json:
+    return {"kind": type(error).__name__, "message": error.message, "remedy": error.remedy}

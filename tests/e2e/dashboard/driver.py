@@ -1,0 +1,91 @@
+"""Drives the dashboard in the system's Chromium, with Playwright and axe-core."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from playwright.sync_api import Browser, Page, expect, sync_playwright
+
+from tests.e2e.command_line import SWARMPY
+from tests.e2e.paths import REPO_ROOT
+
+AXE = REPO_ROOT / "frontend/node_modules/axe-core/axe.min.js"
+TIMEOUT_MS = 60_000
+DESKTOP, PHONE = {"width": 1360, "height": 860}, {"width": 390, "height": 800}
+LOOKS = {"light": ("light", DESKTOP), "dark": ("dark", DESKTOP), "phone": ("light", PHONE)}
+
+
+@contextlib.contextmanager
+def chromium() -> Iterator[Browser]:
+    if (program := shutil.which("chromium")) is None:
+        pytest.skip("chromium is not installed: run scripts/install-test-tools")
+    expect.set_options(timeout=TIMEOUT_MS)
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=program, args=["--disable-gpu"])
+        try:
+            yield browser
+        finally:
+            browser.close()
+
+
+@contextlib.contextmanager
+def open_tab(browser: Browser, url: str, **options: Any) -> Iterator[Page]:
+    """Open a URL in a new profile. Fail if a script throws or violates the content policy."""
+    errors: list[str] = []
+    with browser.new_context(viewport=DESKTOP, **options) as context:
+        context.set_default_timeout(TIMEOUT_MS)
+        page = context.new_page()
+        page.on("pageerror", lambda error: errors.append(str(error)))
+        page.on("console", lambda line: "Security Policy" in line.text and errors.append(line.text))
+        page.goto(url)
+        yield page
+    assert errors == []
+
+
+@contextlib.contextmanager
+def swarmpy_ui(host: str, port: int = 0) -> Iterator[str]:
+    """Run `swarmpy ui` against a SWARMPY_HOST, and yield the URL that it prints."""
+    argv = [SWARMPY, "ui", f"--port={port}", "--no-browser"]
+    environment = {**os.environ, "SWARMPY_HOST": host}
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True, env=environment) as server:
+        try:
+            yield server.stdout.readline().strip()
+        finally:
+            server.send_signal(signal.SIGINT)
+            server.communicate(timeout=30)
+
+
+def go(page: Page, route: str) -> None:
+    """Open a page such as "services/web?tab=history" without reloading."""
+    page.evaluate("route => { location.hash = '#/' + route }", route)
+
+
+def check_page(page: Page, name: str) -> None:
+    """Assert that the page fits and has no axe violation in both themes and on a phone.
+
+    If SWARMPY_TEST_SCREENSHOTS names a directory, save a screenshot of each there.
+    """
+    if not AXE.exists():
+        pytest.skip("axe-core is not installed: run scripts/install-test-tools")
+    expect(page.locator(".loading")).to_have_count(0)
+    if not page.evaluate("'axe' in window"):
+        page.evaluate(AXE.read_text())
+    for look, (scheme, viewport) in LOOKS.items():
+        page.emulate_media(color_scheme=scheme)
+        page.set_viewport_size(viewport)
+        if directory := os.environ.get("SWARMPY_TEST_SCREENSHOTS"):
+            page.screenshot(path=Path(directory, f"{name}-{look}.png"), full_page=True)
+        found = page.evaluate("axe.run({resultTypes: ['violations']}).then(r => r.violations)")
+        violations = [(item["id"], [node["html"] for node in item["nodes"]]) for item in found]
+        assert violations == [], f"{name}, {look}: {violations}"
+        width = page.evaluate("document.documentElement.scrollWidth")
+        assert width <= viewport["width"], f"{name}, {look}: the page scrolls sideways"
+    page.set_viewport_size(DESKTOP)
