@@ -29,6 +29,7 @@ _SYSCALL_NUMBERS: Final = {
     "io_setup": (206, 0),
     "io_submit": (209, 2),
     "keyctl": (250, 219),
+    "renameat2": (316, 276),
 }
 """System call numbers on x86_64 and in asm-generic/unistd.h."""
 _COLUMNS: Final = {"x86_64": 0, "aarch64": 1, "riscv64": 1}

@@ -10,6 +10,7 @@ from swarmpy.core.container.mount_conflicts import MountConflict
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.file_versions import is_live, newest_id
 from swarmpy.interfaces.overlay import Bridge
+from swarmpy.interfaces.volume_data import VolumeData
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import (
     Config,
@@ -94,6 +95,10 @@ class Runtime(Protocol):
     `container` is the name of a container in a pod. "" means the only container of a plain task or
     the first container of a pod; when stopping, it means all containers of the task.
     """
+
+    @property
+    def volume_data(self) -> VolumeData:
+        """The files in this node's volumes."""
 
     async def describe(self) -> NodeDescription:
         """Describe the engine and its host.

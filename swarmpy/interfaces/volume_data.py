@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
+from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.pb.objects_pb2 import Volume
-
-if TYPE_CHECKING:
-    from swarmpy.interfaces.transfer import TransferStream
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.testing.fake_container import SIGKILL_CODE, SIGTERM_CODE, FakeContainer
 from swarmpy.testing.fake_exec import run_fake
 from swarmpy.testing.fake_ports import FakePorts
+from swarmpy.testing.fake_volume_data import FakeVolumeData
 
 GIBIBYTE = 1024**3
 QUESTIONS = ("ready", "alive")  # probe commands that fake_container.py implements
@@ -43,6 +44,7 @@ class FakeRuntime:
         self.made: dict[str, Task] = {}
         self.volumes: dict[str, str] = {}
         """Id -> name of each volume that was created for a container and not removed."""
+        self.volume_data = FakeVolumeData(self, self._check_available)
         self.space = DiskSpace("/var/lib/fake", 50 * GIBIBYTE, 100 * GIBIBYTE)
         self.images: dict[str, StoredImage] = {}
         """By id. Tests add them; the fake pulls none."""
@@ -247,6 +249,7 @@ class FakeRuntime:
                 raise WrongState(f"volume {volume.spec.name} is used by task {task_id}")
             await self.remove(task_id)
         self.volumes.pop(volume.id, None)
+        self.volume_data.copies.pop(volume.id, None)
 
     async def remove_all(self) -> None:
         """Remove every container."""

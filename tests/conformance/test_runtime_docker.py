@@ -5,6 +5,7 @@ from swarmpy.testing.conformance.pods import POD_PROMISES
 from swarmpy.testing.conformance.runtime import PROMISES, Bench, Promise
 from swarmpy.testing.conformance.runtime_files import FILE_PROMISES
 from swarmpy.testing.conformance.runtime_volumes import VOLUME_PROMISES
+from swarmpy.testing.conformance.volume_data import VOLUME_DATA_PROMISES
 from tests.conformance.conftest import IMAGE, MakeRuntime
 
 pytestmark = pytest.mark.slow
@@ -13,7 +14,7 @@ pytestmark = pytest.mark.slow
 @pytest.mark.engine
 @pytest.mark.parametrize(
     "promise",
-    PROMISES + POD_PROMISES + VOLUME_PROMISES + FILE_PROMISES,
+    PROMISES + POD_PROMISES + VOLUME_PROMISES + VOLUME_DATA_PROMISES + FILE_PROMISES,
     ids=lambda promise: promise.__name__,
 )
 async def test_docker_runtime(promise: Promise, docker_runtime: MakeRuntime, node_id: str) -> None:

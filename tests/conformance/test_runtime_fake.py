@@ -9,13 +9,14 @@ from swarmpy.testing.conformance.pods import POD_PROMISES
 from swarmpy.testing.conformance.runtime import PROMISES, Bench, Promise
 from swarmpy.testing.conformance.runtime_files import FILE_PROMISES
 from swarmpy.testing.conformance.runtime_volumes import VOLUME_PROMISES
+from swarmpy.testing.conformance.volume_data import VOLUME_DATA_PROMISES
 from swarmpy.testing.fake_runtime import FakeRuntime
 from swarmpy.testing.virtual_loop import run
 
 
 @pytest.mark.parametrize(
     "promise",
-    PROMISES + POD_PROMISES + VOLUME_PROMISES + FILE_PROMISES,
+    PROMISES + POD_PROMISES + VOLUME_PROMISES + VOLUME_DATA_PROMISES + FILE_PROMISES,
     ids=lambda promise: promise.__name__,
 )
 def test_fake_runtime(promise: Promise) -> None:

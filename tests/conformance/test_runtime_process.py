@@ -9,11 +9,12 @@ from swarmpy.testing.conformance.pods import POD_PROMISES
 from swarmpy.testing.conformance.runtime import PROMISES, Bench, Promise
 from swarmpy.testing.conformance.runtime_files import FILE_PROMISES
 from swarmpy.testing.conformance.runtime_volumes import VOLUME_PROMISES
+from swarmpy.testing.conformance.volume_data import VOLUME_DATA_PROMISES
 
 
 @pytest.mark.parametrize(
     "promise",
-    PROMISES + POD_PROMISES + VOLUME_PROMISES + FILE_PROMISES,
+    PROMISES + POD_PROMISES + VOLUME_PROMISES + VOLUME_DATA_PROMISES + FILE_PROMISES,
     ids=lambda promise: promise.__name__,
 )
 async def test_process_runtime(promise: Promise, tmp_path: Path) -> None:

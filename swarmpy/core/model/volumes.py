@@ -248,6 +248,15 @@ SHARED_MOUNT_TYPES = frozenset({"nfs", "nfs4", "cifs"})
 """Mount types of the local driver whose data is the same on every node."""
 
 
+def nonlocal_data_reason(spec: VolumeSpec) -> str:
+    """Return why a volume's data is not a plain directory of the engine, or "" if it is."""
+    if spec.driver not in {"", "local"}:
+        return f"its data belongs to the volume driver {spec.driver!r}"
+    if spec.options:
+        return f"it has driver options ({', '.join(sorted(spec.options))})"
+    return ""
+
+
 def local_data_warnings(
     node: Node, volumes: Iterable[Volume], tasks: Iterable[Task]
 ) -> Iterator[RecordEvent]:

@@ -40,8 +40,10 @@ from swarmpy.runtime.docker.pods import CONTAINER_LABEL
 from swarmpy.runtime.docker.state import container_of, read_usage
 from swarmpy.runtime.docker.storage import EngineStorage
 from swarmpy.runtime.docker.usage import UsageSampler
+from swarmpy.runtime.docker.volume_directories import EngineVolumeDirectories
 from swarmpy.runtime.docker.volumes import remove_volume, stopped_tasks_using, volume_ids
 from swarmpy.runtime.host_resources import host_generic_resources
+from swarmpy.runtime.volume_data.local import LocalVolumeData
 
 POLL_INTERVAL_S = 60.0
 """The interval at which waiters inspect a container even without an event."""
@@ -73,6 +75,7 @@ class DockerRuntime:
         self._events = EventWatch(self._engine, node_id, clock)
         self._sampler = UsageSampler(self._engine, self._containers)
         self._exits = ExitCauses(self._engine, clock)
+        self.volume_data = LocalVolumeData(EngineVolumeDirectories(self._engine, node_id), clock)
 
     def use_docker_socket(self, path: Path) -> None:
         """Give this socket to new containers that mount the engine's."""

@@ -53,7 +53,9 @@ from swarmpy.runtime.process.task_directory import (
     directories_of,
     task_directories,
 )
+from swarmpy.runtime.process.volume_directories import PlainVolumeDirectories
 from swarmpy.runtime.task_files import HostFile
+from swarmpy.runtime.volume_data.local import LocalVolumeData
 from swarmpy.runtime.volume_name import volume_id, volume_name
 from swarmpy.runtime.volume_tree import open_sub_path
 
@@ -153,6 +155,8 @@ class ProcessRuntime:
         self._memory = task_files.memory_directory(node_id, directory / "secrets")
         self._clock = clock
         self._health: dict[str, Health] = {}
+        directories = PlainVolumeDirectories(self._volumes, directory / "staging", self._is_mounted)
+        self.volume_data = LocalVolumeData(directories, clock)
 
     async def describe(self) -> NodeDescription:
         return describe_host((await self.disk()).total_bytes)
@@ -352,6 +356,14 @@ class ProcessRuntime:
                 raise WrongState(f"volume {volume.spec.name} is used by task {directory.task_id}")
             await self.remove(directory.task_id)
         remove_volume(volume, self._volumes)
+
+    def _is_mounted(self, volume: Volume) -> bool:
+        return any(
+            directory.exists()
+            and uses_volume(directory.task(), volume)
+            and self._container(directory).running
+            for directory in task_directories(self._root)
+        )
 
     async def remove_all(self) -> None:
         """Kill and remove every task of this node."""

@@ -1,0 +1,115 @@
+"""Locates the directories of an engine's volumes.
+
+A staging copy is an engine volume of its own. It is therefore on the same file system as the real
+ones, and its labels keep it out of the node's volume inventory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import stat
+from contextlib import suppress
+from pathlib import Path
+
+from docker import APIClient
+from docker.errors import NotFound
+
+from swarmpy.core.model.volumes import nonlocal_data_reason
+from swarmpy.errors import WrongState
+from swarmpy.interfaces.volume_data import Staging
+from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.specs_pb2 import VolumeSpec
+from swarmpy.runtime.docker.client import Engine
+from swarmpy.runtime.docker.config import NODE_LABEL, Json
+from swarmpy.runtime.docker.volumes import LOCAL, STOPPED, VOLUME_LABEL
+from swarmpy.runtime.volume_name import volume_name
+
+STAGING_LABEL = "swarmpy.staging"
+"""The id of the node that owns a staging copy."""
+
+
+class EngineVolumeDirectories:
+    """Implements `VolumeDirectories`."""
+
+    def __init__(self, engine: Engine, node_id: str) -> None:
+        self._engine = engine
+        self._node_id = node_id
+
+    async def find(self, volume: Volume) -> Path | None:
+        self._require_local(volume.spec)
+        found = await self._inspect(volume_name(volume))
+        return None if found is None else await self._directory(found)
+
+    async def create(self, volume: Volume) -> Path:
+        labels = {**volume.spec.labels, VOLUME_LABEL: volume.id, NODE_LABEL: self._node_id}
+        return await self.find(volume) or await self._create(volume_name(volume), labels)
+
+    async def in_use(self, volume: Volume) -> bool:
+        found = await self._engine.call(
+            "list the containers that use a volume",
+            lambda client: client.containers(all=True, filters={"volume": volume_name(volume)}),
+        )
+        return any(item["State"] not in STOPPED for item in found)
+
+    async def find_staging(self, staging: Staging) -> Path | None:
+        found = await self._inspect(self._staging_name(staging))
+        return None if found is None else await self._directory(found)
+
+    async def create_staging(self, staging: Staging) -> Path:
+        return await self._create(self._staging_name(staging), {STAGING_LABEL: self._node_id})
+
+    async def remove_staging(self, staging: Staging) -> None:
+        def remove(client: APIClient) -> None:
+            with suppress(NotFound):
+                client.remove_volume(self._staging_name(staging))
+
+        await self._engine.call("remove a staging volume", remove)
+
+    async def staged(self) -> list[Staging]:
+        filters = {"label": f"{STAGING_LABEL}={self._node_id}"}
+        found = await self._engine.call("list its volumes", lambda c: c.volumes(filters=filters))
+        names = sorted(item["Name"].split(".") for item in found["Volumes"] or ())
+        return [Staging(*name[-2:]) for name in names if len(name) == 4]
+
+    def _staging_name(self, staging: Staging) -> str:
+        return f"swarmpy-staging.{self._node_id}.{staging.volume_id}.{staging.id}"
+
+    async def _inspect(self, name: str) -> Json | None:
+        def inspect(client: APIClient) -> Json | None:
+            try:
+                return client.inspect_volume(name)
+            except NotFound:
+                return None
+
+        return await self._engine.call(f"inspect volume {name}", inspect)
+
+    async def _create(self, name: str, labels: dict[str, str]) -> Path:
+        found = await self._engine.change(
+            f"create volume {name}", lambda client: client.create_volume(name, LOCAL, labels=labels)
+        )
+        return await self._directory(found)
+
+    async def _directory(self, found: Json) -> Path:
+        """The engine's record decides: a volume that existed before may differ from its spec."""
+        name, directory = found["Name"], Path(found["Mountpoint"])
+        self._require_local(VolumeSpec(name=name, driver=found["Driver"], options=found["Options"]))
+        try:
+            status = await asyncio.to_thread(directory.lstat)
+        except OSError as error:
+            raise WrongState(
+                f"cannot access volume {name!r} at {directory}: {error.strerror}",
+                remedy="run the daemon as root on the Docker Engine's host",
+            ) from error
+        if not stat.S_ISDIR(status.st_mode):
+            raise WrongState(f"cannot copy volume {name!r}: {directory} is not a directory")
+        return directory
+
+    def _require_local(self, spec: VolumeSpec) -> None:
+        reason = nonlocal_data_reason(spec)
+        if not reason and not self._engine.url.startswith("unix://"):
+            reason = f"the Docker Engine at {self._engine.url} is not on a local socket"
+        if reason:
+            raise WrongState(
+                f"cannot copy volume {spec.name!r}: {reason}",
+                remedy="use the tools of the storage system, or a task that mounts the volume",
+            )

@@ -1,0 +1,53 @@
+"""Locates the directories of the process runtime's volumes."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+from swarmpy.interfaces.volume_data import Staging
+from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.runtime.volume_name import volume_name
+
+
+class PlainVolumeDirectories:
+    """Implements `VolumeDirectories`."""
+
+    def __init__(self, volumes: Path, staging: Path, is_mounted: Callable[[Volume], bool]) -> None:
+        self._volumes = volumes
+        self._staging = staging
+        self._is_mounted = is_mounted
+
+    async def find(self, volume: Volume) -> Path | None:
+        return await _existing(self._volumes / volume_name(volume))
+
+    async def create(self, volume: Volume) -> Path:
+        await asyncio.to_thread(self._volumes.mkdir, parents=True, exist_ok=True)
+        return self._volumes / volume_name(volume)
+
+    async def in_use(self, volume: Volume) -> bool:
+        return self._is_mounted(volume)
+
+    async def find_staging(self, staging: Staging) -> Path | None:
+        return await _existing(self._path(staging))
+
+    async def create_staging(self, staging: Staging) -> Path:
+        path = self._path(staging)
+        await asyncio.to_thread(path.mkdir, mode=0o700, parents=True, exist_ok=True)
+        return path
+
+    async def remove_staging(self, staging: Staging) -> None:
+        await asyncio.to_thread(shutil.rmtree, self._path(staging))
+
+    async def staged(self) -> list[Staging]:
+        paths = await asyncio.to_thread(sorted, self._staging.glob("*.*"))
+        return [Staging(path.stem, path.suffix[1:]) for path in paths]
+
+    def _path(self, staging: Staging) -> Path:
+        return self._staging / f"{staging.volume_id}.{staging.id}"
+
+
+async def _existing(path: Path) -> Path | None:
+    return path if await asyncio.to_thread(path.is_dir) else None

@@ -1,0 +1,33 @@
+"""What a runtime provides so that the data of its volumes can be copied."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Protocol
+
+from swarmpy.interfaces.volume_data import Staging
+from swarmpy.pb.objects_pb2 import Volume
+
+
+class VolumeDirectories(Protocol):
+    """The directories of a node's volumes and staging copies, which share a file system."""
+
+    async def find(self, volume: Volume) -> Path | None:
+        """Return the volume's directory, or None if the volume does not exist on this node.
+
+        Raises:
+            WrongState: its data is not a local directory.
+        """
+
+    async def create(self, volume: Volume) -> Path:
+        """Return where the volume's directory belongs. It may be created, empty."""
+
+    async def in_use(self, volume: Volume) -> bool: ...
+
+    async def find_staging(self, staging: Staging) -> Path | None: ...
+
+    async def create_staging(self, staging: Staging) -> Path: ...
+
+    async def remove_staging(self, staging: Staging) -> None: ...
+
+    async def staged(self) -> list[Staging]: ...

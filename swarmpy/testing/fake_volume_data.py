@@ -1,0 +1,220 @@
+"""An in-memory `VolumeData`, in which a volume is a mapping of paths to contents."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import tarfile
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from swarmpy.core.container.volume_archive import MARKER, VERSION, ArchiveVerifier, trailer
+from swarmpy.errors import (
+    InUse,
+    InvalidInput,
+    NotFound,
+    StorageCorrupt,
+    StorageFull,
+    Unavailable,
+    WrongState,
+)
+from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
+from swarmpy.interfaces.volume_data import CopyResult, Progress, Staging
+from swarmpy.pb.objects_pb2 import Volume
+
+if TYPE_CHECKING:
+    from swarmpy.testing.fake_runtime import FakeRuntime
+
+Files = dict[str, bytes]
+
+
+@dataclass(slots=True)
+class StagedFiles:
+    files: Files = field(default_factory=dict)
+    is_ready: bool = False
+    is_committed: bool = False
+
+
+class FakeVolumeData:
+    """Implements `interfaces.VolumeData` for a `FakeRuntime`. Its state survives a daemon crash."""
+
+    def __init__(self, runtime: FakeRuntime, check_available: Callable[[], None]) -> None:
+        self.copies: dict[str, Files] = {}
+        """By volume id. A volume that exists but is not listed here is empty."""
+        self.staging: dict[Staging, StagedFiles] = {}
+        self.capacity_bytes: int | None = None
+        """A staging copy that grows beyond this raises StorageFull."""
+        self._runtime = runtime
+        self._check_available = check_available
+
+    # --- test controls and inspection
+
+    def files(self, volume_id: str) -> Files:
+        """Return the node's current files of a volume, which the caller may change."""
+        return self.copies.setdefault(volume_id, {}) if volume_id in self._runtime.volumes else {}
+
+    def append(self, task_id: str, path: str, data: bytes) -> bool:
+        """Append to a file in each volume of a task. Return False if the task is not running."""
+        if task_id not in self._runtime.running():
+            return False
+        for volume in self._runtime.prepared[task_id].volumes.values():
+            files = self.files(volume.id)
+            files[path] = files.get(path, b"") + data
+        return True
+
+    # --- VolumeData
+
+    async def has_data(self, volume: Volume) -> bool:
+        self._check_available()
+        return bool(self.files(volume.id))
+
+    async def in_use(self, volume: Volume) -> bool:
+        self._check_available()
+        return any(
+            used.id == volume.id
+            for task_id in self._runtime.running()
+            for used in self._runtime.prepared[task_id].volumes.values()
+        )
+
+    async def export_archive(self, volume: Volume, stream: TransferStream) -> CopyResult:
+        files, buffer = dict(self._existing(volume)), io.BytesIO()
+        comment = {"comment": f"{MARKER.decode()}{VERSION}"}
+        with tarfile.open(fileobj=buffer, mode="w", pax_headers=comment) as archive:
+            for path, data in sorted(files.items()):
+                member = tarfile.TarInfo(f"./{path}")
+                member.size = len(data)
+                archive.addfile(member, io.BytesIO(data))
+            body = buffer.getvalue() + bytes(2 * tarfile.BLOCKSIZE)
+        await _send(stream, body + trailer(hashlib.sha256(body).hexdigest()))
+        return _result(files, _size(files))
+
+    async def import_archive(
+        self, volume: Volume, staging_id: str, stream: TransferStream
+    ) -> CopyResult:
+        copy, data = self._begin(volume, staging_id), b""
+        while (frame := await stream.receive()) is not None:
+            data += frame
+        verifier = ArchiveVerifier()
+        verifier.update(data)
+        if MARKER in data and not verifier.is_complete:
+            raise StorageCorrupt("the archive is truncated or damaged")
+        try:
+            with tarfile.open(fileobj=io.BytesIO(data)) as archive:
+                opened = ((member.name, archive.extractfile(member)) for member in archive)
+                copy.files = {name.removeprefix("./"): file.read() for name, file in opened if file}
+        except tarfile.TarError as error:
+            raise InvalidInput("the input is not a tar archive") from error
+        self._check_space(volume, copy)
+        copy.is_ready = True
+        warnings = () if verifier.is_complete else ("the archive has no checksum",)
+        return CopyResult(len(copy.files) + 1, _size(copy.files), _size(copy.files), warnings)
+
+    async def sync_source(self, volume: Volume, stream: TransferStream) -> CopyResult:
+        """Each file is read when it is sent, so writes during a pass leave a mixed copy."""
+        files, sent_bytes = self._existing(volume), 0
+        known = await _receive_message(stream)
+        for path in sorted(files.keys() | known.keys()):
+            data = files.get(path)
+            if data is None or _digest(data) != known.get(path):
+                await _send_message(stream, [path, None if data is None else data.hex()])
+                sent_bytes += len(data or b"")
+        await _send_message(stream, None)
+        await _receive_message(stream)
+        return _result(files, sent_bytes)
+
+    async def sync_target(
+        self,
+        volume: Volume,
+        staging_id: str,
+        stream: TransferStream,
+        progress: Progress | None = None,
+    ) -> CopyResult:
+        copy, sent_bytes = self._begin(volume, staging_id), 0
+        await _send_message(stream, {path: _digest(data) for path, data in copy.files.items()})
+        while (change := await _receive_message(stream)) is not None:
+            path, content = change
+            if content is None:
+                copy.files.pop(path, None)
+            else:
+                copy.files[path] = bytes.fromhex(content)
+                sent_bytes += len(copy.files[path])
+            self._check_space(volume, copy)
+            if progress is not None:
+                progress(_result(copy.files, sent_bytes))
+        copy.is_ready = True
+        await _send_message(stream, None)
+        return _result(copy.files, sent_bytes)
+
+    async def commit(self, volume: Volume, staging_id: str) -> None:
+        self._check_available()
+        copy, name = self.staging.get(Staging(volume.id, staging_id)), volume.spec.name
+        if copy is None:
+            raise NotFound(f"volume {name!r} has no staging copy {staging_id} on this node")
+        if copy.is_committed:
+            return
+        if not copy.is_ready:
+            raise WrongState(f"the staging copy of volume {name!r} is incomplete")
+        if await self.in_use(volume):
+            raise InUse(f"a running container uses volume {name!r}")
+        self._runtime.volumes[volume.id] = name
+        self.copies[volume.id], copy.is_committed = dict(copy.files), True
+
+    async def discard(self, staging: Staging) -> None:
+        self._check_available()
+        self.staging.pop(staging, None)
+
+    async def staged(self) -> list[Staging]:
+        self._check_available()
+        return list(self.staging)
+
+    def _existing(self, volume: Volume) -> Files:
+        self._check_available()
+        if volume.id not in self._runtime.volumes:
+            raise NotFound(f"volume {volume.spec.name!r} has no data on this node")
+        return self.files(volume.id)
+
+    def _begin(self, volume: Volume, staging_id: str) -> StagedFiles:
+        self._check_available()
+        copy = self.staging.setdefault(Staging(volume.id, staging_id), StagedFiles())
+        if copy.is_committed:
+            raise WrongState("the staging copy is already committed")
+        copy.is_ready = False
+        return copy
+
+    def _check_space(self, volume: Volume, copy: StagedFiles) -> None:
+        if self.capacity_bytes is not None and _size(copy.files) > self.capacity_bytes:
+            copy.files.clear()
+            raise StorageFull(f"cannot write volume {volume.spec.name!r}: No space left on device")
+
+
+def _size(files: Files) -> int:
+    return sum(map(len, files.values()))
+
+
+def _result(files: Files, sent_bytes: int) -> CopyResult:
+    return CopyResult(len(files) + 1, _size(files), sent_bytes)
+
+
+def _digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()
+
+
+async def _send(stream: TransferStream, data: bytes) -> None:
+    for offset in range(0, len(data), MAX_FRAME_BYTES):
+        await stream.send(data[offset : offset + MAX_FRAME_BYTES])
+
+
+async def _send_message(stream: TransferStream, message: object) -> None:
+    await _send(stream, json.dumps(message).encode() + b"\n")
+
+
+async def _receive_message(stream: TransferStream) -> Any:
+    data = b""
+    while not data.endswith(b"\n"):
+        frame = await stream.receive()
+        if frame is None:
+            raise Unavailable("the copy ended early")
+        data += frame
+    return json.loads(data)
