@@ -1,12 +1,12 @@
 """The scheduler cache: node usage and pending tasks, updated incrementally between decisions.
 
     commits ──> apply ──┬─> node infos ──┐
-                        └─> pending ─────┴─> decide ──> up to 1,000 placements
+                        └─> queue ───────┴─> decide ──> up to 1,000 placements
                                ▲                              │ assumed
                                └──── next commits ◄───────────┘ confirmed or rolled back
 
 Without the cache, each decision would read every task in the swarm. It holds only derived state: a
-cache rebuilt from the same objects makes the same decisions.
+cache rebuilt from the same objects makes the same assignments.
 
 A placement is assumed as soon as it is decided, before it is committed, and is rolled back if the
 next commits do not confirm it. A decision that does not fit in one transaction continues in the
@@ -24,11 +24,13 @@ from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupie
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import (
     FAILURE_WINDOW_MS,
+    NodeInfo,
     Version,
     build_node_infos,
     failed_recently,
 )
 from swarmpy.core.scheduler.place import FeasibilityCache, Placement, is_pending, place
+from swarmpy.core.scheduler.queue import Obstacle, SchedulingQueue
 from swarmpy.pb.objects_pb2 import Node, Task
 
 SPLIT_ANYWHERE = range(1, 2 * MAX_ACTIONS_PER_DECISION)
@@ -52,15 +54,24 @@ class SchedulerCache:
     def __init__(self, nodes: Iterable[Node], tasks: Iterable[Task], now_ms: int) -> None:
         all_tasks = list(tasks)
         self.node_infos = build_node_infos(nodes, all_tasks, now_ms)
-        self.pending = {task.id: task for task in all_tasks if is_pending(task)}
+        self._queue = SchedulingQueue(filter(is_pending, all_tasks))
+        self._absent_nodes = {task.node_id or task.nominated_node_id for task in all_tasks}
+        """Ids of nodes that tasks may refer to without being counted on them."""
+        self._absent_nodes -= self.node_infos.keys()
         self._failures = {
             task.id: _failure(task) for task in all_tasks if failed_recently(task, now_ms)
         }
         self._assumed: dict[str, tuple[Task, str]] = {}
         """Task id -> (task, node id) for placements that are decided but not yet committed."""
+        self._assumed_reasons: dict[str, str] = {}
+        """Task id -> a pending reason that is decided but not yet committed."""
         self._unfinished: Iterator[Placement] | None = None
         self._feasibility: FeasibilityCache | None = None
         """Reset to None when a node or a nomination changes."""
+
+    @property
+    def has_pending_tasks(self) -> bool:
+        return bool(self._queue.tasks)
 
     # --- applying changes
 
@@ -75,16 +86,28 @@ class SchedulerCache:
         self._update_failures(old, new)
 
     def apply_node_change(self, old: Node, new: Node | None) -> None:
-        """Apply a change to a known node. A new node requires a new cache."""
-        self._unfinished = self._feasibility = None
+        """Apply a change to a known node."""
+        self._invalidate_nodes()
         if new is None:
             del self.node_infos[old.id]
+            self._absent_nodes.add(old.id)
         else:
             self.node_infos[new.id].set_node(new)
+
+    def add_node(self, node: Node) -> bool:
+        """Add a new node. Return False if tasks already refer to it, which needs a new cache."""
+        self._invalidate_nodes()
+        self.node_infos[node.id] = NodeInfo(node)
+        return node.id not in self._absent_nodes
 
     def invalidate_context(self) -> None:
         """Discard the unfinished decision, because the scheduling context has changed."""
         self._unfinished = None
+        self._queue.retry(Obstacle.CAPACITY)
+
+    def _invalidate_nodes(self) -> None:
+        self._unfinished = self._feasibility = None
+        self._queue.retry(Obstacle.NODES, Obstacle.CAPACITY)
 
     # --- deciding
 
@@ -98,29 +121,38 @@ class SchedulerCache:
         is_new = self._unfinished is None
         if self._unfinished is None:
             self._feasibility = self._feasibility or FeasibilityCache(self.node_infos.values())
-            pending = list(self.pending.values())
-            self._unfinished = place(pending, self.node_infos, get_context(), self._feasibility)
+            self._unfinished = place(
+                self._queue.begin_decision(),
+                self.node_infos,
+                get_context(),
+                self._feasibility,
+                self._queue.park,
+            )
         actions = []
         for action in self._unfinished:
             if isinstance(action, AssignTask):
-                self._assumed[action.task_id] = (self.pending[action.task_id], action.node_id)
+                self._assumed[action.task_id] = (self._queue.tasks[action.task_id], action.node_id)
+            else:
+                self._assumed_reasons[action.task_id] = action.reason
             actions.append(action)
             if len(actions) >= MAX_ACTIONS_PER_DECISION:
                 return Decision(tuple(actions), requeue_at_ms=0, split_points=SPLIT_ANYWHERE)
         self._unfinished = None
+        self._queue.end_decision()
         # A continued decision does not include tasks that arrived in the meantime.
         return Decision(
             tuple(actions), requeue_at_ms=None if is_new else 0, split_points=SPLIT_ANYWHERE
         )
 
     def _roll_back_assumed(self) -> None:
-        """Roll back assumed placements that are still unconfirmed: their transaction was
-        dropped.
-        """
+        """Roll back the actions that are still unconfirmed: their transaction was dropped."""
         for task, node_id in self._assumed.values():
             self._unfinished = None
             self._count(task, (node_id, True), -1)
+        for task_id in (*self._assumed, *self._assumed_reasons):
+            self._queue.activate(task_id)
         self._assumed.clear()
+        self._assumed_reasons.clear()
 
     # --- counting
 
@@ -129,26 +161,37 @@ class SchedulerCache:
         return _occupancy(old) if promised is None else (promised[1], True)
 
     def _count(self, task: Task | None, occupancy: Occupancy | None, delta: int) -> None:
-        info = None if occupancy is None else self.node_infos.get(occupancy[0])
-        if info is not None and task is not None:
-            (info.add if delta > 0 else info.remove)(task)
+        if task is None or occupancy is None:
+            return
+        if (info := self.node_infos.get(occupancy[0])) is None:
+            self._absent_nodes.add(occupancy[0])
+        elif delta > 0:
+            info.add(task)
+        else:
+            info.remove(task)
+            self._queue.retry(Obstacle.CAPACITY)
 
     def _update_pending(self, old: Task | None, new: Task | None) -> None:
         if old is not None and old.nominated_node_id:
             self._clear_nomination(old)
         if new is not None and is_pending(new):
-            self.pending[new.id] = new
+            if self._assumed_reasons.pop(new.id, None) == new.pending_reason:
+                self._queue.tasks[new.id] = new  # the decision's own write: it stays parked
+            else:
+                self._queue.put(new)
             if new.nominated_node_id in self.node_infos:
                 self.node_infos[new.nominated_node_id].nominate(new)
-                self._unfinished = self._feasibility = None
-        elif old is not None and self.pending.pop(old.id, None) is not None:
+                self._invalidate_nodes()
+            elif new.nominated_node_id:
+                self._absent_nodes.add(new.nominated_node_id)
+        elif old is not None and self._queue.remove(old.id):
             is_placed = new is not None and has_node(new)
             self._unfinished = self._unfinished if is_placed else None
 
     def _clear_nomination(self, task: Task) -> None:
         info = self.node_infos.get(task.nominated_node_id)
         if info is not None and info.nominated.pop(task.id, None) is not None:
-            self._unfinished = self._feasibility = None
+            self._invalidate_nodes()
 
     def _update_failures(self, old: Task | None, new: Task | None) -> None:
         if new is not None and has_failed(new) and not (old is not None and has_failed(old)):
@@ -172,6 +215,8 @@ class SchedulerCache:
         info = self.node_infos.get(failure.node_id)
         if info is not None:
             info.count_failure(failure.version, delta)
+        else:
+            self._absent_nodes.add(failure.node_id)
 
 
 def _occupancy(task: Task | None) -> Occupancy | None:

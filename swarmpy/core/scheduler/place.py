@@ -11,7 +11,8 @@ went. They are retried as long as a round places any task, and each round has th
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
@@ -27,6 +28,7 @@ from swarmpy.core.scheduler.filters.pipeline import (
 )
 from swarmpy.core.scheduler.node_info import NodeInfo, TaskFootprint, footprint_of, host_ports
 from swarmpy.core.scheduler.pending_reason import pending_reason, volume_bound_reason
+from swarmpy.core.scheduler.queue import Obstacle
 from swarmpy.core.scheduler.score import Ranking
 from swarmpy.core.scheduler.spread import Branch, Layout, SelectionRules
 from swarmpy.core.scheduler.topology import TopologyIndex
@@ -43,22 +45,22 @@ def place(
     node_infos: Mapping[str, NodeInfo],
     context: SchedulingContext = EMPTY_CONTEXT,
     feasibility: FeasibilityCache | None = None,
+    on_unschedulable: Callable[[Iterable[Task], Obstacle], None] = lambda _tasks, _obstacle: None,
 ) -> Iterator[Placement]:
     """Yield an action for each pending task, except where its pending reason is unchanged.
 
     Tasks that already have a node id (global modes) are only checked against that node. A
-    feasibility
-    cache from earlier decisions may be passed in as long as the nodes have not changed.
+    feasibility cache from earlier decisions may be passed in as long as the nodes have not changed.
+    `on_unschedulable` is called for the tasks of each group that stay pending.
 
     The node infos are updated with every placement, so no node is overcommitted. References to
-    placed
-    tasks are dropped, so that a million old task objects are not kept in memory next to the new
-    ones.
+    placed tasks are dropped, so that a million old task objects are not kept in memory next to the
+    new ones.
     """
     groups = _groups(tasks)
     del tasks
     scheduling = _SchedulingPass(
-        node_infos, context, feasibility or FeasibilityCache(node_infos.values())
+        node_infos, context, feasibility or FeasibilityCache(node_infos.values()), on_unschedulable
     )
     with_affinity = []
     for group in sorted(groups.values(), key=lambda group: -group[0].spec.priority):
@@ -114,6 +116,8 @@ class FeasibilityCache:
             requirements.platforms,
             requirements.plugins,
             requirements.priority,
+            bool(requirements.pod_security),
+            requirements.checks_image_user,
         )
         if key not in self._cache:
             filters = applicable_filters(NODE_FILTERS, requirements)
@@ -131,12 +135,16 @@ class _SchedulingPass:
         node_infos: Mapping[str, NodeInfo],
         context: SchedulingContext,
         feasibility: FeasibilityCache,
+        on_unschedulable: Callable[[Iterable[Task], Obstacle], None],
     ) -> None:
+        self._on_unschedulable = on_unschedulable
         self._node_infos = node_infos
         self._strategy = context.strategy
         self._feasibility = feasibility
         self._domains = TopologyIndex(node_infos.values(), context.services)
         self._layouts: dict[tuple[str, ...], Layout] = {}
+        self._reasons: dict[TaskRequirements, str] = {}
+        """The pending reasons of the requirements that have failed since the last assignment."""
 
     def assign(self, group: Group) -> Iterator[AssignTask]:
         """Yield assignments for as many tasks of the group as fit. The rest stay in the group."""
@@ -145,6 +153,8 @@ class _SchedulingPass:
         requirements = self._requirements(group[0])
         if group[0].node_id:
             yield from self._assign_preselected(group, requirements)
+            return
+        if self._reasons and _shared(requirements) in self._reasons:
             return
         filters = applicable_filters(USAGE_FILTERS, requirements)
 
@@ -156,7 +166,7 @@ class _SchedulingPass:
         tree = Branch(rules, self._layout(group[0].spec.placement.spread))
         footprint = footprint_of(group[0])
         while group and (info := tree.take()) is not None:
-            yield _assign(group.popleft(), footprint, info, requirements)
+            yield self._assign(group.popleft(), footprint, info, requirements)
 
     def _assign_preselected(
         self, group: Group, requirements: TaskRequirements
@@ -167,9 +177,17 @@ class _SchedulingPass:
             if info is not None and pass_all(
                 applicable_filters(FILTERS, requirements), requirements, info
             ):
-                yield _assign(task, footprint_of(task), info, requirements)
+                yield self._assign(task, footprint_of(task), info, requirements)
             else:
                 group.append(task)
+
+    def _assign(
+        self, task: Task, footprint: TaskFootprint, info: NodeInfo, requirements: TaskRequirements
+    ) -> AssignTask:
+        info.add_footprint(footprint)
+        requirements.topology.add(info, footprint)
+        self._reasons.clear()
+        return AssignTask(task.id, info.id)
 
     def _layout(self, preferences: Sequence[str]) -> Layout:
         keys = tuple(preferences)
@@ -181,19 +199,34 @@ class _SchedulingPass:
         """Yield the pending reason for the unplaced tasks of a group."""
         if not unplaced:
             return
-        node_id = unplaced[0].node_id
-        if unplaced[0].bound_by:
-            reason = volume_bound_reason(
-                self._requirements(unplaced[0]), unplaced[0], self._node_infos.get(node_id)
-            )
-        elif node_id and node_id not in self._node_infos:
-            reason = f"its node {node_id} is not in the swarm"
-        else:
-            nodes = [self._node_infos[node_id]] if node_id else self._node_infos.values()
-            reason = pending_reason(self._requirements(unplaced[0]), nodes)
+        requirements = self._requirements(unplaced[0])
+        reason = self._reason(unplaced[0], requirements)
+        self._on_unschedulable(unplaced, self._obstacle(unplaced[0], requirements))
         for task in unplaced:
             if task.pending_reason != reason:
                 yield SetPendingReason(task.id, reason)
+
+    def _reason(self, first: Task, requirements: TaskRequirements) -> str:
+        info = self._node_infos.get(first.node_id)
+        if first.bound_by:
+            return volume_bound_reason(requirements, first, info)
+        if info is not None:
+            return pending_reason(requirements, [info])
+        if first.node_id:
+            return f"its node {first.node_id} is not in the swarm"
+        shared = _shared(requirements)
+        if shared is None:
+            return pending_reason(requirements, self._node_infos.values())
+        if shared not in self._reasons:
+            self._reasons[shared] = pending_reason(requirements, self._node_infos.values())
+        return self._reasons[shared]
+
+    def _obstacle(self, first: Task, requirements: TaskRequirements) -> Obstacle:
+        if not first.node_id and not self._feasibility.feasible_nodes(requirements):
+            return Obstacle.NODES
+        if requirements.skews or has_required_affinity(first):
+            return Obstacle.PLACEMENTS
+        return Obstacle.CAPACITY
 
     def _requirements(self, first: Task) -> TaskRequirements:
         requirements = TaskRequirements.of(first)
@@ -209,12 +242,12 @@ class _SchedulingPass:
         )
 
 
-def _assign(
-    task: Task, footprint: TaskFootprint, info: NodeInfo, requirements: TaskRequirements
-) -> AssignTask:
-    info.add_footprint(footprint)
-    requirements.topology.add(info, footprint)
-    return AssignTask(task.id, info.id)
+def _shared(requirements: TaskRequirements) -> TaskRequirements | None:
+    """Return the requirements without their service, or None if a filter depends on the service."""
+    topology = requirements.topology
+    if requirements.max_replicas_per_node or topology.anti_affinities:
+        return None
+    return replace(requirements, service_id="") if topology.is_unconstrained else None
 
 
 def has_required_affinity(task: Task) -> bool:

@@ -71,7 +71,7 @@ class Scheduler(Controller):
         old, new = change.old, change.new
         match change.table:
             case "nodes" if old is None:
-                self._cache = None
+                self._cache = cache if cache.add_node(new) else None
             case "nodes":
                 cache.apply_node_change(old, new)
             case "services" if _labels_changed(old, new):
@@ -83,7 +83,7 @@ class Scheduler(Controller):
         assert key == PENDING
         if self._cache is None:
             self._cache = SchedulerCache(view.nodes, view.tasks, now_ms)
-        if not self._cache.pending:
+        if not self._cache.has_pending_tasks:
             return NO_ACTION
         decision = self._cache.decide(lambda: scheduling_context(view), now_ms)
         tasks_of = partial(view.tasks.by, "service_id")
@@ -92,8 +92,10 @@ class Scheduler(Controller):
 
 
 def _labels_changed(old: Service | None, new: Service | None) -> bool:
-    """Return whether a service's labels changed, which can change what affinities select."""
-    return old is not None and new is not None and old.spec.labels != new.spec.labels
+    """Return whether a service's labels or name changed, by which affinities select it."""
+    if old is None or new is None:
+        return False
+    return old.spec.labels != new.spec.labels or old.spec.name != new.spec.name
 
 
 def _strategy_changed(old: Cluster | None, new: Cluster | None) -> bool:

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import MAX_ACTIONS_PER_DECISION, AssignTask
 from swarmpy.core.scheduler.cache import SchedulerCache
-from swarmpy.core.scheduler.context import EMPTY_CONTEXT
+from swarmpy.core.scheduler.context import EMPTY_CONTEXT, SchedulingContext
 from swarmpy.core.scheduler.node_info import FAILURE_WINDOW_MS, NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import is_pending, place
 from swarmpy.pb.objects_pb2 import Node, Task
@@ -25,14 +25,15 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TaskAffinity,
 )
-from tests.core.scheduler.placement_builders import node, task
+from tests.core.scheduler.placement_builders import node, service, task
 
 NODES = ("a", "b", "c")
 STATES = (TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_FAILED, TASK_STATE_SHUTDOWN)
+CONTEXT = SchedulingContext(services={name: service(name) for name in ("web", "db")})
 
 
 def decided(cache: SchedulerCache, now_ms: int = 0) -> list[Any]:
-    return list(cache.decide(lambda: EMPTY_CONTEXT, now_ms).actions)
+    return list(cache.decide(lambda: CONTEXT, now_ms).actions)
 
 
 def changed(row: Task, **fields: Any) -> Task:
@@ -165,6 +166,47 @@ def test_capacity_assumed_for_a_deleted_task_is_released() -> None:
     assert decided(rows.cache) == [AssignTask("t1", "a")]
 
 
+# --- unschedulable tasks
+
+
+def test_a_pending_reason_of_a_dropped_transaction_is_set_again() -> None:
+    rows = CachedState([node("a", cpus=1)], waiting(1, cpus=2))
+    [reason] = decided(rows.cache)
+    assert decided(rows.cache) == [reason]
+    rows.commit([reason])
+    assert decided(rows.cache) == []
+
+
+def test_a_task_that_waits_for_an_affinity_is_placed_with_its_target() -> None:
+    near = Placement(affinity=[TaskAffinity(service="db", topology_key="node.hostname")])
+    rows = CachedState([node("a")], [task("web", placement=near)])
+    rows.commit(decided(rows.cache))
+    rows.put(task("db", service="db"))
+    assert decided(rows.cache) == [AssignTask("db", "a"), AssignTask("web", "a")]
+
+
+def test_freed_capacity_goes_to_the_task_that_has_waited_longest() -> None:
+    rows = CachedState([node("a", cpus=1)], [task("first", cpus=1), task("old", cpus=1)])
+    rows.commit(decided(rows.cache))
+    rows.put(task("new", service="db", cpus=1))
+    rows.drop("first")
+    assert assignments(decided(rows.cache)) == [AssignTask("old", "a")]
+
+
+def test_a_new_node_takes_unschedulable_tasks() -> None:
+    rows = CachedState([node("a", cpus=1)], waiting(1, cpus=2))
+    rows.commit(decided(rows.cache))
+    assert rows.cache.add_node(node("b", cpus=2))
+    assert decided(rows.cache) == [AssignTask("t0", "b")]
+
+
+def test_a_new_node_that_already_has_tasks_needs_a_new_cache() -> None:
+    rows = CachedState([node("a")], [task("t0", on="b", state=TASK_STATE_RUNNING)])
+    rows.put(task("t1", on="c", state=TASK_STATE_RUNNING))
+    assert not rows.cache.add_node(node("b"))
+    assert not rows.cache.add_node(node("c"))
+
+
 # --- failures
 
 
@@ -185,13 +227,15 @@ def test_a_failure_counts_for_five_minutes(later_ms: int, counted: dict[Any, int
 
 def tasks() -> st.SearchStrategy[Task]:
     apart = Placement(anti_affinity=[TaskAffinity(service="db", topology_key="node.hostname")])
+    near = Placement(affinity=[TaskAffinity(service="db", topology_key="node.hostname")])
+    pinned = Placement(constraints=["node.id==a"], max_replicas_per_node=1)
     return st.builds(
         task,
         st.sampled_from([f"t{n}" for n in range(8)]),
         service=st.sampled_from(["web", "db"]),
         cpus=st.sampled_from([0, 0.5, 2]),
         generic=st.sampled_from([{}, {"gpu": 1}]),
-        placement=st.sampled_from([None, apart]),
+        placement=st.sampled_from([None, apart, near, pinned]),
     ).map(with_version)
 
 
@@ -247,6 +291,11 @@ def apply_event(rows: CachedState, kind: str, argument: Any) -> None:
             pass  # the event refers to a task that does not exist
 
 
+def assignments(actions: Iterable[Any]) -> list[AssignTask]:
+    """The reason of a parked task may omit what later placements have used up."""
+    return [action for action in actions if isinstance(action, AssignTask)]
+
+
 @given(events())
 @settings(max_examples=300)
 def test_an_incrementally_updated_cache_equals_a_rebuilt_one(
@@ -257,10 +306,11 @@ def test_an_incrementally_updated_cache_equals_a_rebuilt_one(
         apply_event(rows, kind, argument)
     followed = decided(rows.cache)
     rebuilt = decided(rows.new_cache())
-    assert sorted(map(str, followed)) == sorted(map(str, rebuilt))
+    assert assignments(followed) == assignments(rebuilt)
     rows.commit(followed)
     while more := decided(rows.cache):
         rows.commit(more)
+    assert all(row.pending_reason for row in rows.tasks.values() if is_pending(row))
     assert as_sums(rows.cache.node_infos) == as_sums(
         build_node_infos(rows.nodes.values(), rows.tasks.values(), 0)
     )
@@ -276,6 +326,15 @@ def test_no_node_is_overcommitted_when_transactions_are_dropped(
             apply_event(rows, kind, argument)
         for on in build_node_infos(rows.nodes.values(), rows.tasks.values(), 0).values():
             assert on.nano_cpus <= on.total_nano_cpus
+
+
+def test_pod_security_is_checked_after_a_task_that_differs_only_in_it() -> None:
+    host = node("a")
+    host.description.engine = "process"
+    confined = task("confined", service="db")
+    confined.pod_security = "baseline"
+    cache = SchedulerCache([host], [task("plain"), confined], 0)
+    assert assignments(decided(cache)) == [AssignTask("plain", "a")]
 
 
 def test_the_cache_decides_the_same_as_place() -> None:
