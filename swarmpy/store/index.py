@@ -26,6 +26,10 @@ class Index:
         """Yield the values that at least one row has."""
         return filter(self._ids_by_value.__contains__, values)
 
+    def values(self) -> Collection[str]:
+        """Return every value that at least one row has."""
+        return self._ids_by_value.keys()
+
     def shared(self) -> Iterator[str]:
         """Yield the values that several rows have."""
         found = self._ids_by_value.items()

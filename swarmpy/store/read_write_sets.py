@@ -60,6 +60,10 @@ class TrackedTable(Table[M]):
         self.reads[index].update(values)
         return super().among(index, values)
 
+    def distinct(self, index: str) -> list[str]:
+        self.reads[ALL].add(ALL)
+        return super().distinct(index)
+
     def groups(self, index: str) -> Iterator[list[M]]:
         self.reads[ALL].add(ALL)
         return super().groups(index)

@@ -73,6 +73,10 @@ class Table(Generic[M]):
         """Return the values that are present in an index."""
         return list(self._index(index).existing(values))
 
+    def distinct(self, index: str) -> list[str]:
+        """Return all values of an index, sorted."""
+        return sorted(self._index(index).values())
+
     def groups(self, index: str) -> Iterator[list[M]]:
         """Yield each group of two or more rows that share an index value."""
         return (self.by(index, value) for value in self._index(index).shared())

@@ -12,7 +12,7 @@ from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes_index import index_terms
 from swarmpy.core.model.kubernetes_object import key_of
 from swarmpy.core.model.labels import first_label, label_strings
-from swarmpy.core.model.references import files_of
+from swarmpy.core.model.references import files_of, networks_of
 from swarmpy.core.model.volumes import names_of
 from swarmpy.core.routes.status import match_keys
 from swarmpy.pb.objects_pb2 import (
@@ -110,6 +110,8 @@ SCHEMAS: tuple[Schema, ...] = (
             "depends_on": lambda service: {wait.service for wait in service.spec.depends_on},
             "cron_job_id": lambda service: (service.cron_job_id,) if service.cron_job_id else (),
             "file": lambda service: files_of((service.spec, service.previous_spec)),
+            "network": lambda service: networks_of((service.spec,)),
+            "prioritized": lambda service: ("yes",) if service.spec.task.priority else (),
             "published": lambda service: {
                 str(port.published) for port in (*service.ports, *service.spec.endpoint.ports)
             },
@@ -155,7 +157,16 @@ SCHEMAS: tuple[Schema, ...] = (
         LoadBalancer,
         {**_OF_STACK, "selects": lambda row: {first_label(row.spec.selector)} - {""}},
     ),
-    Schema("routes", "route", Route, {**_OF_STACK, "asked": match_keys}),
+    Schema(
+        "routes",
+        "route",
+        Route,
+        {
+            **_OF_STACK,
+            "asked": match_keys,
+            "backend": lambda route: {backend.service for backend in route.spec.backends},
+        },
+    ),
     Schema("certificates", "certificate", Certificate, {"host": lambda row: (row.host,)}),
     Schema("network_policies", "network_policy", NetworkPolicy, _OF_STACK),
     Schema("accounts", "account", Account, _OF_STACK),

@@ -50,19 +50,21 @@ def manager_peer(node_id: str) -> Peer:
     return Peer(node_id, NODE_ROLE_MANAGER, "c1")
 
 
-def new_store(clock: Clock, seed: int = 1) -> Store:
-    return Store(clock, IdSource(random.Random(seed)), guarded=True)
+def new_store(clock: Clock, seed: int = 1, *, guarded: bool = True) -> Store:
+    return Store(clock, IdSource(random.Random(seed)), guarded=guarded)
 
 
 async def leader_context(
     clock: StoppedClock | None = None,
     quorum: FakeQuorum | None = None,
     settings: ManagerSettings | None = None,
+    *,
+    guarded: bool = True,
 ) -> ManagerContext:
     """Return the context of m1, the leader of a one-node swarm."""
     clock = clock or StoppedClock()
     quorum = quorum or FakeQuorum()
-    store = new_store(clock)
+    store = new_store(clock, guarded=guarded)
     consensus = quorum.member(LEADER, store)
     store.connect(consensus.propose)
     quorum.set_leader(LEADER)

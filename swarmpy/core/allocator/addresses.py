@@ -98,8 +98,14 @@ class HeldAddresses:
                 self.apply_change(None, task)
         return self._numbers[network_id].values()
 
+    def forget(self, network_id: str) -> None:
+        """Drop a network's addresses. They are loaded again if it still exists."""
+        self._numbers.pop(network_id, None)
+
     def apply_change(self, old: Task | None, new: Task | None) -> None:
         """Apply one task change. Changes must arrive in order."""
+        if not self._numbers:
+            return
         if old is not None:
             for held in held_addresses((old,)):
                 self._numbers.get(held.network_id, {}).pop((old.id, held.address), None)

@@ -6,7 +6,7 @@ its first tasks are allocated in one transaction.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Interface
 
@@ -38,15 +38,17 @@ class AllocatorInput:
     new_tasks: Iterable[Task]
     """The tasks in the NEW state."""
     held: HeldAddresses
-    settled: Container[str] = ()
-    """Ids of the services and load balancers that are known to be fully allocated."""
     balancers: Sequence[LoadBalancer] = ()
     nodes: Iterable[Node] = ()
     pools: tuple[str, ...] = ()
     vxlan_ids: range = VXLAN_IDS
     find_volume: VolumeLookup = lambda _name: None
+    stranded_tasks: Iterable[Task] | None = None
+    """The tasks with an address in a removed network. If not given, `tasks` are searched."""
     holdings: Holdings | None = None
-    """Those of `services` and `balancers`. They are computed if they are not given."""
+    """Those of all services and load balancers. If they are given, `services` and `balancers`
+    may omit the fully allocated ones.
+    """
 
 
 def allocate(state: AllocatorInput) -> Iterator[Action]:
@@ -55,10 +57,8 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
     Every call repeats an event while its cause persists, so the caller must drop duplicates.
     """
     holdings = state.holdings or Holdings([*state.services.values(), *state.balancers])
-    unsettled = [obj for key, obj in state.services.items() if key not in state.settled]
-    balancers = [obj for obj in state.balancers if obj.id not in state.settled]
     holders = holdings.ports()
-    for ports in allocate_ports(unsettled, holders):
+    for ports in allocate_ports(state.services.values(), holders):
         yield ports
         if ports.error:
             service = state.services[ports.service_id]
@@ -67,7 +67,8 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
     any_without_subnet = any(
         needs_subnet(obj) and not obj.subnet for obj in state.networks.values()
     )
-    used = _used_subnets(state.tasks) | reserved_subnets(state.nodes) if any_without_subnet else ()
+    stranded = state.tasks if state.stranded_tasks is None else state.stranded_tasks
+    used = _used_subnets(stranded) | reserved_subnets(state.nodes) if any_without_subnet else ()
     for action in allocate_subnets(state.networks.values(), state.pools, used):
         yield action
         if isinstance(action, AllocateSubnet):
@@ -80,8 +81,8 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
     networks = NetworkIndex(state.networks, subnet_of, with_vxlan_id, state.pools, state.vxlan_ids)
     pods = pod_network(state.networks.values())
     addresses = AddressPools(subnet_of, state.held, holdings, "" if pods is None else pods.id)
-    yield from allocate_virtual_addresses(unsettled, networks, addresses)
-    yield from allocate_balancers(balancers, holders, networks, addresses)
+    yield from allocate_virtual_addresses(state.services.values(), networks, addresses)
+    yield from allocate_balancers(state.balancers, holders, networks, addresses)
     affinities = VolumeAffinityResolver(state.tasks, state.find_volume)
     yield from allocate_tasks(state.new_tasks, networks, affinities, addresses)
 

@@ -32,12 +32,14 @@ def allocate_subnets(
     overlaps with another.
     """
     all_networks = list(networks)
+    waiting = [network for network in all_networks if not network.subnet and needs_subnet(network)]
+    if not waiting:
+        return []
     taken = [
         ipaddress.IPv4Network(subnet)
         for subnet in (*(network.subnet for network in all_networks), *held)
         if subnet
     ]
-    waiting = [network for network in all_networks if needs_subnet(network) and not network.subnet]
     actions: list[Action] = []
     for network in sorted(waiting, key=lambda network: not network.spec.subnet):
         subnet = (

@@ -158,6 +158,8 @@ def reap(
     if service is not None and service.removing and not all_tasks:
         revision_deletes = (DeleteRow("revisions", revision.id) for revision in revisions)
         return Decision((*revision_deletes, DeleteRow("services", service_id)))
+    if service is not None and all(map(occupies_slot, all_tasks)):
+        return NO_ACTION
     slots = slots_of(all_tasks)
     kept = max(history or DEFAULT_HISTORY, failures_to_retain(service))
     deletable = [task for task in all_tasks if _can_delete(task, nodes)]
@@ -166,7 +168,7 @@ def reap(
         (
             *((DeleteTask(task.id),) for task in deletable),
             *((DeleteTask(task.id),) for slot in slots for task in _excess_history(slot, kept)),
-            *removal_steps(task for task in ownerless if task not in deletable),
+            *removal_steps(task for task in ownerless if not _can_delete(task, nodes)),
         )
     )
 

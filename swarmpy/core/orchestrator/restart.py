@@ -32,6 +32,7 @@ from swarmpy.core.model.job_status import retry_blocked_reason
 from swarmpy.core.model.service import is_bare, may_complete
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import (
+    awaits_restart,
     has_completed,
     has_failed,
     is_terminated,
@@ -59,9 +60,9 @@ BACKOFF_RESET_MS = 60_000
 
 def restart(service: Service, tasks: Iterable[Task], now_ms: int) -> Decision:
     """Return the restart decisions for the terminated tasks of `service`."""
-    if service.removing:
-        return Decision()
     all_tasks = list(tasks)
+    if service.removing or not any(map(awaits_restart, all_tasks)):
+        return Decision()
     service_reason = retry_blocked_reason(service, all_tasks)
     terminated = [
         _TerminatedTask(

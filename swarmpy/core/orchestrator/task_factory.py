@@ -132,6 +132,8 @@ def is_current(service: Service, task: Task) -> bool:
         task.spec == service.spec.task and runs_pinned_digests(service, task)
     ):
         return False
+    if not task.ports and not service.ports:
+        return True
     return _immutable_ports(task.ports) == _immutable_ports(service.ports)
 
 

@@ -26,6 +26,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.model.actions import (
+    NO_ACTION,
     Action,
     AdoptTask,
     Decision,
@@ -34,7 +35,7 @@ from swarmpy.core.model.actions import (
     batch_steps,
 )
 from swarmpy.core.model.slots import slot_key
-from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.orchestrator.stop_first import start_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current
 from swarmpy.core.update.progress import UpdateProgress
@@ -54,6 +55,8 @@ def roll_out(
     started even if no update is in progress.
     """
     all_tasks = list(tasks)
+    if _is_up_to_date(service, all_tasks):
+        return NO_ACTION
     if not can_create_tasks(service):
         return batch_steps(start_steps(all_tasks, nodes, now_ms))
     update = current_update(service, all_tasks, nodes, now_ms)
@@ -81,6 +84,13 @@ def is_rollout_idle(service: Service, tasks: Iterable[Task]) -> bool:
         and service.rollout.state in SETTLED_ROLLOUT_STATES
         and all(task.spec_version == service.spec_version for task in holders)
         and not any(task.stop_first and task.status.state <= TASK_STATE_READY for task in holders)
+    )
+
+
+def _is_up_to_date(service: Service, tasks: list[Task]) -> bool:
+    """Return whether there is certainly nothing to do, without computing each slot's progress."""
+    return is_rollout_idle(service, tasks) and all(
+        is_live(task) and is_current(service, task) for task in tasks if occupies_slot(task)
     )
 
 

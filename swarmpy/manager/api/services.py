@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from swarmpy.core.container.images import changed_digests, validate_digests
 from swarmpy.core.model.job_status import is_slot_complete
+from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import (
     REPLICATED_JOB,
     can_be_scaled,
@@ -222,8 +223,14 @@ async def edit_service(
 
 def names_for(spec: ServiceSpec, view: View) -> NameIndex:
     """Return the networks, configs and secrets that a spec's references can resolve to."""
+    networks = [
+        network
+        for reference in networks_of((spec,))
+        for network in view.networks.by("name", reference) or [view.networks.find(reference)]
+        if network is not None
+    ]
     return NameIndex.of(
-        view.networks,
+        networks,
         relevant_files(view.configs, (), (spec,)),
         relevant_files(view.secrets, (), (spec,)),
     )

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from typing import ClassVar
+from typing import ClassVar, TypeVar
 
 from swarmpy.core.allocator.addresses import HeldAddresses
 from swarmpy.core.allocator.allocate import AllocatorInput, allocate
@@ -23,11 +23,14 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
-from swarmpy.pb.objects_pb2 import Node, NodeSubnet, Task
+from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, NodeSubnet, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
 from swarmpy.store.store import Store
+from swarmpy.store.table import Table
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
+
+R = TypeVar("R", Service, LoadBalancer)
 
 KEY = "everything"
 """The only key: objects compete for the same resources, so all are allocated together."""
@@ -52,8 +55,10 @@ class Allocator(Controller):
 
     def _reset(self) -> None:
         """Drop the caches. They can be rebuilt from the services and tasks in the store."""
-        self._held = HeldAddresses(partial(self.store.view.tasks.by, "network_id"))
-        self._settled: set[str] = set()
+        view = self.store.view
+        self._held = HeldAddresses(partial(view.tasks.by, "network_id"))
+        self._unsettled = dict.fromkeys(row.id for row in (*view.services, *view.load_balancers))
+        """Ids of the services and load balancers that may need an allocation."""
         self._holdings: Holdings | None = None
 
     def keys(self, view: View) -> Iterable[str]:
@@ -64,18 +69,25 @@ class Allocator(Controller):
         if change.table == "nodes":
             return () if _subnets(change.old) == _subnets(change.new) else (KEY,)
         if change.table == "networks":
-            self._reset()
-        if self._holdings is not None and change.table in {"services", "load_balancers"}:
-            self._holdings.apply_change(change.old, change.new)
-        self._settled.discard(change.id)
+            self._network_changed(change.new or change.old)
+        elif change.table in {"services", "load_balancers"}:
+            self._unsettled[change.id] = None
+            if self._holdings is not None:
+                self._holdings.apply_change(change.old, change.new)
         return (KEY,)
+
+    def _network_changed(self, network: Network) -> None:
+        view = self.store.view
+        self._held.forget(network.id)
+        names = (network.id, network.spec.name)
+        attached = (row for name in names for row in view.services.by("network", name))
+        self._unsettled.update(dict.fromkeys(row.id for row in (*attached, *view.load_balancers)))
 
     def affected_keys_for_tasks(
         self, service_id: str, changes: Sequence[RowChange]
     ) -> Iterable[str]:
-        if self.store.view.networks:
-            for _, _, old, new in changes:
-                self._held.apply_change(old, new)
+        for _, _, old, new in changes:
+            self._held.apply_change(old, new)
         is_relevant = any(
             _needs_allocation(new) or _releases_allocation(old, new) for _, _, old, new in changes
         )
@@ -85,27 +97,31 @@ class Allocator(Controller):
         assert key == KEY
         pools = [pool for cluster in view.clusters for pool in cluster.spec.address_pools]
         self._holdings = self._holdings or Holdings([*view.services, *view.load_balancers])
+        services = _oldest_first(view.services, self._unsettled)
+        balancers = _oldest_first(view.load_balancers, self._unsettled)
         state = AllocatorInput(
-            services=view.services.by_id(),
+            services={service.id: service for service in services},
             networks=view.networks.by_id(),
             tasks=view.tasks,
             new_tasks=view.tasks.by("to_allocate", "yes"),
             held=self._held,
-            settled=self._settled,
-            balancers=list(view.load_balancers),
+            balancers=balancers,
             nodes=view.nodes,
             pools=tuple(pools),
             find_volume=volume_finder(view),
+            stranded_tasks=_stranded_tasks(view),
             holdings=self._holdings,
         )
         decision = batch_steps(
             (action,) for action in allocate(state) if not _is_duplicate_event(view, action)
         )
         if decision.requeue_at_ms is None:
-            self._settle(view, decision)
+            self._settle(services, balancers, decision)
         return decision
 
-    def _settle(self, view: View, decision: Decision) -> None:
+    def _settle(
+        self, services: Iterable[Service], balancers: Iterable[LoadBalancer], decision: Decision
+    ) -> None:
         """Skip fully allocated services and load balancers in later passes, until they change."""
         kinds = (AllocatePorts, AllocateVirtualAddresses)
         changing = {action.service_id for action in decision.actions if isinstance(action, kinds)}
@@ -114,13 +130,22 @@ class Allocator(Controller):
             for action in decision.actions
             if isinstance(action, AllocateBalancer)
         )
-        for service_id in view.services.by_id().keys() - self._settled - changing:
-            service = view.services.get(service_id)
-            if not service.allocation_error and not service.virtual_address_error:
-                self._settled.add(service_id)
-        for balancer_id in view.load_balancers.by_id().keys() - self._settled - changing:
-            if view.load_balancers.get(balancer_id).allocated:
-                self._settled.add(balancer_id)
+        changing.update(
+            row.id for row in services if row.allocation_error or row.virtual_address_error
+        )
+        changing.update(row.id for row in balancers if not row.allocated)
+        self._unsettled = {key: None for key in self._unsettled if key in changing}
+
+
+def _oldest_first(table: Table[R], ids: Iterable[str]) -> list[R]:
+    """Return the rows with these ids. Of two that request the same port, the older gets it."""
+    return sorted(filter(None, map(table.find, ids)), key=lambda row: row.created_at_ms)
+
+
+def _stranded_tasks(view: View) -> Iterator[Task]:
+    for network_id in view.tasks.distinct("network_id"):
+        if network_id not in view.networks:
+            yield from view.tasks.by("network_id", network_id)
 
 
 def _subnets(node: Node | None) -> list[NodeSubnet]:

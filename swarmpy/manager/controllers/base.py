@@ -64,7 +64,12 @@ less CPU per object, but a busy swarm reacts later.
 PASS_BURST = 50
 """Passes that may follow each other without a pause, so that single changes are never delayed."""
 MAX_KEYS_PER_PASS = 200
-"""Bounds how long a new leader, which reconciles every key, blocks the event loop at a time."""
+MAX_PASS_S = 0.05
+"""A pass begins no further key after this time, so that large services do not block the loop."""
+MAX_BACKLOG_PASS_S = 0.004
+"""The same for the backlog. Every controller of a new leader has one, and an API call waits for
+each of them several times.
+"""
 
 
 class Controller(ABC):
@@ -80,6 +85,8 @@ class Controller(ABC):
         self._clock = clock
         self._ids = ids
         self._due: dict[str, None] = {}
+        self._backlog: dict[str, None] = {}
+        """Keys that are due only because of a resync. Few need an action, so changes go first."""
         self._requeue_heap: list[tuple[int, str]] = []
         self._requeue_at: dict[str, int] = {}
         self._pass_tokens = float(PASS_BURST)
@@ -110,15 +117,19 @@ class Controller(ABC):
         """Reconcile keys until cancelled."""
         with self.store.watching(self.tables) as watch:
             while True:
-                if not self._due:
+                if not self._has_work:
                     await self._wait(watch)
                     if len(watch):
                         await self._pace()
                 self._collect(watch)
-                if self._due:
+                if self._has_work:
                     await self._reconcile_due()
-                if self._due:
+                if self._has_work:
                     await asyncio.sleep(0)  # a pass without actions has not yielded
+
+    @property
+    def _has_work(self) -> bool:
+        return bool(self._due or self._backlog)
 
     async def _wait(self, watch: Watch) -> None:
         """Wait for a commit or a requeue deadline."""
@@ -147,7 +158,7 @@ class Controller(ABC):
                 self._due[key] = None
         for commit in watch.take():
             if commit.resync:
-                self._due.update(dict.fromkeys(self.keys(self.store.view)))
+                self._backlog.update(dict.fromkeys(self.keys(self.store.view)))
             for change in commit.others:
                 self._due.update(dict.fromkeys(self.affected_keys(change)))
             for service_id, changes in commit.tasks_of.items():
@@ -160,10 +171,11 @@ class Controller(ABC):
         actions = 0
         try:
             async with self.store.update() as tx:
-                for key in list(islice(self._due, MAX_KEYS_PER_PASS)):
+                for key in self._keys_of_pass():
                     if actions >= MAX_ACTIONS_PER_DECISION or tx.is_full:
                         break
-                    del self._due[key]
+                    self._due.pop(key, None)
+                    self._backlog.pop(key, None)
                     decided.append(key)
                     decision = self.decide(self.store.view, key, now_ms)
                     apply_actions(tx, self._actions_that_fit(tx, key, decision), self._ids, now_ms)
@@ -174,6 +186,15 @@ class Controller(ABC):
         except StorageFull:
             self._due.update(dict.fromkeys(decided))
             await self._clock.sleep(FULL_DISK_RETRY_S)
+
+    def _keys_of_pass(self) -> Iterator[str]:
+        """Yield due keys and then keys of the backlog, each for a limited time and at most once."""
+        for keys, limit_s in ((self._due, MAX_PASS_S), (self._backlog, MAX_BACKLOG_PASS_S)):
+            until_s = self._clock.monotonic() + limit_s
+            for key in list(islice(keys, MAX_KEYS_PER_PASS)):
+                yield key
+                if self._clock.monotonic() > until_s:
+                    break
 
     def _actions_that_fit(self, tx: Transaction, key: str, decision: Decision) -> Iterator[Action]:
         """Yield actions until the transaction is full. If any are left, the key stays due."""

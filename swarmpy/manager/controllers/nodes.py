@@ -102,7 +102,7 @@ class PreemptionController(Controller):
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         assert key == PREEMPTION_KEY
-        if not may_preempt(view.services):
+        if not view.services.among("prioritized", ["yes"]) or not may_preempt(view.services):
             return NO_ACTION
         return reconcile(view.nodes, view.services.by_id(), view.tasks, now_ms)
 

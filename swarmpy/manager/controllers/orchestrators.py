@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Decision
+from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import (
     BARE,
     GLOBAL,
@@ -139,7 +140,7 @@ class OrphanController(Controller):
     tables: ClassVar[tuple[str, ...]] = ("nodes", "tasks")
 
     def keys(self, view: View) -> Iterable[str]:
-        named = {task.node_id: None for task in view.tasks if task.node_id}
+        named = dict.fromkeys(filter(None, view.tasks.distinct("node_id")))
         return {node.id: None for node in view.nodes} | named
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
@@ -152,8 +153,10 @@ class OrphanController(Controller):
         return [task.node_id for task in tasks if is_being_stopped(task) and task.node_id]
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
-        tasks = view.tasks.by("node_id", key)
-        return orphan_tasks(key, view.nodes.find(key), tasks, now_ms)
+        node = view.nodes.find(key)
+        if node is not None and not is_down(node):
+            return NO_ACTION
+        return orphan_tasks(key, node, view.tasks.by("node_id", key), now_ms)
 
 
 class ReplicatedController(SlotController):

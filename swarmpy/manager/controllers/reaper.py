@@ -27,7 +27,7 @@ class TaskReaper(Controller):
     tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes", "clusters")
 
     def keys(self, view: View) -> Iterable[str]:
-        left = {task.service_id: None for task in view.tasks if task.service_id}
+        left = dict.fromkeys(filter(None, view.tasks.distinct("service_id")))
         return {service.id: None for service in view.services} | left
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
@@ -70,7 +70,7 @@ class StackReaper(Controller):
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         stack = view.stacks.find(key)
-        if stack is None:
+        if stack is None or view.services.among("stack_id", [key]):
             return NO_ACTION
         owned = {
             table: view.table(table).by("stack_id", key)

@@ -28,11 +28,7 @@ class RouteController(Controller):
         if change.table not in {"services", "load_balancers"}:
             return self.keys(view)
         names = {row.spec.name for row in (change.old, change.new) if row is not None}
-        return [
-            route.id
-            for route in view.routes
-            if any(backend.service in names for backend in route.spec.backends)
-        ]
+        return [route.id for name in sorted(names) for route in view.routes.by("backend", name)]
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         route = view.routes.find(key)

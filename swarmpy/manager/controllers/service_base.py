@@ -134,8 +134,10 @@ class SlotController(DependencyAwareController):
 
     def keys(self, view: View) -> Iterable[str]:
         self._drained = {node.id for node in view.nodes if is_drained(node)}
-        self._evicted = {task.id for task in view.tasks if _is_evicted(task)}
-        return super().keys(view)
+        service_ids = super().keys(view)
+        tasks = (task for key in self.service_ids for task in view.tasks.by("service_id", key))
+        self._evicted = {task.id for task in tasks if _is_evicted(task)}
+        return service_ids
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
         if change.table == "nodes":
@@ -146,7 +148,8 @@ class SlotController(DependencyAwareController):
 
     def is_affected_by(self, changes: Sequence[RowChange]) -> bool:
         evicted = {new.id for _, _, _, new in changes if new is not None and _is_evicted(new)}
-        self._evicted.difference_update(change.id for change in changes)
+        if self._evicted:
+            self._evicted.difference_update(change.id for change in changes)
         self._evicted |= evicted
         return bool(evicted) or any(self._is_relevant(old, new) for _, _, old, new in changes)
 

@@ -79,13 +79,12 @@ class Balancers:
 
     def _changed_ids(self, view: View, commits: Collection[Commit]) -> set[str]:
         """Return the ids of the entries that may have changed."""
-        nodes = changes_of(commits, "nodes")
-        if any(commit.resync for commit in commits) or any(map(_address_changed, nodes)):
+        if any(commit.resync for commit in commits):
             return {*self._endpoints, *(row.id for row in (*view.services, *view.load_balancers))}
         tasks = [row for _, _, old, new in changes_of(commits, "tasks") for row in (old, new)]
-        for _, node_id, old, new in nodes:
-            if is_down(old) != is_down(new):
-                tasks += view.tasks.by("node_id", node_id)
+        for change in changes_of(commits, "nodes"):
+            if _address_changed(change) or is_down(change.old) != is_down(change.new):
+                tasks += view.tasks.by("node_id", change.id)
         named = (change.id for change in changes_of(commits, "services", "load_balancers"))
         return {*named, *_routing_to(view, filter(None, tasks))}
 

@@ -276,6 +276,20 @@ async def test_a_stream_of_commits_is_handled_in_few_passes() -> None:
         assert harness.reconciled() == ["a"]
 
 
+async def test_a_change_is_reconciled_before_the_rest_of_a_resync() -> None:
+    harness = Harness()
+    await harness.put(*(f"s{number}" for number in range(2 * MAX_KEYS_PER_PASS)))
+    running = asyncio.create_task(harness.controller.run())
+    await asyncio.sleep(0)
+    harness.reconciled()
+    await harness.put("new")
+    await settle()
+    first, *others = harness.reconciled()
+    assert (first, len(others)) == ("new", MAX_KEYS_PER_PASS)
+    running.cancel()
+    await asyncio.wait([running])
+
+
 async def test_other_tasks_run_while_many_keys_are_reconciled() -> None:
     harness = Harness()
     await harness.put(*(f"s{number}" for number in range(MAX_KEYS_PER_PASS + 1)))

@@ -1,0 +1,150 @@
+"""The leader's work for one change does not grow with the number of existing services."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import pytest
+
+from swarmpy.kubernetes.backend import Backend
+from swarmpy.manager.api.service_changes import init_service
+from swarmpy.manager.api.services import Services
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.leader import LeaderState
+from swarmpy.pb.control_pb2 import CreateServiceRequest, RemoveServiceRequest, ScaleServiceRequest
+from swarmpy.pb.objects_pb2 import Network, Service
+from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec
+from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
+from swarmpy.testing import builders
+from tests.manager.one_manager import leader_context, put
+from tests.manager.stopped_clock import StoppedClock
+from tests.operation_count import assert_same_cost, counting_lines
+
+SIZES = (10, 100)
+REPLICAS = 2
+
+
+def plain(name: str) -> ServiceSpec:
+    return builders.service_spec(name, replicas=REPLICAS)
+
+
+def attached(name: str) -> ServiceSpec:
+    spec = plain(name)
+    spec.task.networks.add(network="net")
+    spec.endpoint.ports.add(target=80, published=10_000 + int(name.removeprefix("s")))
+    return spec
+
+
+def without_feasible_node(name: str) -> ServiceSpec:
+    spec = plain(name)
+    spec.task.placement.constraints.append(f"node.labels.for=={name}")
+    return spec
+
+
+def too_large(name: str) -> ServiceSpec:
+    spec = plain(name)
+    spec.task.reservations.nano_cpus = 1000 * 10**9
+    return spec
+
+
+class Leader:
+    """A leader with all of its background tasks, three workers and a network."""
+
+    def __init__(self, ctx: ManagerContext, clock: StoppedClock) -> None:
+        self.ctx, self._clock = ctx, clock
+
+    async def settle(self) -> None:
+        """Let the batching delays pass until nothing is committed any more."""
+        index = 0
+        while index != self.ctx.store.index:
+            index = self.ctx.store.index
+            await self._clock.advance(0.03)
+
+    async def create(self, spec: ServiceSpec) -> Service:
+        created = await Services(self.ctx).create_service(CreateServiceRequest(spec=spec))
+        await self.settle()
+        return created
+
+
+@asynccontextmanager
+async def leader_with(count: int, make: Callable[[str], ServiceSpec]) -> AsyncIterator[Leader]:
+    clock = StoppedClock()
+    ctx = replace(await leader_context(clock, guarded=False), kubernetes=Backend())
+    await put(
+        ctx.store,
+        nodes=[builders.node(f"w{number}") for number in range(3)],
+        networks=[Network(id="n1", spec=NetworkSpec(name="net", subnet="10.64.0.0/16"))],
+        services=[init_service(Service(id=f"id{n}", spec=make(f"s{n}"))) for n in range(count)],
+    )
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(LeaderState(ctx).run())
+        leader = Leader(ctx, clock)
+        await leader.settle()
+        assert len(ctx.store.view.tasks) == count * REPLICAS
+        yield leader
+        running.cancel()
+
+
+async def costs(
+    make: Callable[[str], ServiceSpec], change: Callable[[Leader, int], Awaitable[None]]
+) -> list[Counter[str]]:
+    """Return the cost of a change in each size of swarm. A first change builds the indexes."""
+    found = []
+    for count in SIZES:
+        async with leader_with(count, make) as leader:
+            await change(leader, 0)
+            with counting_lines() as lines:
+                await change(leader, 1)
+            found.append(lines)
+    return found
+
+
+@pytest.mark.parametrize("make", [plain, attached, without_feasible_node, too_large])
+async def test_creating_a_service(make: Callable[[str], ServiceSpec]) -> None:
+    async def change(leader: Leader, number: int) -> None:
+        service = await leader.create(make(f"s{1000 + number}"))
+        tasks = leader.ctx.store.view.tasks.by("service_id", service.id)
+        assert [bool(task.node_id or task.pending_reason) for task in tasks] == [True] * REPLICAS
+
+    assert_same_cost(*await costs(make, change))
+
+
+@pytest.mark.parametrize("make", [plain, attached, without_feasible_node])
+async def test_scaling_and_removing_a_service(make: Callable[[str], ServiceSpec]) -> None:
+    async def change(leader: Leader, number: int) -> None:
+        store, api = leader.ctx.store, Services(leader.ctx)
+        service = await leader.create(plain(f"s{1000 + number}"))
+        await api.scale_service(ScaleServiceRequest(service=service.id, replicas=3))
+        await leader.settle()
+        await api.remove_service(RemoveServiceRequest(service=service.id))
+        await leader.settle()
+        async with store.update() as tx:
+            for task in store.view.tasks.by("service_id", service.id):
+                with tx.tasks.edit(task.id) as stopped:
+                    stopped.status.state = TASK_STATE_SHUTDOWN
+        await leader.settle()
+        assert service.id not in store.view.services
+
+    assert_same_cost(*await costs(make, change))
+
+
+async def test_a_node_that_joins() -> None:
+    async def change(leader: Leader, number: int) -> None:
+        await put(leader.ctx.store, nodes=[builders.node(f"new{number}")])
+        await leader.settle()
+
+    assert_same_cost(*await costs(attached, change))
+
+
+async def test_creating_a_network() -> None:
+    async def change(leader: Leader, number: int) -> None:
+        spec = NetworkSpec(name=f"other{number}")
+        await put(leader.ctx.store, networks=[Network(id=spec.name, spec=spec)])
+        await leader.settle()
+        assert leader.ctx.store.view.networks.get(spec.name).subnet
+
+    assert_same_cost(*await costs(attached, change))
