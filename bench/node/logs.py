@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import select
 import subprocess
 import time
 
@@ -17,6 +18,8 @@ def _measure(system: System, count: int) -> None:
     script = f"sleep 2; yes {LINE} | head -n {count}; trap 'exit 0' TERM; sleep 3600 & wait"
     system.run(
         *("service", "create", "--detach", "--no-resolve-image", "--name", "noisy"),
+        # The engine skips rotated files for a follower that is slower than the writer.
+        *("--log-driver", "json-file", "--log-opt", "max-size=1g"),
         *(IMAGE, "sh", "-c", script),
     )
     while "running" not in system.output("service", "ps", "noisy").lower().rpartition("noisy")[2]:
@@ -38,7 +41,10 @@ def _read(system: System, count: int) -> None:
         began_s, daemon_s, cli_s = time.monotonic(), system.cpu_s(), cpu_s(process.pid)
         left = count - 1
         while left > 0:
-            data = process.stdout.read1(1 << 20)
+            is_readable = select.select([process.stdout], [], [], STALL_S)[0]
+            data = process.stdout.read1(1 << 20) if is_readable else b""
+            if not data:
+                process.kill()
             assert data, f"the output ended {left} lines early"
             left -= data.count(b"\n")
         rate = count / (time.monotonic() - began_s)

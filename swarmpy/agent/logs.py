@@ -30,14 +30,53 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger()
 
-LINES_PER_CHUNK = 200
 POLL_S = 0.5
 """Time between two checks of a followed container that is not running."""
-LINE_QUEUE_SIZE = 1000
-"""The number of lines buffered for a slow client before reading pauses."""
+CHUNK_BYTES = 256 << 10
+"""Reading pauses once this much is waiting for a slow client. The last line may exceed it."""
+LINE_OVERHEAD_BYTES = 64
+"""The approximate size of a line's ids and timestamp."""
 
-Lines = asyncio.Queue[LogLine | str | None]
-"""A string is a warning about missing lines; None marks the end."""
+
+class LineBuffer:
+    """Collects the lines of all requested containers into chunks of bounded size."""
+
+    def __init__(self, request_id: str) -> None:
+        self._chunk = LogChunk(request_id=request_id)
+        self._size_bytes = 0
+        self._is_closed = False
+        self._has_content, self._has_space = asyncio.Event(), asyncio.Event()
+
+    async def put(self, line: LogLine) -> None:
+        """Add a line, after waiting for space."""
+        while self._size_bytes >= CHUNK_BYTES:
+            self._has_space.clear()
+            await self._has_space.wait()
+        self._chunk.lines.append(line)
+        self._size_bytes += len(line.data) + LINE_OVERHEAD_BYTES
+        self._has_content.set()
+
+    def warn(self, warning: str) -> None:
+        """Add a warning about missing lines."""
+        self._chunk.warnings.append(warning)
+        self._has_content.set()
+
+    def close(self) -> None:
+        """Make `chunks` end after the lines that were added."""
+        self._is_closed = True
+        self._has_content.set()
+
+    async def chunks(self) -> AsyncIterator[LogChunk]:
+        """Yield an empty chunk to acknowledge the request, then the lines."""
+        request_id, is_last = self._chunk.request_id, False
+        yield LogChunk(request_id=request_id)
+        while not is_last:
+            await self._has_content.wait()
+            self._has_content.clear()
+            chunk, is_last = self._chunk, self._is_closed
+            self._chunk, self._size_bytes = LogChunk(request_id=request_id), 0
+            self._has_space.set()
+            yield chunk
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,42 +91,26 @@ class LogSource:
 
 async def publish_logs(stub: DispatcherAsyncStub, source: LogSource, request: LogRequest) -> None:
     """Send log lines until they end or the call is closed."""
-    lines: Lines = asyncio.Queue(LINE_QUEUE_SIZE)
+    lines = LineBuffer(request.id)
     async with TaskGroup() as group:
         reading = group.create_task(_read_all(source, request, lines))
         try:
             with convert_grpc_errors():
-                await stub.PublishLogs(_chunks(request.id, lines))
+                await stub.PublishLogs(lines.chunks())
         except SwarmPyError as error:
             log.debug("logs_ended", request=request.id, reason=error.message)
         reading.cancel()
 
 
-async def _chunks(request_id: str, lines: Lines) -> AsyncIterator[LogChunk]:
-    """Yield an empty chunk to acknowledge the request, then the lines."""
-    chunk, done = LogChunk(request_id=request_id), False
-    yield chunk
-    while not done:
-        batch: list[LogLine | str | None] = [await lines.get()]
-        while len(batch) < LINES_PER_CHUNK and not lines.empty():
-            batch.append(lines.get_nowait())
-        done = None in batch
-        yield LogChunk(
-            request_id=request_id,
-            lines=[line for line in batch if isinstance(line, LogLine)],
-            warnings=[text for text in batch if isinstance(text, str)],
-        )
-
-
-async def _read_all(source: LogSource, request: LogRequest, lines: Lines) -> None:
-    """Put every task's lines into the queue, each task's in order, then None."""
+async def _read_all(source: LogSource, request: LogRequest, lines: LineBuffer) -> None:
+    """Put every task's lines into the buffer, each task's in order, and close it."""
     async with TaskGroup() as group:
         for task_id in request.task_ids:
             group.create_task(_read(source, task_id, request, lines))
-    await lines.put(None)
+    lines.close()
 
 
-async def _read(source: LogSource, task_id: str, request: LogRequest, lines: Lines) -> None:
+async def _read(source: LogSource, task_id: str, request: LogRequest, lines: LineBuffer) -> None:
     """Queue the lines of the requested container, or of all containers of the task."""
     requested = request.options.container
     starts_later = request.options.follow and _is_being_created(source.status(task_id))
@@ -119,7 +142,9 @@ async def _container_names(source: LogSource, task_id: str, *, follow: bool) -> 
         await source.clock.sleep(POLL_S)
 
 
-async def _read_one(source: LogSource, task_id: str, options: LogOptions, lines: Lines) -> None:
+async def _read_one(
+    source: LogSource, task_id: str, options: LogOptions, lines: LineBuffer
+) -> None:
     """Put the lines of one container, or a warning if its log driver cannot be read."""
     try:
         if options.follow:
@@ -127,12 +152,12 @@ async def _read_one(source: LogSource, task_id: str, options: LogOptions, lines:
         else:
             await _copy(source, task_id, options, lines, lambda _line: True)
     except TaskRefused as error:
-        await lines.put(f"cannot read the logs of task {task_id}: {error.message}")
+        lines.warn(f"cannot read the logs of task {task_id}: {error.message}")
     except (SwarmPyError, OSError) as error:
         log.warning("logs_not_read", task=task_id, error=str(error))
 
 
-async def _follow(source: LogSource, task_id: str, options: LogOptions, lines: Lines) -> None:
+async def _follow(source: LogSource, task_id: str, options: LogOptions, lines: LineBuffer) -> None:
     """Put the lines of every run of a container, until its task has ended."""
     cursor = LogCursor(options, int(source.clock.now() * 1000))
     finished_run: str | None = None
@@ -165,7 +190,7 @@ async def _copy(
     source: LogSource,
     task_id: str,
     options: LogOptions,
-    lines: Lines,
+    lines: LineBuffer,
     is_new: Callable[[LogLine], bool],
 ) -> None:
     async with aclosing(source.runtime.logs(task_id, options)) as read:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from swarmpy.pb.dispatcher_pb2 import LogOptions, LogRequest, ManagerMessage
+import asyncio
+
+from swarmpy.agent.logs import LineBuffer
+from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions, LogRequest, ManagerMessage
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_PREPARING
 from tests.agent.harness import AgentHarness, agent_test, task
@@ -36,3 +39,22 @@ async def test_a_container_that_starts_after_an_init_container_is_followed(harne
 @agent_test
 async def test_following_a_task_that_is_rejected_ends(harness):
     assert await follow_to_the_end(harness, task(prepare_s="2", refuse_start="no")) == []
+
+
+async def test_long_lines_wait_for_a_slow_client_instead_of_filling_memory():
+    buffer, line, added = LineBuffer("r1"), LogLine(data=bytes(1 << 20)), []
+
+    async def write():
+        for number in range(100):
+            await buffer.put(line)
+            added.append(number)
+        buffer.close()
+
+    writing, received = asyncio.create_task(write()), 0
+    async for chunk in buffer.chunks():
+        received += len(chunk.lines)
+        await asyncio.sleep(0)
+        assert chunk.ByteSize() < 2 << 20
+        assert len(added) - received <= 1
+    await writing
+    assert received == 100

@@ -45,7 +45,7 @@ from swarmpy.store.view import View
 
 log = structlog.get_logger()
 
-MAX_QUEUED_BATCHES = 64
+MAX_QUEUED_BATCHES = 8
 """Batches of lines buffered for a slow client before backpressure reaches the agents."""
 
 

@@ -64,10 +64,14 @@ class LineAssembler:
     def feed(self, is_stderr: bool, payload: bytes) -> Iterator[LogLine]:
         """Yield the line that this payload completes, if it does."""
         at, _, text = payload.partition(b" ")
+        data = text.removesuffix(b"\n")
         line = self._partial.pop(is_stderr, None)
         if line is None:
-            line = LogLine(at_ms=_timestamp_ms(at[:TIMESTAMP_MS_BYTES]), stderr=is_stderr)
-        line.data += text.removesuffix(b"\n")
+            line = LogLine(
+                at_ms=_timestamp_ms(at[:TIMESTAMP_MS_BYTES]), stderr=is_stderr, data=data
+            )
+        else:
+            line.data += data
         if payload.endswith(b"\n") or len(line.data) >= LINE_MAX_BYTES:
             yield line
         else:
