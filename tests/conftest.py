@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -39,8 +40,18 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+def _hide_user_contexts(config: pytest.Config) -> None:
+    """Keep the tests and their child processes away from the developer's swarms."""
+    directory = tempfile.TemporaryDirectory(prefix="swarmpy-config-")
+    config.add_cleanup(directory.cleanup)
+    os.environ["XDG_CONFIG_HOME"] = directory.name
+    for name in ("SWARMPY_CONTEXT", "SWARMPY_HOST", "SWARMPY_IDENTITY"):
+        os.environ.pop(name, None)
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_configure(config: pytest.Config) -> None:
+    _hide_user_contexts(config)
     retrying = config.getoption("retry_failed_files")
     config.stash[_RETRIED] = sorted(config.cache.get("cache/lastfailed", {})) if retrying else []
 

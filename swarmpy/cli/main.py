@@ -13,6 +13,7 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import __version__
+from swarmpy.cli.context_flag import check_host_command, use_context
 from swarmpy.cli.kubectl import VERBS, KubectlGroup
 from swarmpy.cli.lazy import LazyGroup, load_command
 from swarmpy.cli.output.messages import escaped_lines, warn
@@ -20,6 +21,8 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.rpc import call_warnings
 
 COMMANDS = {
+    "machine": "Set up, upgrade and remove hosts over SSH.",
+    "context": "Manage connections to swarms.",
     "init": "Initialize a swarm.",
     "join": "Join a swarm as a worker or manager.",
     "start": "Start the local node, optionally at a new address.",
@@ -106,6 +109,11 @@ class RootGroup(LazyGroup):
             return load_command(KubectlGroup.packages, cmd_name)
         return super().get_command(ctx, ALIASES.get(cmd_name, cmd_name))
 
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if not ctx.resilient_parsing:
+            check_host_command(args, ctx.params.get("context"))
+        return super().resolve_command(ctx, args)
+
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         super().format_commands(ctx, formatter)
         with formatter.section("kubectl commands"):
@@ -147,6 +155,17 @@ def _print_version(requested: bool) -> None:
 
 @app.callback()
 def root(
+    ctx: typer.Context,
+    context: Annotated[
+        str | None,
+        typer.Option(
+            "--context",
+            "-c",
+            metavar="NAME",
+            help="Context to use. Overrides SWARMPY_HOST, SWARMPY_CONTEXT and the current context.",
+            show_default=False,
+        ),
+    ] = None,
     version: Annotated[
         bool,
         typer.Option(
@@ -156,12 +175,14 @@ def root(
 ) -> None:
     """Orchestrate containers across a swarm of hosts.
 
-    Set SWARMPY_HOST to the swarm's address (unix:///path or host:port) and, for a remote swarm,
-    SWARMPY_IDENTITY to a client identity file.
+    Commands use the local node unless a context selects another swarm (see swarmpy context) or
+    SWARMPY_HOST is set: ssh://user@host, unix:///path, or host:port with SWARMPY_IDENTITY.
 
     Exit codes: 0 success, 1 error, 2 usage error, 3 unschedulable, 4 unhealthy or rolled back, 5
     timeout, 6 conflict.
     """
+    if context is not None:
+        ctx.with_resource(use_context(context))
 
 
 def _use_utf8_output() -> None:
@@ -173,6 +194,8 @@ def _use_utf8_output() -> None:
 
 def main() -> None:
     """Run the CLI."""
+    if sys.argv[1:2] == ["dial-stdio"]:
+        sys.exit(importlib.import_module("swarmpy.cli.local.dial_stdio").main(sys.argv[2:]))
     _use_utf8_output()
     try:
         app()

@@ -33,8 +33,9 @@ Output is UTF-8 under every locale.
 
 | Environment variable | Meaning |
 |---|---|
-| `SWARMPY_HOST` | `unix:///path` or `host:port[,host:port...]`. Default: the local daemon. |
-| `SWARMPY_IDENTITY` | File with the client certificate and key. Required for remote managers. |
+| `SWARMPY_HOST` | `ssh://user@host`, `unix:///path` or `host:port[,host:port...]`. |
+| `SWARMPY_CONTEXT` | The context to use if `SWARMPY_HOST` is unset. Default: the current one. |
+| `SWARMPY_IDENTITY` | File with the client certificate and key. Required for `host:port`. |
 | `NO_COLOR` | Disables colored output. |
 | `SWARMPY_DEBUG` | Set to 1 to print a traceback on errors. |
 """

@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from swarmpy.client.accounts import AccountCalls
-from swarmpy.client.address import LocalSocket, resolve
+from swarmpy.client.address import LocalSocket, Managers, SshManagers, resolve, selected_context
 from swarmpy.client.cluster import ClusterCalls
 from swarmpy.client.connection import Connection
 from swarmpy.client.cron_jobs import CronJobCalls
@@ -30,6 +30,7 @@ from swarmpy.errors import InvalidInput
 from swarmpy.rpc.grpc_channel import channel_to
 
 if TYPE_CHECKING:
+    from swarmpy.client.contexts import Context
     from swarmpy.security.node_identity import NodeIdentity
 
 
@@ -59,30 +60,43 @@ class Client(
 
     @classmethod
     async def connect(
-        cls, address: str | None = None, *, identity: NodeIdentity | Path | None = None
+        cls,
+        address: str | None = None,
+        *,
+        identity: NodeIdentity | Path | None = None,
+        context: str | None = None,
     ) -> Self:
         """Connect to a swarm and return the client.
 
-        `address` is `unix:///path` or `host:port[,host:port...]`. It defaults to SWARMPY_HOST, and
-        then to the local daemon. Remote managers require an `identity`, or a file or directory that
-        contains one; it defaults to SWARMPY_IDENTITY.
+        `address` is `unix:///path`, `ssh://[user@]host[:port]` or `host:port[,host:port...]`.
+        `context` names a stored context instead. Without either, the client uses SWARMPY_HOST,
+        SWARMPY_CONTEXT, the current context or the local daemon, in this order.
+
+        Managers at `host:port` require an `identity`, or a file or directory that contains one; it
+        defaults to SWARMPY_IDENTITY.
 
         Raises:
             InvalidInput: the address or the identity is invalid.
-            DaemonUnreachable: no daemon responds at the address.
+            NotFound: the context does not exist.
+            DaemonUnreachable: no daemon responds at the address, or ssh cannot log in.
             PermissionDenied: this user may not open the socket.
         """
-        target = resolve(address)
-        if isinstance(target, LocalSocket):
-            connection = Connection([target.target], dial_local)
-        else:
-            credentials = await asyncio.to_thread(_identity, identity)
-            connection = Connection(
-                target.targets, lambda address: channel_to(address, credentials)
-            )
-        await connection.open()
-        if not isinstance(target, LocalSocket):
-            await connection.discover()
+        if address is not None and context:
+            raise InvalidInput("both an address and a context were given", remedy="give only one")
+        selected = selected_context(context) if address is None else None
+        target = selected.target if selected else resolve(address)
+        if selected and selected.identity and (context or not os.environ.get("SWARMPY_IDENTITY")):
+            identity = identity or Path(selected.identity)
+        connection = await _connection_to(target, identity, selected)
+        try:
+            await connection.open()
+            if selected and not isinstance(target, LocalSocket):
+                await selected.learn(connection)
+            elif isinstance(target, Managers):
+                await connection.discover()
+        except BaseException:
+            await connection.close()
+            raise
         return cls(connection)
 
     async def close(self) -> None:
@@ -99,6 +113,21 @@ class Client(
         traceback: TracebackType | None,
     ) -> None:
         await self.close()
+
+
+async def _connection_to(
+    target: LocalSocket | Managers | SshManagers,
+    identity: NodeIdentity | Path | None,
+    context: Context | None,
+) -> Connection:
+    if isinstance(target, LocalSocket):
+        return Connection([target.target], dial_local)
+    if isinstance(target, SshManagers):
+        from swarmpy.client.ssh import SshConnection  # noqa: PLC0415  only needed for remote use
+
+        return SshConnection(target.targets, context)
+    credentials = await asyncio.to_thread(_identity, identity)
+    return Connection(target.targets, lambda address: channel_to(address, credentials))
 
 
 def _identity(given: NodeIdentity | Path | None) -> NodeIdentity:

@@ -35,6 +35,7 @@ from swarmpy.rpc.grpc_errors import convert_grpc_errors, is_outcome_unknown
 
 if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub
+    from swarmpy.pb.objects_pb2 import Node
 
 Q = TypeVar("Q")
 A = TypeVar("A")
@@ -99,6 +100,11 @@ class Connection:
     def _metadata(self) -> call_metadata.Metadata:
         return (*self._fixed_metadata, *call_metadata.current())
 
+    @property
+    def address(self) -> str:
+        """The address that the next call is sent to."""
+        return self._address
+
     # --- calls
 
     async def open(self) -> None:
@@ -115,14 +121,24 @@ class Connection:
 
         Never raises: an account may lack the permission, and the swarm may have no leader.
         """
+        await self.discover_nodes()
+
+    async def discover_nodes(self) -> Sequence[Node]:
+        """Do what `discover` does, and return the swarm's nodes; none if they cannot be listed."""
         with suppress(SwarmPyError):
             async with self._connected() as link:
                 with convert_grpc_errors():
                     listed = await ControlStub(link.channel).ListNodes(
                         ListNodesRequest(), timeout=DISCOVER_S, metadata=self._metadata
                     )
-            found = [node.manager.api_address for node in listed.nodes]
-            self._addresses = tuple(dict.fromkeys([*self._addresses, *filter(None, found)]))
+            found = self.manager_addresses(listed.nodes)
+            self._addresses = tuple(dict.fromkeys([*self._addresses, *found]))
+            return listed.nodes
+        return ()
+
+    def manager_addresses(self, nodes: Sequence[Node]) -> list[str]:
+        """Return the addresses at which this kind of connection reaches the managers."""
+        return [node.manager.api_address for node in nodes if node.manager.api_address]
 
     async def read(self, pick: Unary[Q, A], request: Q) -> A:
         """Make a read-only call. Raises the manager's error, or Unavailable once retries
@@ -236,8 +252,8 @@ class Connection:
 
     def _next_address(self, error: SwarmPyError) -> str:
         """Return the address to try after an error: the leader that it names, or the next one."""
-        local = self._address.startswith("unix:")
-        if isinstance(error, NotLeader) and error.leader and not local:
+        is_socket = self._address.startswith(("unix:", "ssh:"))
+        if isinstance(error, NotLeader) and error.leader and not is_socket:
             return error.leader
         if isinstance(error, DaemonUnreachable | NoLeader):
             known = self._addresses

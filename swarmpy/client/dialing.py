@@ -42,7 +42,7 @@ def dial_local(address: str) -> grpc.aio.Channel:
         raise DaemonUnreachable(
             f"no node daemon is listening at {path}",
             remedy="swarmpy init creates a swarm on this host, and swarmpy join adds it to "
-            "one; to use a remote swarm, set SWARMPY_HOST",
+            "one; for a remote swarm, see swarmpy context, or set SWARMPY_HOST",
         ) from error
     if not os.access(path, os.R_OK | os.W_OK):
         raise _forbidden(path)

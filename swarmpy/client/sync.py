@@ -76,12 +76,16 @@ class SyncClient:
 
     @classmethod
     def connect(
-        cls, address: str | None = None, *, identity: NodeIdentity | Path | None = None
+        cls,
+        address: str | None = None,
+        *,
+        identity: NodeIdentity | Path | None = None,
+        context: str | None = None,
     ) -> Self:
         """Connect to a swarm and return the client; see `Client.connect`."""
         client = cls()
         try:
-            client._client = client.run(Client.connect(address, identity=identity))
+            client._client = client.run(Client.connect(address, identity=identity, context=context))
         except BaseException:
             client.close()
             raise

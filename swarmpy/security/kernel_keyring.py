@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import sys
 from typing import Final
 
 from swarmpy.errors import WrongState
-from swarmpy.linux import syscall
 
 _USER_KEYRING: Final = -4
 _SETPERM: Final = 5
@@ -21,6 +21,15 @@ _READ: Final = 11
 _PERMISSIONS: Final = 0x3F3F0000
 """All permissions for the possessor and the user: a service's session does not possess the key."""
 _BYTES_MAX: Final = 4096
+
+
+def syscall(name: str, *arguments: object) -> int:
+    """Clients on any system import this module with the identity, so Linux is needed only here."""
+    if sys.platform != "linux":
+        raise OSError(errno.ENOSYS, "the kernel keyring needs Linux")
+    from swarmpy import linux  # noqa: PLC0415
+
+    return linux.syscall(name, *arguments)
 
 
 def put(name: str, key: bytes) -> None:

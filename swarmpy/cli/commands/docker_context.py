@@ -27,7 +27,7 @@ from swarmpy.cli.account_credential import (
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import warn
-from swarmpy.client.address import LocalSocket, resolve
+from swarmpy.client.address import LocalSocket, is_root, selected_target
 from swarmpy.errors import AlreadyExists, DaemonUnreachable, InvalidInput, WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
@@ -48,7 +48,7 @@ def create_context(
         typer.Option(
             "--remote",
             help="Connect to a manager over mutual TLS instead of the local socket. Implied by "
-            "--account, --manager and a remote SWARMPY_HOST.",
+            "--account, --manager and a remote SWARMPY_HOST or context.",
         ),
     ] = False,
     account: AccountOption = "",
@@ -67,7 +67,7 @@ def create_context(
             f"invalid context name {name!r}: expected two or more letters, digits or _.+-, "
             "and not 'default'"
         )
-    credential, target = CredentialRequest.parse(account, duration), resolve(None)
+    credential, target = CredentialRequest.parse(account, duration), selected_target()
     store = _ContextStore(Path(os.environ.get("DOCKER_CONFIG") or "~/.docker").expanduser(), name)
     store.check()
     config = store.read_config() if use else None
@@ -200,5 +200,5 @@ def _make_directory(path: Path) -> None:
 
 def _copy_owner(source: Path, path: Path) -> None:
     """Under sudo, files in a user's directory must belong to that user."""
-    if os.geteuid() == 0:
+    if is_root():
         os.chown(path, source.stat().st_uid, source.stat().st_gid)

@@ -20,6 +20,7 @@ from swarmpy.cli.account_credential import (
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.yaml_text import as_yaml
+from swarmpy.client.address import is_root
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
 from swarmpy.kubernetes.kubeconfig import api_address, is_kubeconfig, kubeconfig, merged
@@ -103,7 +104,7 @@ def _write(path: Path, text: str) -> None:
             new = Path(directory, path.name)
             new.touch(mode=0o600)
             new.write_text(text)
-            if path.exists() and os.geteuid() == 0:  # under sudo, it stays the user's file
+            if path.exists() and is_root():  # under sudo, it stays the user's file
                 os.chown(new, path.stat().st_uid, path.stat().st_gid)
             new.replace(path)
     except OSError as error:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import re
 import socket
@@ -231,6 +230,8 @@ def _interface_address(text: str) -> str:
     """Return the IPv4 address of the interface named `text`, or `text` if there is none."""
     if not text[:1].isalpha() or text not in (name for _, name in socket.if_nameindex()):
         return text
+    import fcntl  # noqa: PLC0415  status and backup import this module on any system
+
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
             request = fcntl.ioctl(probe, SIOCGIFADDR, struct.pack("40s", os.fsencode(text)))

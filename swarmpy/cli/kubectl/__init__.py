@@ -52,7 +52,7 @@ VERBS = {
     "explain": "List the supported fields of a resource type.",
     "api-resources": "List the supported resource types and their short names.",
 }
-GLOBAL_FLAGS = ("-n", "--namespace", "-v", "--v", "--request-timeout")
+GLOBAL_FLAGS = ("-n", "--namespace", "-v", "--v", "--request-timeout", "--context")
 """Flags that take a value and may also appear before the verb."""
 STATUS_REASONS = {
     "NotFound": "NotFound",

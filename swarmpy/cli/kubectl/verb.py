@@ -14,6 +14,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperOption
 
+from swarmpy.cli.context_flag import use_context
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, attached
 
 LONG_DASH = re.compile("^[\\u2010-\\u2015\\u2212](?=[a-z])")
@@ -46,7 +47,7 @@ effect here or request the default behaviour. Flag -> whether it takes a value.
 """
 
 
-AS, AS_GROUP = "--as", "--as-group"
+AS, AS_GROUP, CONTEXT = "--as", "--as-group", "--context"
 
 
 def _store_in_context(ctx: Any, option: Any, value: Any) -> None:
@@ -55,8 +56,13 @@ def _store_in_context(ctx: Any, option: Any, value: Any) -> None:
 
 class Verb(TyperCommand):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        """Add the impersonation flags, unless the verb gives --as a meaning of its own."""
+        """Add --context, and the impersonation flags unless the verb has an --as of its own."""
         super().__init__(*args, **kwargs)
+        self.params.append(
+            TyperOption(
+                param_decls=[CONTEXT], expose_value=False, hidden=True, callback=_store_in_context
+            )
+        )
         if all(AS not in param.opts for param in self.params):
             self.params += [
                 TyperOption(
@@ -80,6 +86,8 @@ class Verb(TyperCommand):
 
     def invoke(self, ctx: Any) -> Any:
         """Run the verb, as another user if --as was given."""
+        if (context := ctx.meta.get(CONTEXT)) is not None:
+            ctx.with_resource(use_context(context))
         user, groups = ctx.meta.get(AS, ""), ctx.meta.get(AS_GROUP, ())
         if not user and not groups:
             return super().invoke(ctx)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import sys
 import time
 from pathlib import Path
 from typing import Annotated
@@ -16,7 +17,7 @@ from swarmpy.cli.local.locate import local_state_dir
 from swarmpy.cli.local.unlock import prompt_for_key
 from swarmpy.cli.output import render
 from swarmpy.cli.output.prompts import prompt_new_passphrase
-from swarmpy.client.address import LocalSocket, resolve
+from swarmpy.client.address import LocalSocket, resolve, selected_context
 from swarmpy.daemon.settings import default_state_dir, is_member, load
 from swarmpy.errors import AlreadyExists, DaemonUnreachable, InvalidInput, Locked
 from swarmpy.pb.keys_pb2 import BackupContent
@@ -56,7 +57,7 @@ def backup(
     cluster_id = _cluster_id(content)
     data = encode(content, cluster_id, int(time.time() * 1000), key, rng)  # noqa: TID251
     try:
-        LocalDisk().replace(file, data)
+        _write(file, data)
     except OSError as error:
         file.with_name(file.name + ".new").unlink(missing_ok=True)
         raise InvalidInput(f"{file}: {error.strerror}", remedy="choose another path") from error
@@ -65,6 +66,13 @@ def backup(
     if not passphrase:
         render.echo("\nswarmpy restore requires this recovery key. It is shown only once:\n")
         render.echo(f"    {RECOVERY_KEY.format(key.key)}")
+
+
+def _write(file: Path, data: bytes) -> None:
+    if sys.platform == "win32":  # LocalDisk needs POSIX
+        file.write_bytes(data)
+    else:
+        LocalDisk().replace(file, data)
 
 
 def _check_destination(file: Path) -> None:
@@ -86,9 +94,11 @@ def _content(state_dir: Path | None) -> tuple[BackupContent, bool]:
         with SyncClient.connect(address) as client:
             return client.backup(), True
     except Locked:
+        if address is None and selected_context():  # the local files may be another swarm's
+            raise
         return _from_files(local_state_dir(state_dir, default_state_dir())), False
     except DaemonUnreachable:
-        if not isinstance(resolve(address), LocalSocket):
+        if address is None and (selected_context() or not isinstance(resolve(None), LocalSocket)):
             raise
         directory = local_state_dir(state_dir, default_state_dir())
         if not is_member(directory):

@@ -94,6 +94,9 @@ class InitFlags(NodeFlags, ClusterFlags):
     availability: Annotated[
         str, typer.Option(metavar="active|pause|drain", help="Availability of the node.")
     ] = "active"
+    no_token: Annotated[
+        bool, typer.Option("--no-token", help="Do not create a join token or print next steps.")
+    ] = False
     force_new_cluster: Annotated[
         bool,
         typer.Option(
@@ -153,10 +156,12 @@ def init(flags: InitFlags) -> None:
     with SyncClient.connect(f"unix://{settings.socket_path}") as client:
         if flags.autolock:
             unlock_key.show(client.unlock_key())
-        token = client.create_token(NODE_ROLE_WORKER)
         if availability != AVAILABILITY_ACTIVE:
             node_id = read_stored_identity(settings.state_dir).node_id
             client.update_node(node_id, availability=availability)
+        if flags.no_token:
+            return
+        token = client.create_token(NODE_ROLE_WORKER)
     address = next(iter(token.join_addresses), settings.raft_address)
     render.echo("\nTo add one worker, run this command on another host within an hour:\n")
     render.echo(f"    swarmpy join {address} --token {token.secret}\n")

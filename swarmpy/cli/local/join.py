@@ -11,6 +11,7 @@ from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.node import NodeFlags
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
+from swarmpy.cli.output.prompts import prompt_secret
 from swarmpy.daemon.settings import CLUSTER_PORT
 
 app = command_app()
@@ -23,7 +24,11 @@ def join(
         str, typer.Argument(metavar="HOST[:PORT]", help="Address and cluster port of any manager.")
     ],
     token: Annotated[
-        str, typer.Option(help="Join token, from swarmpy token create.", envvar="SWARMPY_TOKEN")
+        str,
+        typer.Option(
+            help="Join token, from swarmpy token create; - reads it from stdin.",
+            envvar="SWARMPY_TOKEN",
+        ),
     ],
     flags: NodeFlags,
 ) -> None:
@@ -34,6 +39,8 @@ def join(
     settings = flags.settings()
     if ":" not in address:
         address = f"{address}:{CLUSTER_PORT}"
+    if token == "-":  # noqa: S105  not a token
+        token = prompt_secret("join token")
     key_options = flags.key_options()
     prepared = bootstrap.prepare_joining(settings, address, token, key_options)
     if flags.foreground:

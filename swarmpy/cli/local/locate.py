@@ -8,17 +8,17 @@ from __future__ import annotations
 from pathlib import Path
 
 from swarmpy import SyncClient
-from swarmpy.client.address import LocalSocket, resolve
+from swarmpy.client.address import LocalSocket, resolve, selected_target
 from swarmpy.errors import InvalidInput
 
 
 def local_node_id() -> str:
     """Return the local node's ID; "" if there is none or the CLI targets a remote host."""
-    from swarmpy.daemon.settings import default_state_dir  # noqa: PLC0415
-
-    target = resolve(None)
+    target = selected_target()
     if not isinstance(target, LocalSocket):
         return ""
+    from swarmpy.daemon.settings import default_state_dir  # noqa: PLC0415
+
     socket_dir = target.path.parent
     return _node_id(socket_dir) or _node_id(default_state_dir())
 
@@ -34,7 +34,7 @@ def resolve_self(client: SyncClient, node: str) -> str:
     if node_id := local_node_id():
         return node_id
     raise InvalidInput(
-        "cannot resolve 'self': SWARMPY_HOST is not in the state directory of a local node",
+        "cannot resolve 'self': the command is not connected to a node on this host",
         remedy="give the node's ID or hostname; see swarmpy node ls",
     )
 

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,11 +17,12 @@ from swarmpy.cli.flags.base import StringList, empty_list, repeatable, with_flag
 from swarmpy.cli.flags.node import ReadyTimeoutOption, StateDirOption, settings_of
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
-from swarmpy.client.address import UNIX, default_socket
+from swarmpy.client.address import DEFAULT_CONTEXT, UNIX, default_socket, selected_context
 from swarmpy.client.local import LocalClient
 from swarmpy.daemon import bootstrap
 from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import Settings
+from swarmpy.errors import SwarmPyError
 from swarmpy.pb.local_pb2 import LOCK_KIND_PASSPHRASE
 
 
@@ -43,11 +45,18 @@ def start_node(prepared: bootstrap.PreparedNode, key_options: KeyOptions) -> Non
 
 
 def _print_socket_hint(socket_path: Path) -> None:
-    """Print how to set SWARMPY_HOST if other commands would not find this socket."""
+    """Print how to select this node if other commands would not use it."""
     default = default_socket(os.environ, root=os.geteuid() == 0)
     address = f"{UNIX}{socket_path}"
     if address != os.environ.get("SWARMPY_HOST", f"{UNIX}{default}"):
         render.echo(f"To use this node with other commands: export SWARMPY_HOST={address}")
+        return
+    with contextlib.suppress(SwarmPyError):  # the node runs, whatever the state of the contexts
+        if context := selected_context():
+            render.warn(
+                f"other commands use the context {context.name}; to use this node, run: "
+                f"swarmpy context use {DEFAULT_CONTEXT}"
+            )
 
 
 def _print_node_key(prepared: bootstrap.PreparedNode) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import sys
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from pathlib import Path
@@ -17,7 +19,7 @@ from swarmpy.cli.local.locate import local_socket_path, local_state_dir
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.messages import escaped_lines
 from swarmpy.cli.output.serialize import enum_value_name, plain
-from swarmpy.client.address import LocalSocket, resolve
+from swarmpy.client.address import LocalSocket, resolve, selected_context
 from swarmpy.client.identity import read_stored_identity
 from swarmpy.client.local import LocalClient
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
@@ -78,13 +80,14 @@ def status(
 ) -> None:
     """Show the state of the local node and the problems of the swarm.
 
-    A worker shows only its own state. With a remote SWARMPY_HOST, only the swarm is shown.
+    A worker shows only its own state. With --context, SWARMPY_CONTEXT or a remote SWARMPY_HOST,
+    only that swarm is shown. The current context applies only on a host without a node.
 
     Exit codes: 0 healthy, 4 the node is not ready or the swarm has a problem, 1 the status could
     not be determined.
     """
     node, address = None, None
-    if state_dir is not None or isinstance(resolve(None), LocalSocket):
+    if state_dir is not None or _shows_local_node():
         socket_path = local_socket_path(state_dir)
         node, address = _local_node(socket_path, state_dir), f"unix://{socket_path}"
     health, failure = None, None
@@ -107,6 +110,25 @@ def status(
         render.fail(f"cannot get the health of the swarm: {failure.message}", failure.remedy)
     if is_unhealthy or failure is not None:
         raise typer.Exit(Unhealthy.exit_code if is_unhealthy else 1)
+
+
+def _shows_local_node() -> bool:
+    target = resolve(None)
+    if not isinstance(target, LocalSocket):
+        return False
+    if not os.environ.get("SWARMPY_CONTEXT") and _has_node(target.path):
+        return True
+    context = selected_context()
+    if context is not None:
+        typer.echo(f"Context: {context.name}", err=True)
+    return context is None
+
+
+def _has_node(socket_path: Path) -> bool:
+    try:
+        return sys.platform == "linux" and (socket_path.exists() or is_member(default_state_dir()))
+    except OSError:
+        return True  # there is a directory that this user may not read
 
 
 def _local_node(socket_path: Path, state_dir: Path | None) -> LocalNode:

@@ -8,8 +8,6 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-import termios
-import tty
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import contextmanager
 
@@ -39,6 +37,8 @@ async def _read(descriptor: int) -> bytes:
         loop.add_reader(descriptor, ready.set)
     except PermissionError:
         return os.read(descriptor, CHUNK_BYTES)
+    except NotImplementedError:  # Windows
+        return await asyncio.to_thread(os.read, descriptor, CHUNK_BYTES)
     try:
         await ready.wait()
         return os.read(descriptor, CHUNK_BYTES)
@@ -49,9 +49,12 @@ async def _read(descriptor: int) -> bytes:
 @contextmanager
 def raw_terminal(enabled: bool) -> Iterator[None]:
     """Put the terminal, if any, in raw mode, so that every key is forwarded, including Ctrl-C."""
-    if not (enabled and sys.stdin.isatty()):
+    if sys.platform == "win32" or not (enabled and sys.stdin.isatty()):
         yield
         return
+    import termios  # noqa: PLC0415  not on Windows
+    import tty  # noqa: PLC0415
+
     descriptor = sys.stdin.fileno()
     before = termios.tcgetattr(descriptor)
     tty.setraw(descriptor)

@@ -22,6 +22,7 @@ The default is the checkout that contains this script.
   --with-docker   Install the distribution's Docker Engine if there is none.
   --no-apt        Do not install system packages.
   --no-compile    Do not compile the ingress router, which takes a few minutes.
+  --no-advice     Do not print the next steps.
   --no-activate   Keep the current version, and print the new version's directory.
 
 Exit codes: 0 success, 1 error, 2 usage error.
@@ -48,6 +49,7 @@ quietly() {
 
 parse_arguments() {
     source='' prefix='' bin_dir='' python='' with_docker='' apt=yes compile=yes activate=yes
+    advice=yes
     while [ $# -gt 0 ]; do
         case $1 in
         --prefix=* | --bin-dir=* | --python=*) set_option "${1%%=*}" "${1#*=}" ;;
@@ -55,6 +57,7 @@ parse_arguments() {
         --with-docker) with_docker=yes ;;
         --no-apt) apt='' ;;
         --no-compile) compile='' ;;
+        --no-advice) advice='' ;;
         --no-activate) activate='' ;;
         -h | --help) usage && exit ;;
         -*) fail "unknown option $1" "see install.sh --help" 2 ;;
@@ -299,6 +302,10 @@ main() {
     fi
     if [ -z "$activate" ]; then
         printf '%s\n' "$target"
+        return
+    fi
+    if [ -z "$advice" ]; then
+        quietly "$target/bin/python" -m swarmpy.daemon.install.activate "$bin_dir"
         return
     fi
     PATH=$user_path "$target/bin/python" -m swarmpy.daemon.install.activate "$bin_dir"

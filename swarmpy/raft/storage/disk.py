@@ -10,11 +10,13 @@ from asyncio import AbstractEventLoop
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
 from swarmpy.interfaces import Disk
-from swarmpy.raft.storage.kernel_sync import KernelSync
+
+if TYPE_CHECKING:
+    from swarmpy.raft.storage.kernel_sync import KernelSync
 
 _NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
@@ -77,6 +79,8 @@ class LocalDisk:
         """Return the running loop's AIO sync queue, or None if the kernel provides none."""
         loop = asyncio.get_running_loop()
         if loop not in self._queues:
+            from swarmpy.raft.storage.kernel_sync import KernelSync  # noqa: PLC0415  Linux only
+
             self._queues[loop] = KernelSync.open()
         return self._queues[loop]
 

@@ -1,4 +1,4 @@
-"""`kubectl config`: display the only context, which is set by environment variables."""
+"""`kubectl config`: display the context and the namespace that the verbs use."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import typer
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NAMESPACE_VARIABLE
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import align_rows, write_lines
+from swarmpy.client.address import selected_context
 from swarmpy.errors import InvalidInput
 
 LOCAL_CONTEXT = "this machine's daemon"
@@ -23,8 +24,9 @@ def config(
     namespace: Annotated[str, typer.Option(help="Namespace for set-context.")] = "",
     _current: Annotated[bool, typer.Option("--current", "--minify", hidden=True)] = False,
 ) -> None:
-    """Display the current swarm and namespace. Both come from the environment, not from a file."""
-    swarm = os.environ.get("SWARMPY_HOST") or LOCAL_CONTEXT
+    """Display the current context and namespace. To change the context, use swarmpy context."""
+    context = selected_context()
+    swarm = context.name if context else os.environ.get("SWARMPY_HOST") or LOCAL_CONTEXT
     match words:
         case ["current-context"]:
             write_lines([swarm])
@@ -37,5 +39,5 @@ def config(
             remedy = f"export {NAMESPACE_VARIABLE}={namespace}"
             raise InvalidInput("the namespace is set by an environment variable", remedy=remedy)
         case _:
-            remedy = "export SWARMPY_HOST=HOST:2378 SWARMPY_IDENTITY=FILE"
-            raise InvalidInput("the swarm is selected by environment variables", remedy=remedy)
+            remedy = "swarmpy context use NAME"
+            raise InvalidInput("these commands do not read a kubeconfig", remedy=remedy)
