@@ -24,3 +24,10 @@ async def address(control: FakeControl, tmp_path: Path) -> AsyncIterator[str]:
 async def client(address: str) -> AsyncIterator[Client]:
     async with await Client.connect(address) as client:
         yield client
+
+
+@pytest.fixture
+def no_contexts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Give the test its own file of contexts, and return its path."""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+    return tmp_path / "config/swarmpy/contexts.json"

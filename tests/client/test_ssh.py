@@ -1,0 +1,173 @@
+"""SSH addresses, and connections through a stand-in for ssh that runs the command locally.
+
+tests/e2e/remote uses the real ssh and sshd.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import psutil
+import pytest
+
+from swarmpy.client import contexts
+from swarmpy.client.address import SshAddress, resolve
+from swarmpy.client.client import Client
+from swarmpy.client.contexts import Context
+from swarmpy.client.ssh import Ssh
+from swarmpy.errors import DaemonUnreachable, InvalidInput, WrongState
+from tests.client.fake_control import FakeControl, serving
+
+STAND_IN = """#!/bin/sh
+[ "$1" != -G ] || {{ echo user configured; exit; }}
+while [ "$1" != -- ]; do shift; done
+case $2 in
+hangs) exec sleep 600 ;;
+bare) exec env PATH=/nowhere /bin/sh -c "exec swarmpy" ;;
+esac
+[ -d {root}/$2 ] || {{ echo "ssh: connect to host $2 port 22: No route to host" >&2; exit 255; }}
+echo "output of a start-up file"
+exec swarmpy dial-stdio {root}/$2/s.sock
+"""
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("ssh://host1", SshAddress("host1")),
+        ("ssh://root@host1.example:2222", SshAddress("host1.example", "root", 2222)),
+        ("ssh://a@corp.example@my_alias", SshAddress("my_alias", "a@corp.example")),
+        ("ssh://root@[2001:db8::1]:22", SshAddress("2001:db8::1", "root", 22)),
+        ("ssh://host1/srv/node/swarmpy.sock", SshAddress("host1", socket="/srv/node/swarmpy.sock")),
+    ],
+)
+def test_addresses(text, expected):
+    assert SshAddress.parse(text) == expected
+    assert resolve(text).targets == (text,)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("", "-oProxyCommand=x", "-l@host", "root@-host", "a b", "a;b", "$(a)", "a`b`@host"),
+        *("a\nb", "host:0", "host:65536", "root:secret@host", "host/a b", "::1", "h%p", "a,b"),
+    ],
+)
+def test_an_address_that_ssh_or_a_shell_could_misread_is_refused(text):
+    with pytest.raises(InvalidInput, match=r"invalid (SSH|swarm) address"):
+        resolve(f"ssh://{text}")
+
+
+def test_the_command_line_quotes_the_command_and_keeps_the_users_timeouts():
+    address = SshAddress("host1", "root", 2222)
+    argv = Ssh(address, {}).command(["echo", "a b;c"])
+    assert argv[-7:] == ["-l", "root", "-p", "2222", "--", "host1", "echo 'a b;c'"]
+    assert {"ConnectTimeout=10", "ServerAliveInterval=5"} < set(argv)
+    configured = Ssh(address, {"connecttimeout": "60", "serveraliveinterval": "30"}).command([])
+    assert [word for word in configured if word.startswith(("Connect", "Server"))] == []
+
+
+def ssh_processes():
+    children = psutil.Process().children(recursive=True)
+    return [child for child in children if child.name() in {"ssh", "swarmpy", "sleep"}]
+
+
+@pytest.fixture
+async def start_manager(tmp_path, monkeypatch, no_contexts):
+    """Return a function that serves a fake swarm at a host, and returns what stops it."""
+    (tmp_path / "ssh").write_text(STAND_IN.format(root=tmp_path))
+    (tmp_path / "ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{Path(sys.executable).parent}:{os.environ['PATH']}")
+    async with AsyncExitStack() as servers:
+
+        async def start(host, control, advertised=""):
+            (tmp_path / host).mkdir(exist_ok=True)
+            (tmp_path / host / "node.json").write_text(f'{{"advertise_address": "{advertised}"}}')
+            server = await servers.enter_async_context(AsyncExitStack())
+            await server.enter_async_context(serving(control, tmp_path / host / "s.sock"))
+            return server.aclose
+
+        yield start
+    assert ssh_processes() == []
+
+
+def two_managers():
+    control = FakeControl()
+    for node, host in zip(control.rows["nodes"].values(), ("10.0.0.1", "10.0.0.2"), strict=True):
+        node.manager.api_address = f"{host}:2378"
+    return control
+
+
+def create_context(host):
+    with contexts.edit() as stored:
+        stored.contexts["shop"] = Context("shop", host)
+
+
+async def test_a_context_learns_the_managers_and_fails_over(start_manager):
+    control = two_managers()
+    stop_first = await start_manager("first", control, "10.0.0.1")
+    await start_manager("10.0.0.2", control, "10.0.0.2")
+    create_context("ssh://first")
+    async with await Client.connect(context="shop") as client:
+        assert contexts.load().get("shop").managers == ("ssh://first", "ssh://configured@10.0.0.2")
+        await stop_first()
+        listings = await asyncio.gather(*(client.nodes() for _ in range(3)))
+        assert [len(listing.nodes) for listing in listings] == [2, 2, 2]
+        assert len(ssh_processes()) == 1
+    await (await Client.connect(context="shop")).close()
+    assert contexts.load().get("shop").managers == ("ssh://configured@10.0.0.2", "ssh://first")
+
+
+async def test_a_context_does_not_follow_its_host_into_another_swarm(start_manager):
+    stop = await start_manager("first", two_managers(), "10.0.0.1")
+    create_context("ssh://first")
+    await (await Client.connect(context="shop")).close()
+    await stop()
+    other = FakeControl()
+    other.cluster.id = "other"
+    await start_manager("first", other)
+    with pytest.raises(DaemonUnreachable) as caught:
+        await Client.connect(context="shop")
+    first, second = caught.value.message.splitlines()
+    assert "ssh://first: it belongs to swarm other" in first
+    assert "ssh://configured@10.0.0.2: ssh: connect to host 10.0.0.2" in second
+
+
+async def test_a_manager_that_became_a_worker_is_skipped(start_manager):
+    worker, control = FakeControl(), FakeControl()
+    worker.failures["GetCluster"] = [WrongState("this node is a worker")]
+    await start_manager("first", worker)
+    await start_manager("second", control)
+    async with await Client.connect("ssh://first,ssh://second") as client:
+        await client.nodes()
+    assert "ListNodes" in control.calls
+    assert "ListNodes" not in worker.calls
+
+
+@pytest.mark.parametrize(
+    ("host", "message"), [("bare", "SwarmPy is not installed"), ("stopped", "no node daemon")]
+)
+async def test_a_host_without_a_node_is_explained(start_manager, tmp_path, host, message):
+    (tmp_path / "stopped").mkdir()
+    with pytest.raises(DaemonUnreachable, match=message) as caught:
+        await Client.connect(f"ssh://{host}")
+    assert "swarmpy machine init" in caught.value.remedy
+
+
+async def test_cancelling_a_login_ends_ssh(start_manager):
+    connecting = asyncio.create_task(Client.connect("ssh://hangs"))
+    while "sleep" not in [process.name() for process in ssh_processes()]:
+        await asyncio.sleep(0.01)
+    connecting.cancel()
+    await asyncio.wait([connecting])
+    assert ssh_processes() == []
+
+
+async def test_a_missing_ssh_is_explained(monkeypatch):
+    monkeypatch.setenv("PATH", "/nowhere")
+    with pytest.raises(WrongState, match="the ssh command is not installed"):
+        await Client.connect("ssh://host1")
