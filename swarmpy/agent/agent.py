@@ -16,6 +16,7 @@ import structlog
 from swarmpy.agent.description import NodeDescriber
 from swarmpy.agent.disk_watch import DiskWatch
 from swarmpy.agent.engine_watch import EngineWatch
+from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.agent.network.diagnostics import ConnectivityChecker
 from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.gossip_sync import GossipSync
@@ -53,6 +54,7 @@ from swarmpy.interfaces import (
     Runtime,
     Transport,
 )
+from swarmpy.interfaces.images import ImageStore
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
@@ -127,6 +129,8 @@ class Agent:
     """Returns the configured addresses that the host has lost."""
     metrics_address: str = ""
     """host:port of the TLS metrics listener; empty if it is disabled."""
+    image_store: ImageStore | None = None
+    """If None, the node neither stores nor runs pushed images."""
     transfer_port: TransferPort | None = None
     """If None, transfers between nodes pass through the leader."""
     transfers: NodeTransfers = field(init=False)
@@ -180,6 +184,7 @@ class Agent:
             clock=self.clock,
             time=time,
             host=self.private_address or self.address,
+            images=self._create_images(),
         )
         dns, http = self._create_dns_sync(dependencies), HttpRoutes(self.ingress, self.node_id)
         task_ports = TaskPortRoutes(
@@ -309,6 +314,14 @@ class Agent:
         """Return the gossip endpoints that describe the node itself."""
         return (
             [node_announcement(self.node_id, self.address)] if self.data_plane.keeps_clients else []
+        )
+
+    def _create_images(self) -> PushedImages | None:
+        if self.image_store is None:
+            return None
+        directory = self.directory / "images"
+        return PushedImages(
+            self.node_id, directory, self.image_store, self.transfers, self.clock, self.rng
         )
 
     def _create_dns_sync(self, dependencies: DependencyCache) -> DnsSync | None:

@@ -52,6 +52,7 @@ COMMANDS = {
     "task": "Inspect tasks, fetch their logs and run commands in them.",
     "config": "Manage configs.",
     "secret": "Manage secrets.",
+    "image": "Push images to the swarm without a registry.",
     "registry": "Manage registry credentials.",
     "network": "Manage networks and check connectivity between nodes.",
     "balancer": "Manage load balancers.",

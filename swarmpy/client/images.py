@@ -1,13 +1,24 @@
-"""Looks up image tags, so that a deployment rolls out a tag that was pushed again."""
+"""Pushes images, and looks up tags so that a deployment rolls out one that was pushed again."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from swarmpy.client.services import ServiceCalls
 from swarmpy.core.container.images import common_digests, resolvable_images
+from swarmpy.core.container.pushed_images import unpinned_images, validate_name
+from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.errors import NotFound, WrongState
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
+from swarmpy.pb.images_pb2 import (
+    ImageOffer,
+    ListPushedImagesRequest,
+    ListPushedImagesResponse,
+    PushedImage,
+    PushImageResult,
+    PushImageStart,
+    RemovePushedImageRequest,
+)
 from swarmpy.pb.specs_pb2 import StackSpec
 
 
@@ -17,15 +28,20 @@ class ImageCalls(ServiceCalls):
     """
 
     async def resolve_images(
-        self, images: Iterable[str], *, service: str = ""
+        self, images: Iterable[str], *, service: str = "", namespace: str = ""
     ) -> ResolveImagesResponse:
         """Return the digests that the tags have at their registries now, within 10 s.
 
         An image that names a digest, or exists only on the manager's engine, is in neither
         `digests` nor `errors`. An account without full rights names the `service` that it updates.
+        An image that was pushed to the service's namespace, or else to `namespace`, gives its
+        content id.
         """
-        request = ResolveImagesRequest(images=images, service=service)
-        if not request.images:
+        request = ResolveImagesRequest(images=images, service=service, namespace=namespace)
+        return await self._resolve(request)
+
+    async def _resolve(self, request: ResolveImagesRequest) -> ResolveImagesResponse:
+        if not request.images and not request.pushed_only:
             return ResolveImagesResponse()
         try:
             return await self._connection.read(lambda c: c.ResolveImages, request)
@@ -41,14 +57,72 @@ class ImageCalls(ServiceCalls):
         With `only_changed`, an image that the deployed stack already runs keeps its digest.
         """
         images = {image for service in spec.services for image in resolvable_images(service)}
+        request = ResolveImagesRequest(
+            images=sorted(images), namespace=spec.name, pushed_only=sorted(unpinned_images(spec))
+        )
         if not only_changed:
-            return await self.resolve_images(sorted(images))
+            return await self._resolve(request)
         try:
             deployed = list((await self.services(stack=spec.name)).services)
         except NotFound:
             deployed = []
         known = {image for service in deployed for image in resolvable_images(service.spec)}
-        response = await self.resolve_images(sorted(images - known))
+        request.images[:] = sorted(images - known)
+        request.pushed_only.extend(sorted(images & known))
+        response = await self._resolve(request)
         kept = common_digests(deployed)
         response.digests.update({image: kept[image] for image in images & known & kept.keys()})
         return response
+
+    async def push_image(
+        self,
+        image: str,
+        *,
+        namespace: str = NO_STACK,
+        on_progress: Callable[[int, int], None] = lambda _sent, _total: None,
+        built: bool = False,
+        repository: str = "",
+    ) -> PushImageResult:
+        """Send an image from the local engine to a namespace. It needs the docker CLI.
+
+        Only missing layers are sent, and `on_progress` gets their bytes sent and in total. A
+        `built` image expires when nothing refers to it. With `repository`, the image is named
+        REPOSITORY:ID in the swarm, so that its name changes with its content.
+
+        Raises:
+            NotFound: the local engine has no such image.
+            CannotBePlaced: no node has the image's platform.
+            WrongState: a node runs an older version, or no node has an engine.
+            StorageFull, Unavailable: the image was not stored; the name keeps its old content.
+        """
+        from swarmpy.client.image_upload import exported, upload  # noqa: PLC0415
+
+        validate_name(namespace, repository or image)
+        async with exported(image) as (archive, engine_tag):
+            config = archive.config
+            offer = ImageOffer(
+                config=archive.config_data,
+                layer_sizes=map(archive.max_size, config.layers),
+                engine_tag=engine_tag,
+            )
+            short_id = config.content_id.removeprefix("sha256:")[:12]
+            name = f"{repository}:{short_id}" if repository else image
+            start = PushImageStart(namespace=namespace, name=name, offer=offer, built=built)
+            return await upload(self._connection, start, archive, on_progress)
+
+    async def pushed_images(self, namespace: str = "") -> ListPushedImagesResponse:
+        """Return the images that were pushed to a namespace; by default, to any."""
+        request = ListPushedImagesRequest(namespace=namespace)
+        return await self._connection.read(lambda c: c.ListPushedImages, request)
+
+    async def remove_pushed_image(
+        self, image: str, *, namespace: str = NO_STACK, force: bool = False
+    ) -> list[PushedImage]:
+        """Remove all versions of a name, or the image with an id prefix, and return them.
+
+        Raises:
+            NotFound: the namespace has no such image.
+            InUse: a service, a revision or a cron job refers to it, and `force` is not set.
+        """
+        request = RemovePushedImageRequest(namespace=namespace, image=image, force=force)
+        return list((await self._connection.write(lambda c: c.RemovePushedImage, request)).images)

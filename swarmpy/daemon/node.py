@@ -158,6 +158,7 @@ class Node:
         agent = Agent(
             node_id=node_id,
             runtime=runtime,
+            image_store=runtime.image_store,
             data_plane=data_plane,
             overlay=overlay,
             membership=gossip.neighbours,

@@ -30,6 +30,7 @@ from swarmpy.manager.dispatcher.liveness import LivenessMonitor
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.dispatcher.statuses import StatusBatcher
 from swarmpy.manager.health.sampler import MetricSampler
+from swarmpy.manager.images.keeper import ImageKeeper
 from swarmpy.manager.kubernetes.controller import KubernetesController
 from swarmpy.task_group import TaskGroup
 
@@ -55,6 +56,7 @@ class LeaderState:
         self.logs = LogBroker(ctx, self.sessions)
         self.execs = ExecBroker(ctx, self.sessions)
         self.transfers = TransferBroker(ctx, self.sessions)
+        self.images = ImageKeeper(ctx, self.transfers)
         self.connectivity = ConnectivityBroker(ctx, self.sessions)
         self.stats = StatsCollector(ctx, self.sessions)
         self.autoscaler = Autoscaler(ctx, self.stats)
@@ -83,6 +85,7 @@ class LeaderState:
             group.create_task(self.autoscaler.run(), name="autoscaler")
             group.create_task(self.metrics.run(), name="metric history")
             group.create_task(self.storage.run(), name="image cleanup")
+            group.create_task(self.images.run(), name="pushed images")
             group.create_task(FileVersionReaper(ctx).run(), name="outdated files")
             group.create_task(HostCertificateIssuer(ctx).run(), name="host certificates")
             group.create_task(AcmeIssuer(ctx).run(), name="acme certificates")

@@ -57,6 +57,12 @@ def enable_kubernetes_objects(tx: Transaction, leader_id: str) -> None:
 
 def require_can_manage(view: View, name: str, protocols: Iterable[ProtocolVersions]) -> None:
     """Raise WrongState if a node that is to become a manager could not read the swarm's state."""
+    if view.cluster.pushed_images_format and not is_upgraded(protocols):
+        raise WrongState(
+            f"{name} cannot become a manager: it runs an older version or has never connected, "
+            "and this swarm stores pushed images",
+            remedy="upgrade and start it first (docs/operations/upgrades.md)",
+        )
     has_new_state = view.cluster.kubernetes_format or view.cluster.HasField("acme_external_account")
     if has_new_state and not is_upgraded(protocols):
         what = "Kubernetes objects" if view.cluster.kubernetes_format else "its ACME account"

@@ -14,6 +14,7 @@ from swarmpy.pb import access_pb2 as _access_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
 from swarmpy.pb import gossip_pb2 as _gossip_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
+from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
@@ -3974,19 +3975,29 @@ class ResolveImagesRequest(_message.Message):
 
     IMAGES_FIELD_NUMBER: _builtins.int
     SERVICE_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    PUSHED_ONLY_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """the service that they are for; needed by accounts that may only update it"""
+    namespace: _builtins.str
+    """Without `service`, the namespace whose pushed images take precedence over registries."""
     @_builtins.property
     def images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def pushed_only(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """further images, which are not looked up at a registry"""
+
     def __init__(
         self,
         *,
         images: _abc.Iterable[_builtins.str] | None = ...,
         service: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        pushed_only: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "namespace", b"namespace", "pushed_only", b"pushed_only", "service", b"service"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4038,8 +4049,30 @@ class ResolveImagesResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class PushedEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> _images_pb2.ResolvedPushedImage: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _images_pb2.ResolvedPushedImage | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     DIGESTS_FIELD_NUMBER: _builtins.int
     ERRORS_FIELD_NUMBER: _builtins.int
+    PUSHED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """image -> "sha256:..." """
@@ -4048,15 +4081,20 @@ class ResolveImagesResponse(_message.Message):
     def errors(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """image -> why the lookup failed"""
 
+    @_builtins.property
+    def pushed(self) -> _containers.MessageMap[_builtins.str, _images_pb2.ResolvedPushedImage]:
+        """the images that were pushed to the namespace"""
+
     def __init__(
         self,
         *,
         digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         errors: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        pushed: _abc.Mapping[_builtins.str, _images_pb2.ResolvedPushedImage] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digests", b"digests", "errors", b"errors"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digests", b"digests", "errors", b"errors", "pushed", b"pushed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

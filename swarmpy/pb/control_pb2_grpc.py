@@ -7,6 +7,7 @@ from swarmpy.pb import audit_pb2 as swarmpy_dot_pb_dot_audit__pb2
 from swarmpy.pb import control_pb2 as swarmpy_dot_pb_dot_control__pb2
 from swarmpy.pb import dashboard_pb2 as swarmpy_dot_pb_dot_dashboard__pb2
 from swarmpy.pb import dispatcher_pb2 as swarmpy_dot_pb_dot_dispatcher__pb2
+from swarmpy.pb import images_pb2 as swarmpy_dot_pb_dot_images__pb2
 from swarmpy.pb import metric_history_pb2 as swarmpy_dot_pb_dot_metric__history__pb2
 from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
@@ -390,6 +391,21 @@ class ControlStub:
                 '/swarmpy.v1.Control/ResolveImages',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.ResolveImagesRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.ResolveImagesResponse.FromString,
+                _registered_method=True)
+        self.PushImage = channel.stream_stream(
+                '/swarmpy.v1.Control/PushImage',
+                request_serializer=swarmpy_dot_pb_dot_images__pb2.PushImageRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_images__pb2.PushImageResponse.FromString,
+                _registered_method=True)
+        self.ListPushedImages = channel.unary_unary(
+                '/swarmpy.v1.Control/ListPushedImages',
+                request_serializer=swarmpy_dot_pb_dot_images__pb2.ListPushedImagesRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_images__pb2.ListPushedImagesResponse.FromString,
+                _registered_method=True)
+        self.RemovePushedImage = channel.unary_unary(
+                '/swarmpy.v1.Control/RemovePushedImage',
+                request_serializer=swarmpy_dot_pb_dot_images__pb2.RemovePushedImageRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_images__pb2.RemovePushedImageResponse.FromString,
                 _registered_method=True)
         self.DeployStack = channel.unary_unary(
                 '/swarmpy.v1.Control/DeployStack',
@@ -958,6 +974,25 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PushImage(self, request_iterator, context):
+        """Stores an image on two nodes. Only the layers that the first of them lacks are sent.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListPushedImages(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemovePushedImage(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DeployStack(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -1482,6 +1517,21 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.ResolveImages,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.ResolveImagesRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.ResolveImagesResponse.SerializeToString,
+            ),
+            'PushImage': grpc.stream_stream_rpc_method_handler(
+                    servicer.PushImage,
+                    request_deserializer=swarmpy_dot_pb_dot_images__pb2.PushImageRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_images__pb2.PushImageResponse.SerializeToString,
+            ),
+            'ListPushedImages': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListPushedImages,
+                    request_deserializer=swarmpy_dot_pb_dot_images__pb2.ListPushedImagesRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_images__pb2.ListPushedImagesResponse.SerializeToString,
+            ),
+            'RemovePushedImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemovePushedImage,
+                    request_deserializer=swarmpy_dot_pb_dot_images__pb2.RemovePushedImageRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_images__pb2.RemovePushedImageResponse.SerializeToString,
             ),
             'DeployStack': grpc.unary_unary_rpc_method_handler(
                     servicer.DeployStack,
@@ -3504,6 +3554,87 @@ class Control:
             '/swarmpy.v1.Control/ResolveImages',
             swarmpy_dot_pb_dot_control__pb2.ResolveImagesRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.ResolveImagesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PushImage(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/swarmpy.v1.Control/PushImage',
+            swarmpy_dot_pb_dot_images__pb2.PushImageRequest.SerializeToString,
+            swarmpy_dot_pb_dot_images__pb2.PushImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListPushedImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ListPushedImages',
+            swarmpy_dot_pb_dot_images__pb2.ListPushedImagesRequest.SerializeToString,
+            swarmpy_dot_pb_dot_images__pb2.ListPushedImagesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemovePushedImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/RemovePushedImage',
+            swarmpy_dot_pb_dot_images__pb2.RemovePushedImageRequest.SerializeToString,
+            swarmpy_dot_pb_dot_images__pb2.RemovePushedImageResponse.FromString,
             options,
             channel_credentials,
             insecure,

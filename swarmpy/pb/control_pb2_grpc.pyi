@@ -11,6 +11,7 @@ from swarmpy.pb import audit_pb2 as _audit_pb2
 from swarmpy.pb import control_pb2 as _control_pb2
 from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
+from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
@@ -122,6 +123,10 @@ class ControlStub:
     """Binds a pinned or slot volume to another node that reports holding its data."""
     ResolveImages: _grpc.UnaryUnaryMultiCallable[_control_pb2.ResolveImagesRequest, _control_pb2.ResolveImagesResponse]
     """Looks up the digests of image tags at their registries, with the swarm's credentials."""
+    PushImage: _grpc.StreamStreamMultiCallable[_images_pb2.PushImageRequest, _images_pb2.PushImageResponse]
+    """Stores an image on two nodes. Only the layers that the first of them lacks are sent."""
+    ListPushedImages: _grpc.UnaryUnaryMultiCallable[_images_pb2.ListPushedImagesRequest, _images_pb2.ListPushedImagesResponse]
+    RemovePushedImage: _grpc.UnaryUnaryMultiCallable[_images_pb2.RemovePushedImageRequest, _images_pb2.RemovePushedImageResponse]
     DeployStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.DeployStackRequest, _control_pb2.DeployStackResponse]
     ListStacks: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListStacksRequest, _control_pb2.ListStacksResponse]
     GetStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetStackRequest, _control_pb2.GetStackResponse]
@@ -251,6 +256,10 @@ class ControlAsyncStub(ControlStub):
     """Binds a pinned or slot volume to another node that reports holding its data."""
     ResolveImages: _aio.UnaryUnaryMultiCallable[_control_pb2.ResolveImagesRequest, _control_pb2.ResolveImagesResponse]  # type: ignore[assignment]
     """Looks up the digests of image tags at their registries, with the swarm's credentials."""
+    PushImage: _aio.StreamStreamMultiCallable[_images_pb2.PushImageRequest, _images_pb2.PushImageResponse]  # type: ignore[assignment]
+    """Stores an image on two nodes. Only the layers that the first of them lacks are sent."""
+    ListPushedImages: _aio.UnaryUnaryMultiCallable[_images_pb2.ListPushedImagesRequest, _images_pb2.ListPushedImagesResponse]  # type: ignore[assignment]
+    RemovePushedImage: _aio.UnaryUnaryMultiCallable[_images_pb2.RemovePushedImageRequest, _images_pb2.RemovePushedImageResponse]  # type: ignore[assignment]
     DeployStack: _aio.UnaryUnaryMultiCallable[_control_pb2.DeployStackRequest, _control_pb2.DeployStackResponse]  # type: ignore[assignment]
     ListStacks: _aio.UnaryUnaryMultiCallable[_control_pb2.ListStacksRequest, _control_pb2.ListStacksResponse]  # type: ignore[assignment]
     GetStack: _aio.UnaryUnaryMultiCallable[_control_pb2.GetStackRequest, _control_pb2.GetStackResponse]  # type: ignore[assignment]
@@ -797,6 +806,28 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.ResolveImagesResponse, _abc.Awaitable[_control_pb2.ResolveImagesResponse]]:
         """Looks up the digests of image tags at their registries, with the swarm's credentials."""
+
+    @_abc_1.abstractmethod
+    def PushImage(
+        self,
+        request_iterator: _MaybeAsyncIterator[_images_pb2.PushImageRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_images_pb2.PushImageResponse], _abc.AsyncIterator[_images_pb2.PushImageResponse]]:
+        """Stores an image on two nodes. Only the layers that the first of them lacks are sent."""
+
+    @_abc_1.abstractmethod
+    def ListPushedImages(
+        self,
+        request: _images_pb2.ListPushedImagesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_images_pb2.ListPushedImagesResponse, _abc.Awaitable[_images_pb2.ListPushedImagesResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def RemovePushedImage(
+        self,
+        request: _images_pb2.RemovePushedImageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_images_pb2.RemovePushedImageResponse, _abc.Awaitable[_images_pb2.RemovePushedImageResponse]]: ...
 
     @_abc_1.abstractmethod
     def DeployStack(

@@ -13,6 +13,7 @@ from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarmpy.pb import access_pb2 as _access_pb2
 from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
+from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
 from swarmpy.pb import volume_move_pb2 as _volume_move_pb2
@@ -158,6 +159,7 @@ class Cluster(_message.Message):
     ACME_KEY_PEM_FIELD_NUMBER: _builtins.int
     CA_ROTATION_FIELD_NUMBER: _builtins.int
     KUBERNETES_FORMAT_FIELD_NUMBER: _builtins.int
+    PUSHED_IMAGES_FORMAT_FIELD_NUMBER: _builtins.int
     ACME_EXTERNAL_ACCOUNT_FIELD_NUMBER: _builtins.int
     DASHBOARD_TICKETS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
@@ -173,6 +175,8 @@ class Cluster(_message.Message):
     """the swarm's ACME account key; never returned by the control API"""
     kubernetes_format: _builtins.int
     """Set by the first KubernetesObject, to its format. Older managers can then no longer join."""
+    pushed_images_format: _builtins.int
+    """the same for the first PushedImage"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ClusterSpec: ...
     @_builtins.property
@@ -211,12 +215,13 @@ class Cluster(_message.Message):
         acme_key_pem: _builtins.bytes = ...,
         ca_rotation: Global___CaRotation | None = ...,
         kubernetes_format: _builtins.int = ...,
+        pushed_images_format: _builtins.int = ...,
         acme_external_account: _specs_pb2.AcmeExternalAccount | None = ...,
         dashboard_tickets: _dashboard_pb2.DashboardTickets | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1361,6 +1366,27 @@ class Task(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
+    class PushedImagesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> _images_pb2.PushedImage: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _images_pb2.PushedImage | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class ServiceLabelsEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -1408,6 +1434,7 @@ class Task(_message.Message):
     BOUND_BY_FIELD_NUMBER: _builtins.int
     VOLUME_DRIVERS_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
+    PUSHED_IMAGES_FIELD_NUMBER: _builtins.int
     SEQUENCE_FIELD_NUMBER: _builtins.int
     POD_SECURITY_FIELD_NUMBER: _builtins.int
     SERVICE_LABELS_FIELD_NUMBER: _builtins.int
@@ -1478,6 +1505,10 @@ class Task(_message.Message):
         """image -> digest to run"""
 
     @_builtins.property
+    def pushed_images(self) -> _containers.MessageMap[_builtins.str, _images_pb2.PushedImage]:
+        """image -> the pushed image to run; set only in assignments, never in the store"""
+
+    @_builtins.property
     def service_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """its service's labels at creation, for templates; empty if it cannot use any"""
 
@@ -1518,6 +1549,7 @@ class Task(_message.Message):
         bound_by: _builtins.str = ...,
         volume_drivers: _abc.Iterable[_builtins.str] | None = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        pushed_images: _abc.Mapping[_builtins.str, _images_pb2.PushedImage] | None = ...,
         sequence: _builtins.int = ...,
         pod_security: _builtins.str = ...,
         service_labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
@@ -1527,7 +1559,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["eviction", b"eviction", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "previous", b"previous", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "previous", b"previous", "pushed_images", b"pushed_images", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

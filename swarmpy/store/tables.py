@@ -15,6 +15,7 @@ from swarmpy.core.model.labels import first_label, label_strings
 from swarmpy.core.model.references import files_of, networks_of
 from swarmpy.core.model.volumes import names_of
 from swarmpy.core.routes.status import match_keys
+from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import (
     Account,
     Certificate,
@@ -67,6 +68,7 @@ Row: TypeAlias = (
     | RoleBinding
     | Certificate
     | KubernetesObject
+    | PushedImage
 )
 
 ValuesOf: TypeAlias = Callable[[Any], Collection[str]]
@@ -221,6 +223,16 @@ SCHEMAS: tuple[Schema, ...] = (
             "waiting": lambda row: ("yes",) if row.waiting or row.deleted_at_ms else (),
         },
         frozenset({"key", "kind", "namespace"}),
+    ),
+    Schema(
+        "pushed_images",
+        "pushed_image",
+        PushedImage,
+        {
+            "namespace": lambda row: (row.namespace,),
+            "subject": lambda row: (f"{row.namespace}/{row.content_id}",),
+        },
+        frozenset({"namespace", "subject"}),
     ),
     Schema("join_tokens", "join_token", JoinToken, {}),
     Schema("events", "event", Event, {"object_id": lambda event: (event.object_id,)}),

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from swarmpy.errors import NotFound
 from swarmpy.pb import objects_pb2 as pb
+from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.transaction_pb2 import RowVersion
 from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.store.read_write_sets import WriteSet
@@ -156,6 +157,7 @@ class Transaction:
     volumes: TableWriter[pb.Volume]
     stacks: TableWriter[pb.Stack]
     stack_revisions: TableWriter[pb.StackRevision]
+    pushed_images: TableWriter[PushedImage]
     registry_credentials: TableWriter[pb.RegistryCredential]
     kubernetes_objects: TableWriter[pb.KubernetesObject]
     join_tokens: TableWriter[pb.JoinToken]

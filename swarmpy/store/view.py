@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import (
     Account,
     Certificate,
@@ -60,6 +61,7 @@ class View:
         self.volumes = Table[Volume](BY_NAME["volumes"])
         self.stacks = Table[Stack](BY_NAME["stacks"])
         self.stack_revisions = Table[StackRevision](BY_NAME["stack_revisions"])
+        self.pushed_images = Table[PushedImage](BY_NAME["pushed_images"])
         self.registry_credentials = Table[RegistryCredential](BY_NAME["registry_credentials"])
         self.kubernetes_objects = Table[KubernetesObject](BY_NAME["kubernetes_objects"])
         self.join_tokens = Table[JoinToken](BY_NAME["join_tokens"])

@@ -35,6 +35,8 @@ class PullReports:
             if status.state != TASK_STATE_PREPARING:
                 continue
             message = self._context.runtime.progress(task_id)
+            if not message and self._context.images is not None:
+                message = self._context.images.progress(task_id)
             if message:
                 reported[task_id] = message
             if message and message != self._reported.get(task_id):

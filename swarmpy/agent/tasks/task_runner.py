@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 import structlog
 
+from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.swarm_time import SwarmTime
@@ -69,6 +70,8 @@ class RunnerContext:
     changed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a task's status or assignment has changed."""
     gate: StartGate = field(default_factory=StartGate)
+    images: PushedImages | None = None
+    """None if the runtime has no images."""
 
 
 class TaskRunner:
@@ -230,9 +233,14 @@ class TaskRunner:
         self._observer.invalidate()
 
     async def _prepare(self) -> None:
-        context = self._context
-        preparing = prepare(context.runtime, context.dependencies, context.overlays, self._task)
-        await self._observer.change("prepare", preparing, may_refuse=True)
+        context, task = self._context, self._task
+
+        async def preparing() -> None:
+            if context.images is not None:
+                await context.images.provide(task, context.dependencies.node)
+            await prepare(context.runtime, context.dependencies, context.overlays, task)
+
+        await self._observer.change("prepare", preparing(), may_refuse=True)
 
     async def _watch(self) -> None:
         container = self._observer.observed.container

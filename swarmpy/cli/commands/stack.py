@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -33,14 +33,11 @@ from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
-from swarmpy.core.container.images import has_registry, replace_image
+from swarmpy.cli.stack_images import build_images, push_images
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
-
-if TYPE_CHECKING:
-    from swarmpy.manifest.load import LoadedStack
 
 app = group_app("Manage stacks.\n\nSTACK is the name of a stack.")
 
@@ -75,16 +72,6 @@ class DeployFlags(WaitFlags):
     ] = False
 
 
-def _build(loaded: LoadedStack) -> None:
-    """Build the manifest's images and update its containers to use the results."""
-    for build in loaded.builds:
-        from swarmpy.runtime.docker.build import build_image  # noqa: PLC0415
-
-        replace_image(loaded.spec, build.image, build_image(build))
-        if not has_registry(build.image):
-            render.warn(f"{build.image} names no registry, so it exists only on this host's engine")
-
-
 def _refuse_to_prune(planned: DeployStackResponse) -> None:
     """Raise InvalidInput if the plan removes a service or cron job; warn of other removals."""
     removed = [change for change in planned.changes if change.action == "removed"]
@@ -109,7 +96,8 @@ def deploy(
 ) -> None:
     """Deploy a new stack or update an existing stack.
 
-    All changes are applied atomically. The command then waits for the services to converge.
+    Images with a build section are built, and pushed to the swarm unless they name a registry. All
+    changes are applied atomically. The command then waits for the services to converge.
     """
     if flags.with_registry_auth:
         render.warn(unsupported.REGISTRY_AUTH_WARNING)
@@ -118,10 +106,10 @@ def deploy(
         return
     loaded = load_compose_files(files, name, profiles)
     apply_mode(loaded.spec, flags.resolve_image)
-    if not flags.no_build:
-        _build(loaded)
+    tags = {} if flags.no_build else build_images(loaded)
     with SyncClient.connect() as client:
-        digests = stack_digests(client, loaded.spec, flags.resolve_image)
+        pushed = push_images(client, loaded, tags)
+        digests = stack_digests(client, loaded.spec, flags.resolve_image) | pushed
         if not flags.prune:
             _refuse_to_prune(client.plan_stack(loaded.spec, image_digests=digests))
         response = client.deploy(

@@ -9,6 +9,7 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import parse_choice
 from swarmpy.cli.output import render
+from swarmpy.core.container.pushed_images import bind_pushed_images
 from swarmpy.pb.control_pb2 import ResolveImagesResponse
 from swarmpy.pb.specs_pb2 import StackSpec
 
@@ -32,8 +33,14 @@ def apply_mode(spec: StackSpec, mode: str) -> None:
 
 
 def stack_digests(client: SyncClient, spec: StackSpec, mode: str) -> dict[str, str]:
-    """Return the digests to deploy a stack with, and warn of failed lookups."""
-    return digests_of(client.resolve_stack_images(spec, only_changed=mode == "changed"))
+    """Return the digests to deploy a stack with, and warn of failed lookups.
+
+    It also adapts `spec` to its pushed images: see `bind_pushed_images`.
+    """
+    response = client.resolve_stack_images(spec, only_changed=mode == "changed")
+    if mode != "never":
+        bind_pushed_images(spec, response.pushed)
+    return digests_of(response)
 
 
 def digests_of(response: ResolveImagesResponse) -> dict[str, str]:

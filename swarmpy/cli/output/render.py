@@ -28,17 +28,17 @@ _OVERWRITING = re.compile("[\a\b\v\f\r]")
 
 def is_live() -> bool:
     """Return whether stdout is a terminal that supports redrawing."""
-    return _is_terminal(sys.stdout)
+    return is_terminal(sys.stdout)
 
 
-def _is_terminal(stream: TextIO) -> bool:
+def is_terminal(stream: TextIO) -> bool:
     is_forced = bool(os.environ.get("FORCE_COLOR"))
     return (is_forced or stream.isatty()) and os.environ.get("TERM") not in {"dumb", "unknown"}
 
 
 def styled(text: str, stream: TextIO, **style: Any) -> str:
     """Return `text` in a style of `typer.style`. NO_COLOR and pipes disable styles."""
-    if not _is_terminal(stream) or os.environ.get("NO_COLOR"):
+    if not is_terminal(stream) or os.environ.get("NO_COLOR"):
         return text
     return typer.style(text, **style)
 

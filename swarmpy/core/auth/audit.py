@@ -32,6 +32,7 @@ from swarmpy.pb.control_pb2 import (
     WatchRequest,
     WriteKubernetesObjectsRequest,
 )
+from swarmpy.pb.images_pb2 import PushImageRequest, RemovePushedImageRequest
 
 ADMINISTRATOR: Final = "system:admin"
 """The user name of callers with a manager's socket or certificate."""
@@ -84,6 +85,10 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
     if isinstance(request, WriteKubernetesObjectsRequest):
         entry.verb = "delete" if all(write.delete for write in request.writes) else "apply"
         names = _kubernetes_objects(request)
+    if isinstance(request, PushImageRequest):
+        names = iter([f"image/{request.start.namespace}_{request.start.name}"])
+    if isinstance(request, RemovePushedImageRequest):
+        names = iter([f"image/{request.namespace}_{request.image}"])
     entry.objects.extend(map(printable, islice(names, OBJECTS_MAX)))
     if omitted := sum(1 for _ in names):
         entry.objects.append(f"and {omitted} more")

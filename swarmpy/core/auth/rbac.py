@@ -40,11 +40,16 @@ _EDIT = [
         resources=[*_SHARED, "secrets", "pods/log", "pods/exec", "pods/portforward", "*/scale"],
     ),
     AccessRule(verbs=READ, groups=[ANY], resources=_READ_ONLY),
+    AccessRule(verbs=["list", "create", "delete"], groups=[ANY], resources=["images"]),
     AccessRule(verbs=[USE], groups=[ANY], resources=["networks", "registrycredentials"]),
 ]
 BUILT_IN_ROLES: Mapping[str, Sequence[AccessRule]] = {
     "cluster-admin": [AccessRule(verbs=[ANY], groups=[ANY], resources=[ANY])],
-    "view": [AccessRule(verbs=READ, groups=[ANY], resources=[*_SHARED, *_READ_ONLY, "pods/log"])],
+    "view": [
+        AccessRule(
+            verbs=READ, groups=[ANY], resources=[*_SHARED, *_READ_ONLY, "pods/log", "images"]
+        )
+    ],
     "edit": _EDIT,
     "admin": _EDIT,
 }

@@ -55,13 +55,13 @@ def protected_images(workloads: Workloads) -> frozenset[str]:
     No node removes these, wherever their tasks run now.
     """
     names: set[str] = set()
-    for spec, digests in _task_specs(workloads):
+    for spec, digests in task_specs(workloads):
         for image in images_of(spec):
             names.update((image, digests.get(image, image)))
     return frozenset(map(image_key, names))
 
 
-def _task_specs(workloads: Workloads) -> Iterator[tuple[TaskSpec, Mapping[str, str]]]:
+def task_specs(workloads: Workloads) -> Iterator[tuple[TaskSpec, Mapping[str, str]]]:
     """Yield each task spec with the digests that its images are pinned to."""
     for service in workloads.services:
         yield service.spec.task, digests_for(service)

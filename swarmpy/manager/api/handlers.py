@@ -27,6 +27,7 @@ from swarmpy.manager.api.tasks import Explain, Tasks, Usage
 from swarmpy.manager.api.volumes import Volumes
 from swarmpy.manager.api.watch import Events, Watch
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.images.api import PushedImages
 from swarmpy.manager.kubernetes.write import KubernetesObjects
 from swarmpy.manager.leader import LeaderState
 
@@ -43,6 +44,7 @@ def control_handlers(
         *(handler(ctx) for handler in (Explain, Rebalance, Watch, Events, HealthSummary)),
         *(handler(ctx, leader_state) for handler in (Nodes, Logs, Exec, Usage, Routes)),
         Storage(ctx, leader_state),
+        PushedImages(ctx, leader_state),
         Metrics(ctx, leader_state),
         Dashboard(ctx),
         Audit(ctx, transport),

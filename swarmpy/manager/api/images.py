@@ -1,13 +1,18 @@
-"""Resolves image tags to digests at their registries."""
+"""Resolves image tags to the content ids of pushed images, or to digests at their registries."""
 
 from __future__ import annotations
 
 import asyncio
 
 from swarmpy.core.container.images import digests_for, is_tagged_name, registry_of
+from swarmpy.core.container.pushed_images import find_pushed
+from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.errors import EngineUnavailable, InvalidInput, SwarmPyError
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.images.queries import namespace_of_service, resolve_pushed
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
+from swarmpy.rpc import call_warnings
+from swarmpy.store.view import View
 from swarmpy.task_group import TaskGroup
 
 RESOLVE_TIMEOUT_S = 10.0
@@ -32,7 +37,7 @@ class Images:
                 )
         view = await self._ctx.read()
         pinned = {image for service in view.services for image in digests_for(service)}
-        response = ResolveImagesResponse()
+        response = _resolve_pushed(view, request)
 
         async def resolve(image: str) -> None:
             try:
@@ -46,7 +51,8 @@ class Images:
 
         async with TaskGroup() as group:
             for image in images:
-                group.create_task(resolve(image))
+                if image not in response.pushed:
+                    group.create_task(resolve(image))
         return response
 
     async def _look_up(self, image: str, *, is_pinned: bool) -> str:
@@ -60,3 +66,28 @@ class Images:
         if not is_pinned and await resolver.is_local_only(image, credential):
             return ""
         return await resolver.digest(image, credential)
+
+
+def _resolve_pushed(view: View, request: ResolveImagesRequest) -> ResolveImagesResponse:
+    """Return a response with the images that were pushed to the request's namespace."""
+    response, namespace = ResolveImagesResponse(), request.namespace
+    if request.service and len(view.pushed_images):
+        namespace = namespace_of_service(view, view.services.resolve(request.service))
+    for image in sorted({*request.images, *request.pushed_only}):
+        pushed = None if "@" in image else resolve_pushed(view, namespace, image)
+        if pushed is not None:
+            response.pushed[image].CopyFrom(pushed)
+            if image in request.images:
+                response.digests[image] = pushed.content_id
+        elif namespace and not request.service and "@" not in image:
+            _warn_of_default_namespace(view, image, namespace)
+    return response
+
+
+def _warn_of_default_namespace(view: View, image: str, namespace: str) -> None:
+    """It is easy to forget --namespace when pushing."""
+    if find_pushed(view.pushed_images.by("namespace", NO_STACK), image, {}) is not None:
+        call_warnings.warn(
+            f"{image} was pushed to namespace {NO_STACK}, so {namespace} does not use it; "
+            f"run: swarmpy image push {image} --namespace {namespace}"
+        )

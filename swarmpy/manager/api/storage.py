@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.events import node_display_name
 from swarmpy.manager.leader import LeaderState
@@ -14,6 +15,7 @@ from swarmpy.pb.storage_pb2 import (
     PruneNodesRequest,
     PruneNodesResponse,
 )
+from swarmpy.task_group import TaskGroup
 
 
 class Storage:
@@ -25,13 +27,32 @@ class Storage:
 
     async def get_disk_usage(self, request: GetDiskUsageRequest) -> GetDiskUsageResponse:
         nodes = await self._nodes(request.nodes)
-        return GetDiskUsageResponse(nodes=await self._leader_state().storage.disk_usage(nodes))
+        state = self._leader_state()
+        async with TaskGroup() as group:
+            sweeping = group.create_task(state.images.prune(nodes, dry_run=True))
+            usages = await state.storage.disk_usage(nodes)
+        for usage in usages:
+            report = sweeping.result().get(usage.node_id)
+            if isinstance(report, SwarmPyError):
+                usage.errors.append(report.message)
+            elif report is not None and usage.HasField("images"):
+                usage.images.size_bytes += report.stored_bytes
+                usage.images.reclaimable_bytes += report.reclaimed_bytes
+        return GetDiskUsageResponse(nodes=usages)
 
     async def prune_nodes(self, request: PruneNodesRequest) -> PruneNodesResponse:
         nodes = await self._nodes(request.nodes)
         pruned = await self._leader_state().storage.prune(
             nodes, dry_run=request.dry_run, keep_containers=request.keep_containers
         )
+        reports = await self._leader_state().images.prune(nodes, dry_run=request.dry_run)
+        for node in pruned:
+            report = reports.get(node.node_id)
+            if isinstance(report, SwarmPyError):
+                node.errors.append(report.message)
+            elif report is not None:
+                node.images.extend(report.removed)
+                node.reclaimed_bytes += report.reclaimed_bytes
         return PruneNodesResponse(nodes=pruned)
 
     async def _nodes(self, references: Sequence[str]) -> list[Node]:

@@ -248,6 +248,10 @@ def _for_metric_history(view: View, request: Any) -> Iterable[AccessQuestion]:
     return [AccessQuestion(verb="list", resource="nodes")]
 
 
+def _on_images(verb: str, namespace: str) -> list[AccessQuestion]:
+    return [AccessQuestion(verb=verb, resource="images", namespace=namespace)]
+
+
 REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "CheckAccess": lambda _view, _request: (),
     "GetHealth": lambda _view, _request: (),  # the handler omits what the caller may not read
@@ -284,6 +288,9 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "ReattachVolume": _on_object("patch", "volumes", "volume"),
     "GetDiskUsage": lambda _view, _request: [AccessQuestion(verb="list", resource="nodes")],
     "ResolveImages": _for_resolve_images,
+    "PushImage": lambda _view, request: _on_images("create", request.start.namespace),
+    "ListPushedImages": lambda _view, request: _on_images("list", request.namespace),
+    "RemovePushedImage": lambda _view, request: _on_images("delete", request.namespace),
     "GetTask": _on_pod("get", lambda view, request: find_task(view, request.task)),
     "RemoveTask": _on_pod("delete", lambda view, request: find_task(view, request.task)),
     "Logs": _on_pod("get", lambda view, request: find_target(view, request.target), "/log"),

@@ -6,13 +6,16 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from swarmpy.errors import PermissionDenied
+from swarmpy.manager.images.queries import may_fetch
 from swarmpy.pb.transfer_pb2 import TransferRequest
 from swarmpy.store.view import View
 
 Rule: TypeAlias = Callable[[View, str, str, str], bool]
 """(view, caller's node id, serving node's id, subject) -> whether the stream is allowed."""
 
-NODE_RULES: dict[str, Rule] = {}
+NODE_RULES: dict[str, Rule] = {
+    "image.fetch": may_fetch,
+}
 """By kind of stream. Only the leader opens the kinds that are not listed."""
 
 

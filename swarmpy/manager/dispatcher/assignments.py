@@ -21,6 +21,7 @@ from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.dispatcher.task_tokens import TaskTokens
+from swarmpy.manager.images.queries import with_pushed_images
 from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.dispatcher_pb2 import (
     Assignment,
@@ -106,10 +107,10 @@ def _task_with_identity(
 ) -> Iterator[tuple[tuple[str, str], Item]]:
     """Yield a task, and the secret with its service account's files if it has one."""
     if tokens is None or not task.spec.HasField("service_account"):
-        yield ("tasks", task.id), task
+        yield ("tasks", task.id), with_pushed_images(task, view)
         return
     identity = tokens.identity_of(task, view)
-    yield ("tasks", task.id), identity.assigned
+    yield ("tasks", task.id), with_pushed_images(identity.assigned, view)
     if (secret := identity.secret) is not None:
         reference = FileReference(name=secret.spec.name)
         newest = NewestFile(id=newest_id("secrets", reference), row_id=secret.id)

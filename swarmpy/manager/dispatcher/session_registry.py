@@ -22,9 +22,11 @@ from swarmpy.store.watch import Commit, RowChange, Watch, changes_of
 
 TABLES = (
     "tasks", "services", "load_balancers", "nodes", "configs", "secrets", "networks", "clusters",
-    "volumes", "routes", "network_policies", "stacks", "certificates", "accounts",
+    "volumes", "routes", "network_policies", "stacks", "certificates", "accounts", "pushed_images",
 )  # fmt: skip
-BROADCAST_TABLES = frozenset({"secrets", "networks", "clusters", "routes", "certificates"})
+BROADCAST_TABLES = frozenset(
+    {"secrets", "networks", "clusters", "routes", "certificates", "pushed_images"}
+)
 """Tables that rarely change, and whose changes wake every session. Secrets are included because
 routers serve certificates from secrets that none of their tasks references.
 """

@@ -395,11 +395,7 @@ class Containers:
         if name in existing and await self.inspect(task.id, name) is not None:
             return
         if spec is not None:
-            image = await (
-                self._images.ensure_for_pod(task, spec, dependencies)
-                if task.spec.HasField("pod")
-                else self._images.ensure(task.id, spec, task.image_digests, dependencies.registries)
-            )
+            image = await self._images.for_task(task, spec, dependencies)
             use_image(plan, spec, image.reference, image.digest)
             if self.docker_socket is not None:
                 use_node_socket(plan.body, self.docker_socket)

@@ -34,6 +34,7 @@ from swarmpy.runtime.docker.containers import Containers
 from swarmpy.runtime.docker.events import EventWatch
 from swarmpy.runtime.docker.exec import attach, exec_body, run_exec
 from swarmpy.runtime.docker.exits import ExitCauses
+from swarmpy.runtime.docker.images.store import DockerImageStore
 from swarmpy.runtime.docker.logs import read_logs
 from swarmpy.runtime.docker.mounts import find_mount_conflicts
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
@@ -72,6 +73,7 @@ class DockerRuntime:
         self._engine = Engine(docker_host)
         self._containers = Containers(self._engine, node_id, address, directory, clock, dns_server)
         self._storage = EngineStorage(self._engine, node_id, self._containers.pull_records, clock)
+        self.image_store = DockerImageStore(self._engine)
         self._events = EventWatch(self._engine, node_id, clock)
         self._sampler = UsageSampler(self._engine, self._containers)
         self._exits = ExitCauses(self._engine, clock)

@@ -146,6 +146,8 @@ POLL_S = 0.01
 class ProcessRuntime:
     """Implements `Runtime`. Each task has a subdirectory of `directory`."""
 
+    image_store = None
+
     def __init__(self, node_id: str, address: str, directory: Path, clock: Clock) -> None:
         """`address` is the node's own, which tasks are expected to listen on."""
         self._node_id = node_id

@@ -22,6 +22,7 @@ from swarmpy.core.container.images import (
     registry_of,
 )
 from swarmpy.core.container.pull_secrets import pull_credentials
+from swarmpy.core.container.pushed_images import engine_reference, is_engine_name, subject_of
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.errors import EngineUnavailable, ImageMissing
 from swarmpy.interfaces import Clock, Dependencies
@@ -78,6 +79,20 @@ class Images:
         """By task id, the pull that it is waiting for, or why it cannot pull yet."""
         self._backoffs: dict[tuple[str, str], _Backoff] = {}
         """By registry and username, because each account has its own rate limit."""
+
+    async def for_task(self, task: Task, spec: ContainerSpec, dependencies: Dependencies) -> Image:
+        """Return the image of one of a task's containers. The agent has loaded a pushed one."""
+        if spec.image in task.pushed_images:
+            pushed = task.pushed_images[spec.image]
+            return Image(engine_reference(subject_of(pushed)), pushed.content_id)
+        if is_engine_name(spec.image):
+            raise ImageMissing(
+                f"no image {spec.image}: the name is reserved",
+                remedy="use the name that `swarmpy image ls` shows",
+            )
+        if task.spec.HasField("pod"):
+            return await self.ensure_for_pod(task, spec, dependencies)
+        return await self.ensure(task.id, spec, task.image_digests, dependencies.registries)
 
     async def ensure(
         self,
@@ -158,7 +173,7 @@ class Images:
     async def _find(self, reference: str) -> Image | None:
         def find(client: APIClient) -> Image | None:
             found = find_image(client, reference)
-            if found is None:
+            if found is None or found.is_only_pushed:
                 return None
             self._records.mark_used([found.id])
             is_confirmed = found.is_from_registry or self._was_pulled(reference, found)

@@ -9,6 +9,7 @@ from docker import APIClient
 from docker.errors import ImageNotFound
 
 from swarmpy.core.container.images import canonical_repository
+from swarmpy.core.container.pushed_images import is_engine_name
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.errors import TaskRefused
 from swarmpy.runtime.architecture import go_architecture
@@ -30,6 +31,8 @@ class LocalImage:
     The classic image store assigns a digest only then. The containerd store uses the digest as the
     id and lists it for every tag, also of a local build, so there it shows nothing.
     """
+    is_only_pushed: bool = False
+    """It has only the names of pushed images, so a task must not get it by naming its id."""
 
 
 def find_image(client: APIClient, reference: str) -> LocalImage | None:
@@ -37,6 +40,10 @@ def find_image(client: APIClient, reference: str) -> LocalImage | None:
         found: dict[str, Any] = client.inspect_image(reference)  # type: ignore[no-untyped-call]
     except ImageNotFound:
         return None
+    names = [*(found.get("RepoTags") or ()), *(found.get("RepoDigests") or ())]
+    names = [name for name in names if not name.startswith("sha256:")]
+    if names and all(map(is_engine_name, names)):
+        return LocalImage(found["Id"], "", False, is_only_pushed=True)
     if "@" in reference:
         return LocalImage(found["Id"], reference.partition("@")[2], True)
     digests = (

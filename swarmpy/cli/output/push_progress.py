@@ -1,0 +1,64 @@
+"""Pushes an image and shows the progress on stderr."""
+
+from __future__ import annotations
+
+import sys
+import time
+
+from swarmpy import SyncClient
+from swarmpy.cli.commands.system import format_size
+from swarmpy.cli.output import render
+from swarmpy.pb.images_pb2 import PushedImage
+
+BAR_WIDTH = 30
+REDRAW_S = 0.1
+LOG_INTERVAL_S = 5.0
+"""Without a terminal, a line is printed at most this often."""
+
+
+class ProgressBar:
+    """Redraws one line on a terminal, and prints occasional lines elsewhere."""
+
+    def __init__(self, label: str) -> None:
+        self._label = label
+        self._is_live = render.is_terminal(sys.stderr)
+        self._shown_s = 0.0 if self._is_live else time.monotonic()
+
+    def update(self, done_bytes: int, total_bytes: int) -> None:
+        now_s, is_done = time.monotonic(), done_bytes >= total_bytes
+        is_due = now_s - self._shown_s >= (REDRAW_S if self._is_live else LOG_INTERVAL_S)
+        if not is_due and not (is_done and self._is_live):
+            return
+        self._shown_s = now_s
+        filled = BAR_WIDTH * done_bytes // max(total_bytes, 1)
+        bar = f"[{'=' * filled:{BAR_WIDTH}}] {format_size(done_bytes)}/{format_size(total_bytes)}"
+        line = f"{self._label} {'storing copies' if is_done else bar}"
+        sys.stderr.write(f"\r\x1b[K{line}" if self._is_live else f"{line}\n")
+        sys.stderr.flush()
+
+    def clear(self) -> None:
+        if self._is_live:
+            sys.stderr.write("\r\x1b[K")
+            sys.stderr.flush()
+
+
+def push_with_progress(
+    client: SyncClient, image: str, namespace: str, *, built: bool = False, repository: str = ""
+) -> PushedImage:
+    """Call `push_image`, and print what was sent and the warnings."""
+    bar = ProgressBar(f"pushing {repository or image}"[:36])
+    try:
+        result = client.push_image(
+            image, namespace=namespace, on_progress=bar.update, built=built, repository=repository
+        )
+    finally:
+        bar.clear()
+    for warning in result.warnings:
+        render.warn(warning)
+    copies = len(result.image.node_ids)
+    render.write(
+        f"pushed {result.image.name}: sent {format_size(result.sent_bytes)} of "
+        f"{format_size(result.image.size_bytes)}, {copies} {'copy' if copies == 1 else 'copies'}\n",
+        sys.stderr,
+    )
+    return result.image

@@ -1,0 +1,143 @@
+"""Exports an image with the docker CLI and uploads the layers that the swarm lacks.
+
+The CLI is used, as for builds, so that Docker contexts and Docker Desktop work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import subprocess
+import tempfile
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing, asynccontextmanager, suppress
+from typing import IO
+
+from swarmpy.client.connection import Connection
+from swarmpy.core.container.pushed_images import ENGINE_HOST
+from swarmpy.errors import (
+    DaemonUnreachable,
+    EngineUnavailable,
+    NotFound,
+    OutcomeUnknown,
+    StorageFull,
+    SwarmPyError,
+    Unavailable,
+)
+from swarmpy.image_archive import ImageArchive
+from swarmpy.pb.images_pb2 import (
+    LayerChunk,
+    PushImageRequest,
+    PushImageResult,
+    PushImageStart,
+)
+
+
+@asynccontextmanager
+async def exported(image: str) -> AsyncIterator[tuple[ImageArchive, str]]:
+    """Provide a local image's archive in a temporary file, and a random tag that names the image.
+
+    Raises:
+        NotFound: the engine has no such image.
+        EngineUnavailable: the docker CLI is missing or fails.
+        StorageFull: the temporary directory is full.
+    """
+    tag = f"{ENGINE_HOST}/upload:{secrets.token_hex(16)}"
+    if not await _docker(image, "image", "inspect", '--format={{join .RepoTags " "}}', image):
+        raise NotFound(f"image {image} has no name", remedy="give it one with `docker tag`")
+    await _docker(image, "tag", image, tag)
+    try:
+        with tempfile.TemporaryFile() as file:
+            await _docker(image, "save", tag, output=file)
+            file.seek(0)
+            yield await asyncio.to_thread(ImageArchive, file), tag
+    finally:
+        with suppress(SwarmPyError):
+            await _docker(image, "rmi", "--no-prune", tag)
+
+
+async def _docker(image: str, *arguments: str, output: IO[bytes] | None = None) -> str:
+    try:
+        result = await asyncio.to_thread(
+            lambda: subprocess.run(
+                ["docker", *arguments],
+                stdin=subprocess.DEVNULL,
+                stdout=output or subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                check=False,
+            )
+        )
+    except FileNotFoundError:
+        raise EngineUnavailable(
+            f"cannot export image {image}: the docker command was not found",
+            remedy="install the Docker CLI",
+        ) from None
+    if not result.returncode:
+        return (result.stdout or b"").decode(errors="replace").strip()
+    reason = " ".join(result.stderr.decode(errors="replace").split())
+    if "no such image" in reason.lower():
+        raise NotFound(
+            f"the local engine has no image {image}", remedy="build or pull it; see `docker images`"
+        )
+    if "no space left" in reason:
+        raise StorageFull(
+            f"cannot export image {image}: {reason}",
+            remedy=f"free disk space in {tempfile.gettempdir()}, or set TMPDIR",
+        )
+    raise EngineUnavailable(
+        f"cannot export image {image}: {reason}", remedy="check the engine: docker version"
+    )
+
+
+async def upload(
+    connection: Connection,
+    start: PushImageStart,
+    archive: ImageArchive,
+    on_progress: Callable[[int, int], None],
+) -> PushImageResult:
+    """Run one PushImage call. `on_progress` gets the archive bytes sent and to be sent."""
+    loop = asyncio.get_running_loop()
+    missing: list[asyncio.Future[list[str]]] = []  # one for each attempt of the call
+    failures: list[SwarmPyError] = []
+
+    async def frames() -> AsyncIterator[PushImageRequest]:
+        missing.append(requested := loop.create_future())
+        yield PushImageRequest(start=start)
+        try:
+            async for chunk in _chunks(archive, await requested, on_progress):
+                yield PushImageRequest(chunk=chunk)
+        except SwarmPyError as error:  # gRPC would only cancel the call
+            failures.append(error)
+
+    try:
+        async with aclosing(connection.converse(lambda c: c.PushImage, frames)) as responses:
+            async for response in responses:
+                if response.HasField("result"):
+                    return response.result
+                missing[-1].set_result(list(response.missing.layers))
+        raise OutcomeUnknown("the manager ended the call")
+    except SwarmPyError as error:
+        if failures:
+            raise failures[0] from error
+        if isinstance(error, OutcomeUnknown | DaemonUnreachable):
+            raise Unavailable(
+                f"the push of {start.name} was interrupted: {error.message}",
+                remedy="push again; the layers that arrived are not sent twice",
+            ) from error
+        raise
+    finally:
+        for requested in missing:
+            requested.cancel()
+
+
+async def _chunks(
+    archive: ImageArchive, layers: list[str], on_progress: Callable[[int, int], None]
+) -> AsyncIterator[LayerChunk]:
+    sent_bytes, total_bytes = 0, sum(map(archive.size, layers))
+    for layer in layers:
+        pieces = archive.read(layer)
+        while piece := await asyncio.to_thread(next, pieces, None):
+            yield LayerChunk(data=piece[0])
+            sent_bytes += piece[1]
+            on_progress(sent_bytes, total_bytes)
+        yield LayerChunk(last=True)

@@ -1,0 +1,259 @@
+"""Decisions about pushed images: what a name refers to, which nodes keep copies, what expires.
+
+An image is identified by its content id, the digest of its config. The config lists the digests of
+the uncompressed layers, so the id covers all content and is the same with both image stores.
+
+Source: https://github.com/opencontainers/image-spec/blob/main/config.md
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from swarmpy.core.container.cleanup import Workloads, image_key, task_specs
+from swarmpy.core.container.images import canonical_repository, images_of, is_tagged_name
+from swarmpy.core.model.node import is_drained, is_ready
+from swarmpy.core.model.pod import PAUSE_IMAGE, all_containers
+from swarmpy.core.validation.errors import NAME
+from swarmpy.errors import InvalidInput
+from swarmpy.pb.images_pb2 import PushedImage, ResolvedPushedImage
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.specs_pb2 import ContainerSpec, StackSpec
+from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER, Platform
+
+FORMAT = 1
+"""The format of PushedImage rows."""
+COPIES = 2
+CONFIG_MAX_BYTES = 900 << 10
+LAYERS_MAX = 256
+LAYER_MAX_BYTES = 256 << 30
+NAME_MAX = 384
+CHUNK_BYTES = 256 << 10
+GRACE_S = 3600.0
+"""A replaced or built image is kept this long after its push, so that a deployment can follow."""
+ENGINE_HOST = "swarmpy.invalid"
+"""The registry in the engine's tags for pushed images. RFC 2606 reserves it, so no public or
+private image has such a name.
+"""
+UPLOAD_TAG = re.compile(rf"{re.escape(ENGINE_HOST)}/upload:[0-9a-f]{{32}}")
+_SHA256 = re.compile(r"sha256:[0-9a-f]{64}")
+_PLATFORM_PART = re.compile(r"[a-z0-9_]{1,32}")
+_ALSO_RUNS = {"amd64": "386", "arm64": "arm"}
+
+
+@dataclass(frozen=True, slots=True)
+class ImageConfig:
+    """The parts of an image's config that identify it."""
+
+    content_id: str
+    platform: Platform
+    layers: tuple[str, ...]
+
+
+def parse_config(data: bytes) -> ImageConfig:
+    """Parse an image's config. Raises InvalidInput."""
+    if len(data) > CONFIG_MAX_BYTES:
+        raise InvalidInput(
+            f"the image's config has {len(data)} bytes; the limit is {CONFIG_MAX_BYTES}",
+            remedy="shorten its labels and environment, or use a registry",
+        )
+    try:
+        config = json.loads(data)
+        layers = tuple(config["rootfs"].get("diff_ids") or ())
+        parts = config["os"], config["architecture"]
+        is_valid = all(map(_SHA256.fullmatch, layers)) and all(map(_PLATFORM_PART.fullmatch, parts))
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        is_valid = False
+    if not is_valid:
+        raise InvalidInput(
+            "invalid image config: expected JSON with os, architecture and rootfs.diff_ids",
+            remedy="rebuild the image",
+        )
+    if len(layers) > LAYERS_MAX:
+        raise InvalidInput(
+            f"the image has {len(layers)} layers; the limit is {LAYERS_MAX}",
+            remedy="combine steps of its Dockerfile",
+        )
+    platform = Platform(os=parts[0], architecture=parts[1])
+    return ImageConfig(f"sha256:{hashlib.sha256(data).hexdigest()}", platform, layers)
+
+
+def validate_name(namespace: str, name: str) -> None:
+    """Raise InvalidInput unless an image can be pushed to the namespace under this name."""
+    if not NAME.fullmatch(namespace):
+        raise InvalidInput(
+            f"invalid namespace {namespace[:NAME_MAX]!r}", remedy="give the name of a stack"
+        )
+    if len(name) > NAME_MAX or not is_tagged_name(name) or name.startswith("sha256:"):
+        raise InvalidInput(
+            f"invalid image name {name[:NAME_MAX]!r}",
+            remedy="write [REGISTRY/]REPOSITORY[:TAG]; name an image with `docker tag`",
+        )
+    if is_engine_name(name) or image_key(name) == image_key(PAUSE_IMAGE):
+        raise InvalidInput(f"the image name {name!r} is reserved", remedy="choose another name")
+
+
+# --- names
+
+
+def subject_of(image: PushedImage) -> str:
+    """Return "NAMESPACE/CONTENT_ID", which identifies an image on nodes and in transfers."""
+    return f"{image.namespace}/{image.content_id}"
+
+
+def split_subject(subject: str) -> tuple[str, str]:
+    """Return the namespace and the content id, which are safe in paths. Raises InvalidInput."""
+    namespace, _, content_id = subject.partition("/")
+    if not NAME.fullmatch(namespace) or not _SHA256.fullmatch(content_id):
+        raise InvalidInput(f"invalid image reference {subject[:NAME_MAX]!r}")
+    return namespace, content_id
+
+
+def engine_reference(subject: str) -> str:
+    """Return the tag of a pushed image on an engine. It never moves, as it names the content."""
+    namespace, content_id = split_subject(subject)
+    readable = re.sub("[^a-z0-9]+", "-", namespace.lower()).strip("-")
+    unique = hashlib.sha256(namespace.encode()).hexdigest()[:12]
+    return f"{ENGINE_HOST}/{readable}-{unique}:{content_id.removeprefix('sha256:')}"
+
+
+def is_engine_name(name: str) -> bool:
+    """Return whether an image name is one that only SwarmPy may use on an engine."""
+    return name.lower().startswith(f"{ENGINE_HOST}/")
+
+
+def find_pushed(
+    images: Iterable[PushedImage], name: str, digests: Mapping[str, str]
+) -> PushedImage | None:
+    """Return the image of one namespace that a container's image name refers to.
+
+    A name with a digest, in itself or in `digests`, refers only to that content.
+    """
+    key = image_key(name)
+    content_id = name.partition("@")[2] or digests.get(name, "")
+    if not content_id:
+        current = (image for image in images if not image.superseded)
+        return next((image for image in current if image_key(image.name) == key), None)
+    same = (image for image in images if image.content_id == content_id)
+    return max(same, key=lambda image: image_key(image.name) == key, default=None)
+
+
+def used_ids(images: Sequence[PushedImage], workloads: Workloads) -> set[str]:
+    """Return the ids of a namespace's images that its workloads run or can roll back to."""
+    references = {
+        (name, digests.get(name, ""))
+        for spec, digests in task_specs(workloads)
+        for name in images_of(spec)
+    }
+    found = (find_pushed(images, name, {name: digest}) for name, digest in references)
+    return {image.id for image in found if image is not None}
+
+
+def unpinned_images(spec: StackSpec) -> set[str]:
+    """Return the images of a stack that get no pins: those of cron jobs or never pulled."""
+    return {container.image for container in _unpinned_containers(spec)}
+
+
+def _unpinned_containers(spec: StackSpec) -> list[ContainerSpec]:
+    found = [one for cron in spec.cron_jobs for one in all_containers(cron.job.task)]
+    for service in spec.services:
+        if not service.no_resolve_image:
+            containers = all_containers(service.task)
+            found += (one for one in containers if one.pull_policy == PULL_POLICY_NEVER)
+    return [container for container in found if is_tagged_name(container.image)]
+
+
+def bind_pushed_images(spec: StackSpec, pushed: Mapping[str, ResolvedPushedImage]) -> None:
+    """Restrict a stack's tasks to the platforms of their images, and pin `unpinned_images`."""
+    for task in [item.task for item in spec.services] + [item.job.task for item in spec.cron_jobs]:
+        for name in images_of(task):
+            if name in pushed and pushed[name].platforms and not task.placement.platforms:
+                task.placement.platforms.extend(pushed[name].platforms)
+    for container in _unpinned_containers(spec):
+        if container.image in pushed:
+            container.image += f"@{pushed[container.image].content_id}"
+
+
+# --- nodes
+
+
+def has_engine(node: Node) -> bool:
+    return node.description.engine.startswith("docker")
+
+
+def can_run(node: Platform, image: Platform) -> bool:
+    """Return whether a node's platform runs an image's without emulation."""
+    architectures = {node.architecture, _ALSO_RUNS.get(node.architecture)}
+    return node.os == image.os and image.architecture in architectures
+
+
+def platform_name(platform: Platform) -> str:
+    return f"{platform.os}/{platform.architecture}"
+
+
+def copy_candidates(
+    image: PushedImage, nodes: Iterable[Node], images: Iterable[PushedImage], preferred_id: str = ""
+) -> list[Node]:
+    """Return the ready nodes that can store an image, best first.
+
+    Nodes that have many of its layers come early, so that little has to be sent.
+    """
+    held, layers = Counter[str](), dict[str, set[str]]()
+    for other in images:
+        held.update(other.node_ids)
+        if other.namespace == image.namespace:
+            for node_id in other.node_ids:
+                layers.setdefault(node_id, set()).update(other.layers)
+
+    def rank(node: Node) -> tuple[bool, bool, int, bool, bool, int, str]:
+        return (
+            is_drained(node),
+            bool(node.status.disk_pressure),
+            len(set(image.layers) - layers.get(node.id, set())),
+            not can_run(node.description.platform, image.platform),
+            node.id != preferred_id,
+            held[node.id],
+            node.id,
+        )
+
+    return sorted((node for node in nodes if is_ready(node) and has_engine(node)), key=rank)
+
+
+def missing_copies(image: PushedImage, nodes: Collection[Node]) -> int:
+    """Return how many more copies can and should be made. One on a drained node does not count."""
+    ready = [node for node in nodes if is_ready(node) and has_engine(node)]
+    if not any(node.id in image.node_ids for node in ready):
+        return 0
+    keepers = [node for node in ready if not is_drained(node)]
+    return max(0, min(COPIES, len(keepers)) - sum(node.id in image.node_ids for node in keepers))
+
+
+# --- expiry
+
+
+def expirable_images(
+    images: Sequence[PushedImage], now_ms: int, max_age_s: float, *, pruning: bool
+) -> list[PushedImage]:
+    """Return the images of a namespace that may be removed unless they are used.
+
+    The newest image that a user pushed to a repository never expires. With `pruning`, replaced
+    images have no grace period.
+    """
+    newest: dict[str, int] = {}
+    for image in images:
+        repository = canonical_repository(image.name)
+        newest[repository] = max(newest.get(repository, 0), image.pushed_at_ms)
+
+    def is_expired(image: PushedImage) -> bool:
+        age_s = (now_ms - image.pushed_at_ms) / 1000
+        has_newer = image.pushed_at_ms < newest[canonical_repository(image.name)]
+        if image.superseded or (image.built and has_newer):
+            return pruning or age_s >= GRACE_S
+        return age_s >= GRACE_S if image.built else has_newer and age_s >= max_age_s
+
+    return list(filter(is_expired, images))

@@ -1,0 +1,276 @@
+"""Handlers that push, list and remove images. The leader relays a push to one node."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator, Callable
+
+from swarmpy.core.container.cleanup import image_key
+from swarmpy.core.container.pushed_images import (
+    CHUNK_BYTES,
+    FORMAT,
+    can_run,
+    copy_candidates,
+    has_engine,
+    parse_config,
+    platform_name,
+    subject_of,
+    validate_name,
+)
+from swarmpy.core.model.node import is_down
+from swarmpy.errors import (
+    Ambiguous,
+    CannotBePlaced,
+    InUse,
+    InvalidInput,
+    NotFound,
+    StorageCorrupt,
+    StorageFull,
+    SwarmPyError,
+    Unavailable,
+    WrongState,
+)
+from swarmpy.interfaces.transfer import TransferStream
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import node_display_name
+from swarmpy.manager.images.keeper import COPY_ATTEMPTS, can_store, next_frame
+from swarmpy.manager.images.queries import stack_id_of, used_in
+from swarmpy.manager.leader import LeaderState
+from swarmpy.manager.server import Send
+from swarmpy.manager.version_gate import require_upgraded, require_upgraded_managers
+from swarmpy.pb.images_pb2 import (
+    ImageOffer,
+    ListPushedImagesRequest,
+    ListPushedImagesResponse,
+    MissingLayers,
+    PushedImage,
+    PushImageRequest,
+    PushImageResponse,
+    PushImageResult,
+    PushImageStart,
+    RemovePushedImageRequest,
+    RemovePushedImageResponse,
+)
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+
+PUSH = "push an image"
+IMAGES_MAX = 2000
+"""Per namespace."""
+RESUME = "push again; the layers that arrived are not sent twice"
+_ID_PREFIX = re.compile(r"(?:sha256:)?([0-9a-f]{4,64})")
+
+
+class PushedImages:
+    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
+        self._ctx = ctx
+        self._leader_state = leader_state
+
+    async def push_image(self, frames: AsyncIterator[PushImageRequest], send: Send) -> None:
+        """Store an image on one node, record it, and have a second node copy it.
+
+        The name refers to the new content only once a node has verified and stored all of it.
+
+        Raises:
+            InvalidInput: the name, the config or a layer is invalid.
+            WrongState: a node runs the first release, or none has an engine.
+            CannotBePlaced: no node has the image's platform.
+            StorageFull, Unavailable: no node could store it.
+        """
+        first = await anext(frames, PushImageRequest())
+        if not first.HasField("start"):
+            raise InvalidInput("the first frame of a push must describe the image")
+        image, keeper = _describe(first.start), self._leader_state().images
+        result = PushImageResult(warnings=_check_nodes(await self._ctx.read(), image))
+        await self._ctx.write(lambda tx: self._enable(tx, image))
+        with keeper.uploading(subject_of(image)):
+            node, result.sent_bytes = await self._upload(image, first.start.offer, frames, send)
+            image.id = self._ctx.ids.new_id()
+            image_id = await self._ctx.write(lambda tx: self._record(tx, image, node.id))
+        result.copied_bytes, errors = await keeper.replicate(image_id)
+        if errors:
+            result.warnings.append(f"{image.name} has no second copy yet: {'; '.join(errors)}")
+        result.image.CopyFrom(self._ctx.store.view.pushed_images.get(image_id))
+        await send(PushImageResponse(result=result))
+
+    def _enable(self, tx: Transaction, image: PushedImage) -> None:
+        """Record that the swarm has the table, which managers of the first release cannot read."""
+        if len(tx.view.pushed_images.by("namespace", image.namespace)) >= IMAGES_MAX:
+            raise InvalidInput(
+                f"namespace {image.namespace!r} has {IMAGES_MAX} images, which is the limit",
+                remedy="remove some: swarmpy image rm, or swarmpy system prune",
+            )
+        if not tx.view.cluster.pushed_images_format:
+            require_upgraded_managers(tx.view, self._ctx.node_id, PUSH)
+            with tx.clusters.edit(tx.view.cluster.id) as cluster:
+                cluster.pushed_images_format = FORMAT
+
+    async def _upload(
+        self,
+        image: PushedImage,
+        offer: ImageOffer,
+        frames: AsyncIterator[PushImageRequest],
+        send: Send,
+    ) -> tuple[Node, int]:
+        """Relay the layers to the first node that accepts the offer. Return it and their size."""
+        view, transfers = self._ctx.store.view, self._leader_state().transfers
+        nodes = filter(can_store, view.nodes)
+        refusals: list[SwarmPyError] = []
+        candidates = copy_candidates(image, nodes, view.pushed_images, self._ctx.node_id)
+        for node in candidates[:COPY_ATTEMPTS]:
+            is_accepted = False
+            try:
+                async with transfers.open(node.id, "image.push", subject_of(image)) as stream:
+                    await stream.send(offer.SerializeToString())
+                    missing = MissingLayers.FromString(await next_frame(stream))
+                    is_accepted = True
+                    await send(PushImageResponse(missing=missing))
+                    return node, await _relay(frames, stream, len(missing.layers))
+            except SwarmPyError as error:
+                refusals.append(_push_error(image, node, error))
+                if is_accepted:
+                    raise refusals[-1] from error
+        if not refusals:
+            raise Unavailable(
+                f"cannot push {image.name}: no node with an engine is ready",
+                remedy="see swarmpy node ls",
+            )
+        message = "\n".join(error.message for error in refusals)
+        raise type(refusals[0])(message, remedy=refusals[0].remedy)
+
+    def _record(self, tx: Transaction, image: PushedImage, node_id: str) -> str:
+        """Create or renew the image's row, and make it the one that its name refers to."""
+        others = tx.view.pushed_images.by("namespace", image.namespace)
+        named = [row for row in others if image_key(row.name) == image_key(image.name)]
+        stack_id, row_id = stack_id_of(tx.view, image.namespace), image.id
+        now_ms = max([self._ctx.now_ms, *(row.pushed_at_ms + 1 for row in others)])
+        for row in named:
+            if row.content_id == image.content_id:
+                row_id = row.id
+                with tx.pushed_images.edit(row.id) as edited:
+                    edited.superseded, edited.built = False, row.built and image.built
+                    edited.pushed_at_ms, edited.stack_id = now_ms, stack_id
+                    edited.node_ids[:] = list(dict.fromkeys([*row.node_ids, node_id]))
+            elif not row.superseded:
+                with tx.pushed_images.edit(row.id) as edited:
+                    edited.superseded = True
+        if row_id == image.id:
+            created = PushedImage(pushed_at_ms=now_ms, stack_id=stack_id, node_ids=[node_id])
+            created.MergeFrom(image)
+            tx.pushed_images.create(created)
+        return row_id
+
+    async def list_pushed_images(
+        self, request: ListPushedImagesRequest
+    ) -> ListPushedImagesResponse:
+        """Return images by namespace, the latest push first."""
+        view, response = await self._ctx.read(), ListPushedImagesResponse()
+        namespaces = {request.namespace or image.namespace for image in view.pushed_images}
+        for namespace in sorted(namespaces):
+            images = view.pushed_images.by("namespace", namespace)
+            response.images.extend(sorted(images, key=lambda image: -image.pushed_at_ms))
+            response.used_ids.extend(sorted(used_in(view, images)))
+        return response
+
+    async def remove_pushed_image(
+        self, request: RemovePushedImageRequest
+    ) -> RemovePushedImageResponse:
+        """Remove an image's rows; nodes then delete its layers. Raises NotFound or InUse."""
+
+        def decide(tx: Transaction) -> list[PushedImage]:
+            images = tx.view.pushed_images.by("namespace", request.namespace)
+            found = _select(images, request)
+            if not request.force and not used_in(tx.view, images).isdisjoint(
+                image.id for image in found
+            ):
+                raise InUse(
+                    f"image {request.image} is used by a service, a revision or a cron job "
+                    f"in namespace {request.namespace!r}",
+                    remedy="remove those first, or add --force; their new tasks may then not start",
+                )
+            for image in found:
+                tx.pushed_images.delete(image.id)
+            return found
+
+        return RemovePushedImageResponse(images=await self._ctx.write(decide))
+
+
+def _describe(start: PushImageStart) -> PushedImage:
+    validate_name(start.namespace, start.name)
+    config, sizes = parse_config(start.offer.config), start.offer.layer_sizes
+    if len(sizes) != len(config.layers) or not all(0 <= size < 1 << 40 for size in sizes):
+        raise InvalidInput("invalid image offer: expected the size of each layer")
+    return PushedImage(
+        namespace=start.namespace,
+        name=start.name,
+        content_id=config.content_id,
+        platform=config.platform,
+        layers=config.layers,
+        size_bytes=sum(dict(zip(config.layers, sizes, strict=True)).values()),
+        built=start.built,
+    )
+
+
+def _check_nodes(view: View, image: PushedImage) -> list[str]:
+    """Raise unless the swarm can run the image. Return warnings about the nodes that cannot."""
+    nodes = list(filter(has_engine, view.nodes))
+    if not nodes:
+        raise WrongState(
+            f"cannot {PUSH}: no node has a container engine",
+            remedy="add a node that runs Docker",
+        )
+    require_upgraded((node for node in nodes if not is_down(node)), PUSH)
+    unable = [node for node in nodes if not can_run(node.description.platform, image.platform)]
+    built_for = f"image {image.name} is for {platform_name(image.platform)}"
+    platforms = sorted({platform_name(node.description.platform) for node in unable})
+    if len(unable) == len(nodes):
+        raise CannotBePlaced(
+            f"{built_for}, but the swarm's nodes are {', '.join(platforms)}",
+            remedy=f"build it with --platform {platforms[0]}; in a Compose file, "
+            f"set build.platforms: [{platforms[0]}]",
+        )
+    names = sorted(map(node_display_name, unable))
+    more = f" and {len(names) - 5} more" if len(names) > 5 else ""
+    return [f"{built_for} and cannot run on {', '.join(names[:5])}{more}"] if unable else []
+
+
+async def _relay(frames: AsyncIterator[PushImageRequest], stream: TransferStream, left: int) -> int:
+    """Pass `left` layers to a node, and wait until it has stored them. Return their size."""
+    size_bytes = 0
+    while left:
+        frame = await anext(frames, PushImageRequest())
+        if not frame.HasField("chunk"):
+            raise Unavailable("the client stopped before it had sent all layers")
+        if len(frame.chunk.data) > 2 * CHUNK_BYTES:
+            raise InvalidInput(f"a layer chunk may have at most {2 * CHUNK_BYTES} bytes")
+        await stream.send(frame.chunk.SerializeToString())
+        size_bytes += len(frame.chunk.data)
+        left -= frame.chunk.last
+    await next_frame(stream)
+    return size_bytes
+
+
+def _push_error(image: PushedImage, node: Node, error: SwarmPyError) -> SwarmPyError:
+    message = f"cannot push {image.name} to node {node_display_name(node)}: {error.message}"
+    if isinstance(error, StorageFull):
+        return StorageFull(message, remedy="free disk space there: swarmpy system prune")
+    if isinstance(error, StorageCorrupt | InvalidInput):
+        return type(error)(message, remedy=error.remedy or RESUME)
+    return Unavailable(message, remedy=RESUME)
+
+
+def _select(images: list[PushedImage], request: RemovePushedImageRequest) -> list[PushedImage]:
+    found = [image for image in images if image_key(image.name) == image_key(request.image)]
+    if not found and (match := _ID_PREFIX.fullmatch(request.image)):
+        found = [image for image in images if image.content_id.startswith(f"sha256:{match[1]}")]
+        if len({image.content_id for image in found}) > 1:
+            raise Ambiguous(
+                f"several images have an ID that starts with {match[1]}", remedy="give more digits"
+            )
+    if not found:
+        raise NotFound(
+            f"namespace {request.namespace!r} has no image {request.image!r}",
+            remedy="swarmpy image ls",
+        )
+    return found

@@ -1,0 +1,140 @@
+"""Finds the pushed images of tasks and namespaces, and the workloads that use them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from swarmpy.core.container.cleanup import MAX_AGE_S, Workloads
+from swarmpy.core.container.images import images_of
+from swarmpy.core.container.pushed_images import (
+    ENGINE_HOST,
+    can_run,
+    expirable_images,
+    find_pushed,
+    has_engine,
+    platform_name,
+    subject_of,
+    used_ids,
+)
+from swarmpy.core.dns.zone import NO_STACK
+from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.pod import all_containers
+from swarmpy.manager.version_gate import is_upgraded
+from swarmpy.pb.images_pb2 import PushedImage, ResolvedPushedImage
+from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER, TASK_STATE_RUNNING
+from swarmpy.store.view import View
+
+SOURCES_MAX = 8
+"""The number of holders that a node is told about."""
+UPGRADE_NOTICE = f"{ENGINE_HOST}/upgrade-swarmpy-on-this-node-to-run-pushed-images"
+
+
+def namespace_of_service(view: View, service: Service) -> str:
+    """Return a service's namespace; "" if its stack is gone."""
+    if not service.stack_id:
+        return NO_STACK
+    stack = view.stacks.find(service.stack_id)
+    return "" if stack is None else stack.name
+
+
+def stack_id_of(view: View, namespace: str) -> str:
+    """Return the id of the stack that a namespace's images are removed with, or ""."""
+    stacks = () if namespace == NO_STACK else view.stacks.by("name", namespace)
+    return next((stack.id for stack in stacks if not stack.removing), "")
+
+
+def resolve_pushed(view: View, namespace: str, name: str) -> ResolvedPushedImage | None:
+    """Return what a name refers to among a namespace's pushed images."""
+    image = find_pushed(view.pushed_images.by("namespace", namespace), name, {})
+    if image is None:
+        return None
+    platforms = [node.description.platform for node in view.nodes if has_engine(node)]
+    able = {platform_name(one): one for one in platforms if can_run(one, image.platform)}
+    is_mixed = any(platform_name(one) not in able for one in platforms)
+    return ResolvedPushedImage(
+        content_id=image.content_id,
+        platforms=[able[name] for name in sorted(able)] if is_mixed else (),
+    )
+
+
+def images_of_task(view: View, task: Task) -> dict[str, PushedImage]:
+    """Return the pushed images that a task runs, by their names in its spec."""
+    service = view.services.find(task.service_id)
+    if service is None or task.status.state > TASK_STATE_RUNNING:
+        return {}
+    images = view.pushed_images.by("namespace", namespace_of_service(view, service))
+    names = images_of(task.spec) if images else ()
+    found = {name: find_pushed(images, name, task.image_digests) for name in names}
+    return {name: image for name, image in found.items() if image is not None}
+
+
+def with_pushed_images(task: Task, view: View) -> Task:
+    """Return a task as its node gets it: with its pushed images and where to fetch them."""
+    if not len(view.pushed_images) or not (images := images_of_task(view, task)):
+        return task
+    assigned, node = Task(), view.nodes.find(task.node_id)
+    assigned.CopyFrom(task)
+    if node is not None and not is_upgraded(node.description.protocols):
+        # The first release would pull a public image of the same name. This way it rejects the
+        # task, with the notice in its message.
+        for container in all_containers(assigned.spec):
+            if container.image in images:
+                container.image, container.pull_policy = UPGRADE_NOTICE, PULL_POLICY_NEVER
+        return assigned
+    for name, image in images.items():
+        assigned.pushed_images[name].CopyFrom(as_source(view, image))
+    return assigned
+
+
+def as_source(view: View, image: PushedImage) -> PushedImage:
+    """Return what a node needs to fetch an image. Ready holders are preferred."""
+    nodes = filter(None, map(view.nodes.find, image.node_ids))
+    ready = [node.id for node in nodes if is_ready(node)]
+    return PushedImage(
+        namespace=image.namespace,
+        content_id=image.content_id,
+        platform=image.platform,
+        node_ids=(ready or image.node_ids)[:SOURCES_MAX],
+    )
+
+
+def may_fetch(view: View, caller_id: str, _serving_id: str, subject: str) -> bool:
+    """A node may fetch an image that one of its tasks runs, or that it is to keep a copy of."""
+    images = view.pushed_images.by("subject", subject)
+    return any(caller_id in image.pending_node_ids for image in images) or any(
+        subject_of(image) == subject
+        for task in view.tasks.by("node_id", caller_id)
+        for image in images_of_task(view, task).values()
+    )
+
+
+def used_in(view: View, images: Sequence[PushedImage]) -> set[str]:
+    """Return the ids of the used images among all images of one namespace."""
+    if not images:
+        return set()
+    namespace = images[0].namespace
+    stack_ids = [stack.id for stack in view.stacks.by("name", namespace)]
+    stack_ids += [""] if namespace == NO_STACK else []
+    services = [row for key in stack_ids for row in view.services.by("stack_id", key)]
+    workloads = Workloads(
+        services,
+        (task for service in services for task in view.tasks.by("service_id", service.id)),
+        (row for key in stack_ids for row in view.cron_jobs.by("stack_id", key)),
+        (row for service in services for row in view.revisions.by("service_id", service.id)),
+        (row for key in stack_ids for row in view.stack_revisions.by("stack_id", key)),
+    )
+    return used_ids(images, workloads)
+
+
+def expired_ids(view: View, now_ms: int, *, pruning: bool) -> list[str]:
+    """Return the ids of the unused images that clean-up, or else a prune, removes."""
+    policy, expired = view.cluster.spec.image_cleanup, list[str]()
+    if policy.disabled and not pruning:
+        return []
+    for namespace in sorted({image.namespace for image in view.pushed_images}):
+        images = view.pushed_images.by("namespace", namespace)
+        old = expirable_images(images, now_ms, policy.max_age_s or MAX_AGE_S, pruning=pruning)
+        used = used_in(view, images) if old else set()
+        expired += (image.id for image in old if image.id not in used)
+    return expired
