@@ -36,6 +36,7 @@ from swarmpy.agent.tasks.pull_reports import PullReports
 from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.transfers import NodeTransfers
+from swarmpy.agent.volume_moves import VolumeMoveHandlers
 from swarmpy.agent.volumes import VolumeSync
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.network.gossip_endpoints import node_announcement
@@ -145,6 +146,7 @@ class Agent:
 
     def __post_init__(self) -> None:
         self.transfers = NodeTransfers(self.transport, self.clock, self.transfer_port)
+        VolumeMoveHandlers(self.runtime, self.transfers, self.clock).register()
 
     def tasks(self) -> list[Task]:
         """Return the local tasks, each with its last reported status."""

@@ -24,6 +24,7 @@ from swarmpy.client.registries import RegistryCalls
 from swarmpy.client.routes import RouteCalls
 from swarmpy.client.storage import StorageCalls
 from swarmpy.client.tasks import TaskCalls
+from swarmpy.client.volume_moves import VolumeMoveCalls
 from swarmpy.client.volumes import VolumeCalls
 from swarmpy.client.wait import WaitCalls
 from swarmpy.errors import InvalidInput
@@ -44,6 +45,7 @@ class Client(
     RegistryCalls,
     LoadBalancerCalls,
     RouteCalls,
+    VolumeMoveCalls,
     VolumeCalls,
     StorageCalls,
     ObjectCalls,

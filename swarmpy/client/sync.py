@@ -240,6 +240,9 @@ class SyncClient:
     disk_usage = _blocking(Client.disk_usage)
     prune = _blocking(Client.prune)
     reattach_volume = _blocking(Client.reattach_volume)
+    move_volume = _blocking(Client.move_volume)
+    follow_volume_move = _blocking_iterator(Client.follow_volume_move)
+    cancel_volume_move = _blocking(Client.cancel_volume_move)
     remove_volume = _blocking(Client.remove_volume)
 
     deploy = _blocking(Client.deploy)

@@ -12,6 +12,7 @@ from swarmpy.pb import metric_history_pb2 as swarmpy_dot_pb_dot_metric__history_
 from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 from swarmpy.pb import storage_pb2 as swarmpy_dot_pb_dot_storage__pb2
+from swarmpy.pb import volume_move_pb2 as swarmpy_dot_pb_dot_volume__move__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -386,6 +387,16 @@ class ControlStub:
                 '/swarmpy.v1.Control/ReattachVolume',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.ReattachVolumeRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Volume.FromString,
+                _registered_method=True)
+        self.MoveVolume = channel.unary_unary(
+                '/swarmpy.v1.Control/MoveVolume',
+                request_serializer=swarmpy_dot_pb_dot_volume__move__pb2.MoveVolumeRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_volume__move__pb2.VolumeMove.FromString,
+                _registered_method=True)
+        self.CancelVolumeMove = channel.unary_unary(
+                '/swarmpy.v1.Control/CancelVolumeMove',
+                request_serializer=swarmpy_dot_pb_dot_volume__move__pb2.CancelVolumeMoveRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_volume__move__pb2.VolumeMove.FromString,
                 _registered_method=True)
         self.ResolveImages = channel.unary_unary(
                 '/swarmpy.v1.Control/ResolveImages',
@@ -967,6 +978,19 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def MoveVolume(self, request, context):
+        """Starts to move a volume to another node. The leader continues it; see Volume.move.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CancelVolumeMove(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ResolveImages(self, request, context):
         """Looks up the digests of image tags at their registries, with the swarm's credentials.
         """
@@ -1512,6 +1536,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.ReattachVolume,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.ReattachVolumeRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_objects__pb2.Volume.SerializeToString,
+            ),
+            'MoveVolume': grpc.unary_unary_rpc_method_handler(
+                    servicer.MoveVolume,
+                    request_deserializer=swarmpy_dot_pb_dot_volume__move__pb2.MoveVolumeRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_volume__move__pb2.VolumeMove.SerializeToString,
+            ),
+            'CancelVolumeMove': grpc.unary_unary_rpc_method_handler(
+                    servicer.CancelVolumeMove,
+                    request_deserializer=swarmpy_dot_pb_dot_volume__move__pb2.CancelVolumeMoveRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_volume__move__pb2.VolumeMove.SerializeToString,
             ),
             'ResolveImages': grpc.unary_unary_rpc_method_handler(
                     servicer.ResolveImages,
@@ -3527,6 +3561,60 @@ class Control:
             '/swarmpy.v1.Control/ReattachVolume',
             swarmpy_dot_pb_dot_control__pb2.ReattachVolumeRequest.SerializeToString,
             swarmpy_dot_pb_dot_objects__pb2.Volume.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def MoveVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/MoveVolume',
+            swarmpy_dot_pb_dot_volume__move__pb2.MoveVolumeRequest.SerializeToString,
+            swarmpy_dot_pb_dot_volume__move__pb2.VolumeMove.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CancelVolumeMove(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/CancelVolumeMove',
+            swarmpy_dot_pb_dot_volume__move__pb2.CancelVolumeMoveRequest.SerializeToString,
+            swarmpy_dot_pb_dot_volume__move__pb2.VolumeMove.FromString,
             options,
             channel_credentials,
             insecure,

@@ -16,6 +16,7 @@ from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
+from swarmpy.pb import volume_move_pb2 as _volume_move_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -121,6 +122,9 @@ class ControlStub:
     RemoveVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveVolumeRequest, _control_pb2.RemoveVolumeResponse]
     ReattachVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.ReattachVolumeRequest, _objects_pb2.Volume]
     """Binds a pinned or slot volume to another node that reports holding its data."""
+    MoveVolume: _grpc.UnaryUnaryMultiCallable[_volume_move_pb2.MoveVolumeRequest, _volume_move_pb2.VolumeMove]
+    """Starts to move a volume to another node. The leader continues it; see Volume.move."""
+    CancelVolumeMove: _grpc.UnaryUnaryMultiCallable[_volume_move_pb2.CancelVolumeMoveRequest, _volume_move_pb2.VolumeMove]
     ResolveImages: _grpc.UnaryUnaryMultiCallable[_control_pb2.ResolveImagesRequest, _control_pb2.ResolveImagesResponse]
     """Looks up the digests of image tags at their registries, with the swarm's credentials."""
     PushImage: _grpc.StreamStreamMultiCallable[_images_pb2.PushImageRequest, _images_pb2.PushImageResponse]
@@ -254,6 +258,9 @@ class ControlAsyncStub(ControlStub):
     RemoveVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveVolumeRequest, _control_pb2.RemoveVolumeResponse]  # type: ignore[assignment]
     ReattachVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.ReattachVolumeRequest, _objects_pb2.Volume]  # type: ignore[assignment]
     """Binds a pinned or slot volume to another node that reports holding its data."""
+    MoveVolume: _aio.UnaryUnaryMultiCallable[_volume_move_pb2.MoveVolumeRequest, _volume_move_pb2.VolumeMove]  # type: ignore[assignment]
+    """Starts to move a volume to another node. The leader continues it; see Volume.move."""
+    CancelVolumeMove: _aio.UnaryUnaryMultiCallable[_volume_move_pb2.CancelVolumeMoveRequest, _volume_move_pb2.VolumeMove]  # type: ignore[assignment]
     ResolveImages: _aio.UnaryUnaryMultiCallable[_control_pb2.ResolveImagesRequest, _control_pb2.ResolveImagesResponse]  # type: ignore[assignment]
     """Looks up the digests of image tags at their registries, with the swarm's credentials."""
     PushImage: _aio.StreamStreamMultiCallable[_images_pb2.PushImageRequest, _images_pb2.PushImageResponse]  # type: ignore[assignment]
@@ -798,6 +805,21 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_objects_pb2.Volume, _abc.Awaitable[_objects_pb2.Volume]]:
         """Binds a pinned or slot volume to another node that reports holding its data."""
+
+    @_abc_1.abstractmethod
+    def MoveVolume(
+        self,
+        request: _volume_move_pb2.MoveVolumeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_volume_move_pb2.VolumeMove, _abc.Awaitable[_volume_move_pb2.VolumeMove]]:
+        """Starts to move a volume to another node. The leader continues it; see Volume.move."""
+
+    @_abc_1.abstractmethod
+    def CancelVolumeMove(
+        self,
+        request: _volume_move_pb2.CancelVolumeMoveRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_volume_move_pb2.VolumeMove, _abc.Awaitable[_volume_move_pb2.VolumeMove]]: ...
 
     @_abc_1.abstractmethod
     def ResolveImages(

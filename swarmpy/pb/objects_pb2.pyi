@@ -2088,6 +2088,8 @@ class Volume(_message.Message):
     CONFIRMED_AT_MS_FIELD_NUMBER: _builtins.int
     HAS_SUB_PATHS_FIELD_NUMBER: _builtins.int
     HOLD_FIELD_NUMBER: _builtins.int
+    MOVE_FIELD_NUMBER: _builtins.int
+    COPIES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2119,6 +2121,10 @@ class Volume(_message.Message):
 
     @_builtins.property
     def hold(self) -> _volume_move_pb2.VolumeHold: ...
+    @_builtins.property
+    def move(self) -> _volume_move_pb2.VolumeMove: ...
+    @_builtins.property
+    def copies(self) -> _containers.RepeatedCompositeFieldContainer[_volume_move_pb2.VolumeCopy]: ...
     def __init__(
         self,
         *,
@@ -2137,10 +2143,12 @@ class Volume(_message.Message):
         confirmed_at_ms: _builtins.int = ...,
         has_sub_paths: _builtins.bool = ...,
         hold: _volume_move_pb2.VolumeHold | None = ...,
+        move: _volume_move_pb2.VolumeMove | None = ...,
+        copies: _abc.Iterable[_volume_move_pb2.VolumeCopy] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["hold", b"hold", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["hold", b"hold", "move", b"move", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["candidate_node_ids", b"candidate_node_ids", "confirmed_at_ms", b"confirmed_at_ms", "created_at_ms", b"created_at_ms", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "made_like", b"made_like", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["candidate_node_ids", b"candidate_node_ids", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "created_at_ms", b"created_at_ms", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "made_like", b"made_like", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

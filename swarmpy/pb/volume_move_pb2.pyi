@@ -3,8 +3,11 @@
 isort:skip_file
 Holds on volumes, and moves of volumes between nodes."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -15,6 +18,68 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class _MovePhase:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _MovePhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_MovePhase.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    MOVE_PHASE_UNSPECIFIED: _MovePhase.ValueType  # 0
+    MOVE_PHASE_COPYING: _MovePhase.ValueType  # 1
+    """the tasks still run on the source"""
+    MOVE_PHASE_STOPPING: _MovePhase.ValueType  # 2
+    MOVE_PHASE_SYNCING: _MovePhase.ValueType  # 3
+    """the difference is copied and verified"""
+    MOVE_PHASE_COMMITTING: _MovePhase.ValueType  # 4
+    """the staging copy becomes a volume on the target"""
+    MOVE_PHASE_STARTING: _MovePhase.ValueType  # 5
+    """from here on, the target has the authoritative copy"""
+    MOVE_PHASE_COMPLETED: _MovePhase.ValueType  # 6
+    MOVE_PHASE_FAILED: _MovePhase.ValueType  # 7
+    MOVE_PHASE_CANCELLED: _MovePhase.ValueType  # 8
+
+class MovePhase(_MovePhase, metaclass=_MovePhaseEnumTypeWrapper): ...
+
+MOVE_PHASE_UNSPECIFIED: MovePhase.ValueType  # 0
+MOVE_PHASE_COPYING: MovePhase.ValueType  # 1
+"""the tasks still run on the source"""
+MOVE_PHASE_STOPPING: MovePhase.ValueType  # 2
+MOVE_PHASE_SYNCING: MovePhase.ValueType  # 3
+"""the difference is copied and verified"""
+MOVE_PHASE_COMMITTING: MovePhase.ValueType  # 4
+"""the staging copy becomes a volume on the target"""
+MOVE_PHASE_STARTING: MovePhase.ValueType  # 5
+"""from here on, the target has the authoritative copy"""
+MOVE_PHASE_COMPLETED: MovePhase.ValueType  # 6
+MOVE_PHASE_FAILED: MovePhase.ValueType  # 7
+MOVE_PHASE_CANCELLED: MovePhase.ValueType  # 8
+Global___MovePhase: _TypeAlias = MovePhase  # noqa: Y015
+
+class _CopyState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _CopyStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_CopyState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    COPY_STATE_UNSPECIFIED: _CopyState.ValueType  # 0
+    COPY_STATE_INCOMING: _CopyState.ValueType  # 1
+    """on the target, before the switch"""
+    COPY_STATE_KEPT: _CopyState.ValueType  # 2
+    """on the source, until the tasks are healthy on the volume's node"""
+    COPY_STATE_OBSOLETE: _CopyState.ValueType  # 3
+    """to be removed"""
+
+class CopyState(_CopyState, metaclass=_CopyStateEnumTypeWrapper): ...
+
+COPY_STATE_UNSPECIFIED: CopyState.ValueType  # 0
+COPY_STATE_INCOMING: CopyState.ValueType  # 1
+"""on the target, before the switch"""
+COPY_STATE_KEPT: CopyState.ValueType  # 2
+"""on the source, until the tasks are healthy on the volume's node"""
+COPY_STATE_OBSOLETE: CopyState.ValueType  # 3
+"""to be removed"""
+Global___CopyState: _TypeAlias = CopyState  # noqa: Y015
 
 @_typing.final
 class VolumeHold(_message.Message):
@@ -55,3 +120,213 @@ class VolumeHold(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VolumeHold: _TypeAlias = VolumeHold  # noqa: Y015
+
+@_typing.final
+class VolumeMove(_message.Message):
+    """A volume's current or most recent move. Volumes that move together store equal values."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    VOLUME_NAMES_FIELD_NUMBER: _builtins.int
+    SOURCE_NODE_ID_FIELD_NUMBER: _builtins.int
+    TARGET_NODE_ID_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    PHASE_COMPLETE_FIELD_NUMBER: _builtins.int
+    STARTED_AT_MS_FIELD_NUMBER: _builtins.int
+    PROGRESSED_AT_MS_FIELD_NUMBER: _builtins.int
+    STOPPED_AT_MS_FIELD_NUMBER: _builtins.int
+    SWITCHED_AT_MS_FIELD_NUMBER: _builtins.int
+    DATA_BYTES_FIELD_NUMBER: _builtins.int
+    SENT_BYTES_FIELD_NUMBER: _builtins.int
+    INTERRUPTIONS_FIELD_NUMBER: _builtins.int
+    SERVICE_IDS_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    ERROR_CLASS_FIELD_NUMBER: _builtins.int
+    SOURCE_HOSTNAME_FIELD_NUMBER: _builtins.int
+    TARGET_HOSTNAME_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    source_node_id: _builtins.str
+    target_node_id: _builtins.str
+    phase: Global___MovePhase.ValueType
+    phase_complete: _builtins.bool
+    """the nodes have done this phase's work"""
+    started_at_ms: _builtins.int
+    progressed_at_ms: _builtins.int
+    """when the phase began, or the nodes last reported progress"""
+    stopped_at_ms: _builtins.int
+    """when the tasks were asked to stop"""
+    switched_at_ms: _builtins.int
+    """0: the source still has the authoritative copy"""
+    data_bytes: _builtins.int
+    """size of the data that the current or last pass has covered"""
+    sent_bytes: _builtins.int
+    """in all passes"""
+    interruptions: _builtins.int
+    """transfers that failed after they had begun"""
+    error: _builtins.str
+    """why it failed, or why the current phase is being retried"""
+    remedy: _builtins.str
+    error_class: _builtins.str
+    """a class name in swarmpy.errors"""
+    source_hostname: _builtins.str
+    target_hostname: _builtins.str
+    @_builtins.property
+    def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def volume_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """in the same order"""
+
+    @_builtins.property
+    def service_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the services whose tasks were to start at the switch"""
+
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+        volume_names: _abc.Iterable[_builtins.str] | None = ...,
+        source_node_id: _builtins.str = ...,
+        target_node_id: _builtins.str = ...,
+        phase: Global___MovePhase.ValueType = ...,
+        phase_complete: _builtins.bool = ...,
+        started_at_ms: _builtins.int = ...,
+        progressed_at_ms: _builtins.int = ...,
+        stopped_at_ms: _builtins.int = ...,
+        switched_at_ms: _builtins.int = ...,
+        data_bytes: _builtins.int = ...,
+        sent_bytes: _builtins.int = ...,
+        interruptions: _builtins.int = ...,
+        service_ids: _abc.Iterable[_builtins.str] | None = ...,
+        error: _builtins.str = ...,
+        remedy: _builtins.str = ...,
+        error_class: _builtins.str = ...,
+        source_hostname: _builtins.str = ...,
+        target_hostname: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_bytes", b"data_bytes", "error", b"error", "error_class", b"error_class", "id", b"id", "interruptions", b"interruptions", "phase", b"phase", "phase_complete", b"phase_complete", "progressed_at_ms", b"progressed_at_ms", "remedy", b"remedy", "sent_bytes", b"sent_bytes", "service_ids", b"service_ids", "source_hostname", b"source_hostname", "source_node_id", b"source_node_id", "started_at_ms", b"started_at_ms", "stopped_at_ms", b"stopped_at_ms", "switched_at_ms", b"switched_at_ms", "target_hostname", b"target_hostname", "target_node_id", b"target_node_id", "volume_ids", b"volume_ids", "volume_names", b"volume_names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeMove: _TypeAlias = VolumeMove  # noqa: Y015
+
+@_typing.final
+class VolumeCopy(_message.Message):
+    """Data of a move on a node that is not the volume's authoritative copy."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
+    MOVE_ID_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    HAS_VOLUME_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    hostname: _builtins.str
+    """identifies the host if it joins again as a new node"""
+    move_id: _builtins.str
+    state: Global___CopyState.ValueType
+    has_volume: _builtins.bool
+    """the node may have it as a volume, and not only as a staging copy"""
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+        hostname: _builtins.str = ...,
+        move_id: _builtins.str = ...,
+        state: Global___CopyState.ValueType = ...,
+        has_volume: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_volume", b"has_volume", "hostname", b"hostname", "move_id", b"move_id", "node_id", b"node_id", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeCopy: _TypeAlias = VolumeCopy  # noqa: Y015
+
+@_typing.final
+class MoveVolumeRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
+    AVOID_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    """id, unique id prefix or name"""
+    node: _builtins.str
+    """id, unique id prefix or hostname; empty: the leader chooses"""
+    force: _builtins.bool
+    """also if a task would lose the content of a node-scoped volume"""
+    @_builtins.property
+    def avoid(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """nodes that the leader must not choose"""
+
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+        node: _builtins.str = ...,
+        force: _builtins.bool = ...,
+        avoid: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["avoid", b"avoid", "force", b"force", "node", b"node", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MoveVolumeRequest: _TypeAlias = MoveVolumeRequest  # noqa: Y015
+
+@_typing.final
+class CancelVolumeMoveRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CancelVolumeMoveRequest: _TypeAlias = CancelVolumeMoveRequest  # noqa: Y015
+
+@_typing.final
+class SyncProgress(_message.Message):
+    """A node's progress in a "volume.sync" transfer."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DATA_BYTES_FIELD_NUMBER: _builtins.int
+    SENT_BYTES_FIELD_NUMBER: _builtins.int
+    COMPLETE_FIELD_NUMBER: _builtins.int
+    data_bytes: _builtins.int
+    sent_bytes: _builtins.int
+    complete: _builtins.bool
+    """the last frame: the step has succeeded"""
+    def __init__(
+        self,
+        *,
+        data_bytes: _builtins.int = ...,
+        sent_bytes: _builtins.int = ...,
+        complete: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete", b"complete", "data_bytes", b"data_bytes", "sent_bytes", b"sent_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SyncProgress: _TypeAlias = SyncProgress  # noqa: Y015

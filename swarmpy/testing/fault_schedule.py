@@ -6,16 +6,35 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeAlias
 
+from swarmpy.pb.volume_move_pb2 import (
+    MOVE_PHASE_COMMITTING,
+    MOVE_PHASE_COMPLETED,
+    MOVE_PHASE_COPYING,
+    MOVE_PHASE_STARTING,
+    MOVE_PHASE_STOPPING,
+    MOVE_PHASE_SYNCING,
+)
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.simulated_host import SYNC_S
 
 if TYPE_CHECKING:
     from swarmpy.testing.simulation import Swarm
+    from swarmpy.testing.volume_moves import MovingVolume
 
 PAUSE_S = (1.0, 10.0)
 LASTS_S = (0.5, 20.0)
 AT_ONCE = 3
 """Maximum number of concurrent faults."""
+MOVE_PHASES = (
+    MOVE_PHASE_COPYING,
+    MOVE_PHASE_STOPPING,
+    MOVE_PHASE_SYNCING,
+    MOVE_PHASE_COMMITTING,
+    MOVE_PHASE_STARTING,
+    MOVE_PHASE_COMPLETED,
+)
+MOVE_STEP_S = 0.03
+"""About as long as the short phases of a move."""
 
 Fault: TypeAlias = Callable[[], Awaitable[None]]
 
@@ -56,6 +75,18 @@ class FaultSchedule:
                 await asyncio.sleep(self._rng.uniform(*PAUSE_S))
                 faults.create_task(self._inject(self._rng.choice(self._kinds)))
 
+    async def interrupt_moves(self, volume: MovingVolume, seconds: float) -> None:
+        """Take down the source, the target or the leader in random phases of a volume's moves."""
+        loop, swarm = asyncio.get_running_loop(), self._swarm
+        end_s = loop.time() + seconds
+        while loop.time() < end_s:
+            row = await volume.next_phase(self._rng.choice(MOVE_PHASES), PAUSE_S[1])
+            await asyncio.sleep(self._rng.uniform(0.0, MOVE_STEP_S))
+            if row is not None and (leader := swarm.leader()) is not None:
+                nodes = (row.move.source_node_id, row.move.target_node_id, leader.name)
+                shut_down = self._rng.choice((swarm.crash, swarm.stop))
+                await self._take_down(shut_down, self._rng.choice(nodes))
+
     async def _inject(self, fault: Fault) -> None:
         async with self._concurrency:
             await fault()
@@ -69,8 +100,8 @@ class FaultSchedule:
     async def _restart_as_planned(self) -> None:
         await self._take_down(self._swarm.stop_for_restart)
 
-    async def _take_down(self, shut_down: Callable[[str], Awaitable[None]]) -> None:
-        node = self._random_node()
+    async def _take_down(self, shut_down: Callable[[str], Awaitable[None]], node: str = "") -> None:
+        node = node or self._random_node()
         if node in self._down:
             return
         self._down.add(node)

@@ -49,6 +49,11 @@ class Invariants:
         """Ids of the services for which the user has ever chosen start-first."""
         self.acknowledged_index = 0
 
+    @property
+    def applied_index(self) -> int:
+        """The index of the latest transaction that any manager has applied."""
+        return self._checked_index
+
     def led(self, node_id: str, term: int) -> None:
         """Record that a manager is the leader in a term."""
         other = self._leader_of_term.setdefault(term, node_id)

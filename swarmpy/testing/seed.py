@@ -15,12 +15,15 @@ from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.story import Broken
 from swarmpy.testing.ticks import begin_to_tick
 from swarmpy.testing.virtual_loop import Deadlock, run
+from swarmpy.testing.volume_moves import MovingVolume
 from swarmpy.testing.workload import Workload
 
 TROUBLE_S = 60.0
 QUIET_S = 60.0
 RUN_S = 5.0
 """Extra wait before the final check, for a cron job run that has only just started."""
+MOVES_EVERY = 4
+"""Seeds 3, 7, 11 and so on also move a volume, with additional faults aimed at the moves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,22 +77,38 @@ async def _run_scenario(swarm: Swarm, trouble_s: float, quiet_s: float) -> None:
             swarm.stores()[first_manager.name], int(first_manager.clock.now() * 1000)
         )
         await declare_data(swarm.stores()[first_manager.name])
-        workload = Workload(swarm)
+        workload, faults = Workload(swarm), FaultSchedule(swarm)
+        moving = await _moving_volume(swarm)
         async with TaskGroup() as group:
-            watcher = group.create_task(_raise_on_violation(swarm))
+            watchers = [group.create_task(_raise_on_violation(swarm))]
             drivers = [
                 group.create_task(workload.run(trouble_s)),
-                group.create_task(FaultSchedule(swarm).run(trouble_s)),
+                group.create_task(faults.run(trouble_s)),
             ]
+            if moving is not None:
+                watchers.append(group.create_task(moving.write_forever()))
+                drivers.append(group.create_task(moving.move_around(trouble_s)))
+                drivers.append(group.create_task(faults.interrupt_moves(moving, trouble_s)))
             await asyncio.wait(drivers)
             swarm.heal()
             swarm.story.tell("QUIET", seconds=quiet_s)
             await asyncio.sleep(quiet_s)
             if unsettled(swarm, workload):
                 await asyncio.sleep(RUN_S)
-            watcher.cancel()
-        for violation in unsettled(swarm, workload):
+            for watcher in watchers:
+                watcher.cancel()
+        for violation in (*unsettled(swarm, workload), *(moving.unsettled() if moving else ())):
             swarm.story.blame(f"after {quiet_s:g} s without faults: {violation}")
+
+
+async def _moving_volume(swarm: Swarm) -> MovingVolume | None:
+    """Create the volume that this seed moves, if it has moves."""
+    turn, remainder = divmod(swarm.world.seed + 1, MOVES_EVERY)
+    if remainder:
+        return None
+    moving = MovingVolume(swarm, stateful=bool(turn % 2))
+    await moving.create()
+    return moving
 
 
 async def _raise_on_violation(swarm: Swarm) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 from swarmpy.errors import InUse
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_CANCELLED, MOVE_PHASE_COMPLETED, VolumeMove
 from tests.client.fake_swarm import FakeSwarm
 
 
@@ -34,6 +35,14 @@ class FakeVolumes(FakeSwarm):
         self.called("ReattachVolume")
         row = self.find("volumes", request.volume)
         return Volume(id=row.id, spec=row.spec, node_ids=[request.node])
+
+    async def MoveVolume(self, request: Any, context: Any) -> VolumeMove:
+        self.called("MoveVolume")
+        return VolumeMove(target_node_id=request.node, phase=MOVE_PHASE_COMPLETED)
+
+    async def CancelVolumeMove(self, request: Any, context: Any) -> VolumeMove:
+        self.called("CancelVolumeMove")
+        return VolumeMove(volume_names=[request.volume], phase=MOVE_PHASE_CANCELLED)
 
     async def RemoveVolume(self, request: Any, context: Any) -> api.RemoveVolumeResponse:
         self.called("RemoveVolume")

@@ -92,6 +92,8 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert (await client.volume("data")).volume.id == volume.id
     assert (await client.reattach_volume("data", "n2")).node_ids == ["n2"]
     assert not (await client.resolve_images(["web:1"])).errors
+    assert (await client.move_volume("data", "n2")).target_node_id == "n2"
+    assert (await client.cancel_volume_move("data")).volume_names == ["data"]
     await client.remove_volume("data")
     response = await client.deploy(StackSpec(name="shop", services=[web("shop_web")]))
     assert [change.action for change in response.changes] == ["created"]

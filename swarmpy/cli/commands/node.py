@@ -9,6 +9,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.token import ROLES
+from swarmpy.cli.commands.volume_move import move_off_nodes
 from swarmpy.cli.flags.base import (
     ACCEPT_ADD_SUFFIX,
     InspectFlags,
@@ -255,7 +256,14 @@ def drain(
         typer.Option(
             "--force",
             "-f",
-            help="Drain without confirmation, even if the node holds volumes that cannot move.",
+            help="Drain without confirmation, even if volumes stay on the node.",
+        ),
+    ] = False,
+    move_volumes: Annotated[
+        bool,
+        typer.Option(
+            "--move-volumes",
+            help="First move the pinned and slot volumes to other nodes, one task at a time.",
         ),
     ] = False,
 ) -> None:
@@ -264,6 +272,8 @@ def drain(
     Their tasks are rescheduled on other nodes, and they receive no new tasks.
     """
     with SyncClient.connect() as client:
+        if move_volumes:
+            move_off_nodes(client, nodes, force=force)
         confirm_drain(client, nodes, force=force)
         for node in nodes:
             client.update_node(node, availability=AVAILABILITY_DRAIN)

@@ -9,12 +9,14 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.commands import volume_move
 from swarmpy.cli.flags.base import InspectFlags, ListFlags, parse_choice, with_flags
 from swarmpy.cli.flags.parse import pairs
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
+from swarmpy.core.model.volumes import is_before_switch
 from swarmpy.pb.control_pb2 import VolumeSummary
 from swarmpy.pb.specs_pb2 import (
     VOLUME_RETENTION_DELETE,
@@ -25,6 +27,7 @@ from swarmpy.pb.specs_pb2 import (
     VolumeScope,
     VolumeSpec,
 )
+from swarmpy.pb.volume_move_pb2 import COPY_STATE_KEPT, COPY_STATE_OBSOLETE
 
 app = group_app("Manage volumes.\n\nVOLUME is an ID, a unique ID prefix or a name.")
 
@@ -34,6 +37,7 @@ SCOPES = {
     "slot": VOLUME_SCOPE_SLOT,
 }
 RETENTIONS = {"retain": VOLUME_RETENTION_RETAIN, "delete": VOLUME_RETENTION_DELETE}
+COPY_NOTES = {COPY_STATE_KEPT: "previous copy", COPY_STATE_OBSOLETE: "to be removed"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,13 +48,21 @@ class _Row:
     @property
     def nodes(self) -> str:
         ids = self.summary.volume.node_ids
-        return ", ".join(self.hostnames.get(node_id, f"{node_id} (removed)") for node_id in ids)
+        names = ", ".join(self.hostnames.get(node_id, f"{node_id} (removed)") for node_id in ids)
+        move = self.summary.volume.move
+        return f"{names} (moving to {move.target_hostname})" if is_before_switch(move) else names
 
     @property
     def candidates(self) -> str:
-        ids = self.summary.volume.candidate_node_ids
+        volume = self.summary.volume
+        notes = {node_id: node_id for node_id in volume.candidate_node_ids}
+        for copy in volume.copies:
+            if copy.has_volume and copy.state in COPY_NOTES:
+                notes[copy.node_id] = COPY_NOTES[copy.state]
         return ", ".join(
-            f"{self.hostnames[node_id]} ({node_id})" for node_id in ids if node_id in self.hostnames
+            f"{self.hostnames[node_id]} ({note})"
+            for node_id, note in notes.items()
+            if node_id in self.hostnames
         )
 
     @property
@@ -166,6 +178,9 @@ def inspect(volume: Annotated[str, typer.Argument(metavar="VOLUME")], flags: Ins
     """Display detailed information on a volume."""
     with SyncClient.connect() as client:
         render.inspect(client.volume(volume), flags.output)
+
+
+app.command("move")(volume_move.move)
 
 
 @app.command("reattach")

@@ -53,9 +53,10 @@ def confirm_drain(client: SyncClient, nodes: Iterable[str], *, force: bool = Fal
         return
     if not sys.stdin.isatty():
         raise WrongState(
-            f"{holding[0]} has data that cannot move, and there is no terminal to "
+            f"{holding[0]} has data that would stay on it, and there is no terminal to "
             "confirm the drain",
-            remedy=f"to drain it anyway: swarmpy node drain --force {holding[0]}",
+            remedy=f"to move the data: swarmpy node drain --move-volumes {holding[0]}; "
+            f"to drain it anyway: swarmpy node drain --force {holding[0]}",
         )
     typer.confirm("Drain?", abort=True, err=True)
 

@@ -8,6 +8,7 @@ A volume is reattached automatically only when all of these are true:
 - There is exactly one candidate, and it is ready.
 - The candidate joined after the owner was last known to have the current data. A node that was a
   member before that has an older copy, or only shares the owner's engine.
+- A move has not left an outdated copy on the candidate's host.
 
 Otherwise an operator decides, with `swarmpy volume reattach`.
 """
@@ -17,10 +18,16 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from swarmpy.core.model import events
-from swarmpy.core.model.actions import Action, EndTask, SetDesiredState, SetVolumeNodes
+from swarmpy.core.model.actions import (
+    Action,
+    EndTask,
+    SetDesiredState,
+    SetVolumeCopies,
+    SetVolumeNodes,
+)
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
-from swarmpy.core.model.volumes import is_slot_volume
+from swarmpy.core.model.volumes import is_kept, is_slot_volume
 from swarmpy.errors import InUse, WrongState
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
@@ -71,7 +78,12 @@ def reconcile(
         return
     current_since_ms = max(volume.created_at_ms, volume.confirmed_at_ms)
     is_only_copy = len(volume.candidate_node_ids) == len(holders) == 1
-    if is_only_copy and holders[0].created_at_ms > current_since_ms:
+    outdated_on = {copy.hostname for copy in volume.copies if copy.has_volume}
+    if (
+        is_only_copy
+        and holders[0].created_at_ms > current_since_ms
+        and holders[0].description.hostname not in outdated_on
+    ):
         if is_ready(holders[0]):
             yield from reattach(volume, holders[0], nodes, tasks, now_ms)
     elif holders:
@@ -94,7 +106,12 @@ def reattach(
         for candidate_id in volume.candidate_node_ids
         if candidate_id != node.id and candidate_id in members
     )
+    if is_kept(volume, node.id) and owner_id(volume) in members:
+        others += (owner_id(volume),)  # a move is being undone, and its target keeps its data
     yield SetVolumeNodes(volume.id, node.id, others, now_ms)
+    if volume.copies:
+        copies = tuple(copy for copy in volume.copies if copy.node_id != node.id)
+        yield SetVolumeCopies(volume.id, copies)
     all_tasks = list(tasks)
     yield from stop_waiting(volume, all_tasks)
     for task in _users(volume, all_tasks):
@@ -125,7 +142,7 @@ def check_reattach(volume: Volume, node: Node, owner: Node | None, tasks: Iterab
         InUse: a task may still write the volume on its owner.
     """
     name = volume.spec.name
-    if node.id not in volume.candidate_node_ids:
+    if node.id not in volume.candidate_node_ids and not is_kept(volume, node.id):
         raise WrongState(
             f"node {_names([node])} does not report holding the data of volume {name!r}",
             remedy="choose a node under ALSO ON in swarmpy volume ls; a node reports a volume once "

@@ -19,7 +19,7 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import BalancedPort
 from swarmpy.pb.types_pb2 import PortConfig, TaskState
-from swarmpy.pb.volume_move_pb2 import VolumeHold
+from swarmpy.pb.volume_move_pb2 import VolumeCopy, VolumeHold, VolumeMove
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,6 +242,22 @@ class SetVolumeHold:
 
 
 @dataclass(frozen=True, slots=True)
+class SetVolumeMove:
+    """Record the state of a volume's move."""
+
+    volume_id: str
+    move: VolumeMove
+
+
+@dataclass(frozen=True, slots=True)
+class SetVolumeCopies:
+    """Replace the records of the copies that moves have made of a volume or left behind."""
+
+    volume_id: str
+    copies: tuple[VolumeCopy, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class SetRevisionOutcome:
     """Record the outcome of a stack revision's rollout."""
 
@@ -285,6 +301,8 @@ Action: TypeAlias = (
     | RemoveVolume
     | SetVolumeNodes
     | SetVolumeHold
+    | SetVolumeMove
+    | SetVolumeCopies
     | SetRevisionOutcome
     | DeleteRow
     | RecordEvent

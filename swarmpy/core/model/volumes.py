@@ -31,6 +31,12 @@ from swarmpy.pb.specs_pb2 import (
     VolumeSpec,
 )
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
+from swarmpy.pb.volume_move_pb2 import (
+    COPY_STATE_KEPT,
+    MOVE_PHASE_COPYING,
+    MOVE_PHASE_STARTING,
+    VolumeMove,
+)
 
 VolumeLookup: TypeAlias = Callable[[str], Volume | None]
 """Looks up a volume by name, ignoring volumes that are being removed."""
@@ -77,6 +83,21 @@ def is_bound(volume: Volume) -> bool:
 def is_held(volume: Volume) -> bool:
     """Return whether a hold keeps the volume's tasks from running (core/volumes/hold.py)."""
     return volume.HasField("hold") and not volume.hold.live
+
+
+def is_moving(volume: Volume) -> bool:
+    """Return whether the volume has a move that has not finished (core/volumes/move.py)."""
+    return MOVE_PHASE_COPYING <= volume.move.phase <= MOVE_PHASE_STARTING
+
+
+def is_before_switch(move: VolumeMove) -> bool:
+    """Return whether a move is in progress and its source still has the authoritative copy."""
+    return MOVE_PHASE_COPYING <= move.phase < MOVE_PHASE_STARTING
+
+
+def is_kept(volume: Volume, node_id: str) -> bool:
+    """Return whether the node has a previous copy that the volume can be reattached to."""
+    return any(copy.node_id == node_id and copy.state == COPY_STATE_KEPT for copy in volume.copies)
 
 
 def is_sub_path(path: str) -> bool:

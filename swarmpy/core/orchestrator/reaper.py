@@ -62,7 +62,8 @@ def reap_volume(
     deleted) and `tasks` are the owner's tasks.
     """
     if volume.removing:
-        if any(node_id in nodes for node_id in volume.node_ids):
+        holders = (*volume.node_ids, *(copy.node_id for copy in volume.copies))
+        if any(node_id in nodes for node_id in holders):
             return NO_ACTION
         return Decision((DeleteRow("volumes", volume.id),))
     if not is_slot_volume(volume):

@@ -21,7 +21,7 @@ from swarmpy.core.model.actions import (
 from swarmpy.core.model.events import volume_event
 from swarmpy.core.model.slots import slot_key
 from swarmpy.core.model.task import has_node, is_live, should_run
-from swarmpy.core.model.volumes import is_bound, is_held, mounted_volumes
+from swarmpy.core.model.volumes import is_bound, is_held, is_moving, mounted_volumes
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import successor
 from swarmpy.errors import InUse, WrongState
@@ -37,6 +37,11 @@ def check_available(volume: Volume) -> None:
     name = volume.spec.name
     if volume.removing:
         raise WrongState(f"volume {name!r} is being removed", remedy="swarmpy volume ls")
+    if is_moving(volume):
+        raise InUse(
+            f"volume {name!r} is being moved to {volume.move.target_hostname}",
+            remedy=f"wait for the move, or cancel it: swarmpy volume move --cancel {name}",
+        )
     if volume.HasField("hold"):
         raise InUse(
             f"a {volume.hold.purpose} of volume {name!r} is in progress",

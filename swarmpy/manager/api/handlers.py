@@ -24,6 +24,7 @@ from swarmpy.manager.api.stacks import Stacks
 from swarmpy.manager.api.storage import Storage
 from swarmpy.manager.api.streams import Exec, Logs, PortForward
 from swarmpy.manager.api.tasks import Explain, Tasks, Usage
+from swarmpy.manager.api.volume_moves import VolumeMoves
 from swarmpy.manager.api.volumes import Volumes
 from swarmpy.manager.api.watch import Events, Watch
 from swarmpy.manager.context import ManagerContext
@@ -47,5 +48,6 @@ def control_handlers(
         PushedImages(ctx, leader_state),
         Metrics(ctx, leader_state),
         Dashboard(ctx),
+        VolumeMoves(ctx),
         Audit(ctx, transport),
     ]

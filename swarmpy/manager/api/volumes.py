@@ -14,8 +14,9 @@ from swarmpy.core.model.events import task_name
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.service import desired_slots
 from swarmpy.core.model.task import is_live
-from swarmpy.core.model.volumes import is_slot_volume, mounted_volumes
+from swarmpy.core.model.volumes import is_before_switch, is_slot_volume, mounted_volumes
 from swarmpy.core.validation.files import validate_volume
+from swarmpy.core.volumes.hold import check_available
 from swarmpy.errors import AlreadyExists, InUse, WrongState
 from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.context import ManagerContext
@@ -121,9 +122,12 @@ class Volumes:
                 )
             node, owner = _find_holder(view, row, request.node), owner_id(row)
             if node.id != owner:
+                if is_before_switch(row.move) or row.HasField("hold"):
+                    check_available(row)
                 tasks = view.tasks.by("node_id", owner) if owner else []
                 check_reattach(row, node, view.nodes.find(owner), tasks)
-                members = [node_id for node_id in row.candidate_node_ids if node_id in view.nodes]
+                holders = (owner, *row.candidate_node_ids)
+                members = [node_id for node_id in holders if node_id in view.nodes]
                 now_ms = self._ctx.now_ms
                 apply_actions(
                     tx, reattach(row, node, members, tasks, now_ms), self._ctx.ids, now_ms

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeAlias
 
+from swarmpy.core.volumes import transfers as volume_moves
 from swarmpy.errors import PermissionDenied
 from swarmpy.manager.images.queries import may_fetch
 from swarmpy.pb.transfer_pb2 import TransferRequest
@@ -13,8 +14,15 @@ from swarmpy.store.view import View
 Rule: TypeAlias = Callable[[View, str, str, str], bool]
 """(view, caller's node id, serving node's id, subject) -> whether the stream is allowed."""
 
+
+def _for_volume_move(view: View, caller_id: str, serving_id: str, subject: str) -> bool:
+    volume = view.volumes.find(subject.partition("/")[0])
+    return volume_moves.may_read(volume, caller_id, serving_id, subject)
+
+
 NODE_RULES: dict[str, Rule] = {
     "image.fetch": may_fetch,
+    volume_moves.SOURCE: _for_volume_move,
 }
 """By kind of stream. Only the leader opens the kinds that are not listed."""
 

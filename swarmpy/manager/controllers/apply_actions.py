@@ -40,7 +40,9 @@ from swarmpy.core.model.actions import (
     SetReplicas,
     SetRevisionOutcome,
     SetRollout,
+    SetVolumeCopies,
     SetVolumeHold,
+    SetVolumeMove,
     SetVolumeNodes,
     StartAt,
 )
@@ -88,7 +90,7 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
         return False
     claimed: dict[str, str] = {}
     for use in used:
-        if use.has_name_conflict:
+        if use.has_name_conflict or (use.volume is None and _is_service_removing(tx, task)):
             return False
         tx.volumes.check(use.declared.id)
         if use.volume is None:
@@ -108,6 +110,13 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
         claimed[use.source] = row.id
     task.volumes.update(claimed)
     return True
+
+
+def _is_service_removing(tx: Transaction, task: Task) -> bool:
+    """A slot volume that was just removed with its service must not be created again."""
+    tx.services.check(task.service_id)
+    service = tx.view.services.find(task.service_id)
+    return service is not None and service.removing
 
 
 def _bind_volume(tx: Transaction, row: Volume, declared_id: str, task: Task, node_id: str) -> None:
@@ -150,7 +159,7 @@ def apply_actions(tx: Transaction, actions: Iterable[Action], ids: IdSource, now
                 _create(tx, action, ids)
             case RecordSchedule():
                 _record_schedule(tx, action)
-            case SetVolumeHold():
+            case SetVolumeHold() | SetVolumeMove() | SetVolumeCopies():
                 _edit_volume(tx, action)
             case DeleteTask() | DeleteRow():
                 _delete(tx, action)
@@ -263,11 +272,18 @@ def _record_schedule(tx: Transaction, action: RecordSchedule) -> None:
         cron_job.last_scheduled_at_ms = action.started_ms or cron_job.last_scheduled_at_ms
 
 
-def _edit_volume(tx: Transaction, action: SetVolumeHold) -> None:
+def _edit_volume(tx: Transaction, action: SetVolumeHold | SetVolumeMove | SetVolumeCopies) -> None:
     with tx.volumes.edit(action.volume_id) as volume:
-        volume.ClearField("hold")
-        if action.hold is not None:
-            volume.hold.CopyFrom(action.hold)
+        match action:
+            case SetVolumeHold(_, hold):
+                volume.ClearField("hold")
+                if hold is not None:
+                    volume.hold.CopyFrom(hold)
+            case SetVolumeMove(_, move):
+                volume.move.CopyFrom(move)
+            case SetVolumeCopies(_, copies):
+                del volume.copies[:]
+                volume.copies.extend(copies)
 
 
 def _edit_other(

@@ -95,7 +95,7 @@ class VolumeController(Controller):
             case "services":
                 return [volume.id for volume in view.volumes.by("service_id", change.id)]
             case "nodes":
-                indexes = ("node_id", "candidate_node_id")
+                indexes = ("node_id", "candidate_node_id", "copy_node_id")
                 return [row.id for index in indexes for row in view.volumes.by(index, change.id)]
             case _:
                 return []
@@ -119,10 +119,9 @@ class VolumeController(Controller):
         volume = view.volumes.find(key)
         if volume is None:
             return NO_ACTION
-        nodes = {node_id for node_id in volume.node_ids if node_id in view.nodes}
         service = view.services.find(volume.service_id)
         tasks = view.tasks.by("service_id", volume.service_id) if volume.service_id else []
-        removal = reap_volume(volume, nodes, service, tasks)
+        removal = reap_volume(volume, view.nodes.by_id(), service, tasks)
         if removal.actions or volume.removing:
             return removal
         return Decision(tuple(_reattachment(view, volume, now_ms)))

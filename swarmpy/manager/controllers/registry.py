@@ -28,7 +28,7 @@ from swarmpy.manager.controllers.reaper import StackReaper, TaskReaper, VolumeCo
 from swarmpy.manager.controllers.routes import RouteController
 from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
-from swarmpy.manager.volumes.controllers import VolumeHoldController
+from swarmpy.manager.volumes.controllers import VolumeHoldController, VolumeMoveController
 
 PLACEMENT_CONTROLLERS: tuple[type[Controller], ...] = (Allocator, Scheduler, PreemptionController)
 
@@ -50,6 +50,7 @@ ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
     StackOutcomeController,
     VolumeController,
     VolumeHoldController,
+    VolumeMoveController,
     RouteController,
 )
 """core/README.md lists which controller owns which field."""

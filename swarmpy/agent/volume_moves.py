@@ -1,0 +1,134 @@
+"""Serves this node's part of volume moves. core/volumes/transfers.py describes the streams."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final
+from weakref import WeakValueDictionary
+
+import structlog
+
+from swarmpy.core.volumes import transfers as kinds
+from swarmpy.errors import AlreadyExists, InUse, SwarmPyError, Unavailable
+from swarmpy.interfaces import Clock, Runtime
+from swarmpy.interfaces.transfer import Transfers, TransferStream
+from swarmpy.interfaces.volume_data import CopyResult, Progress, Staging
+from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.volume_move_pb2 import SyncProgress
+from swarmpy.task_group import TaskGroup
+
+log = structlog.get_logger()
+
+PROGRESS_S: Final = 1.0
+UNUSED_WAIT_S: Final = 15.0
+"""How long the final pass waits for containers that the managers no longer know to stop."""
+UNUSED_POLL_S: Final = 0.25
+CONFIRMED: Final = b"confirmed"
+"""The source's last frame. In the final pass, it confirms that nothing had the volume mounted."""
+
+Step = Callable[[Volume, Progress], Awaitable[None]]
+
+
+class VolumeMoveHandlers:
+    """The handlers of a move's streams. They keep no state: the leader repeats a lost step."""
+
+    def __init__(self, runtime: Runtime, transfers: Transfers, clock: Clock) -> None:
+        self._runtime = runtime
+        self._transfers = transfers
+        self._clock = clock
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        """By volume id. A step that the leader has abandoned ends before the next one begins."""
+
+    def register(self) -> None:
+        self._transfers.serve(kinds.SYNC, partial(self._serve, self._sync))
+        self._transfers.serve(kinds.COMMIT, partial(self._serve, self._commit))
+        self._transfers.serve(kinds.CLEAN, partial(self._serve, self._clean))
+        self._transfers.serve(kinds.SOURCE, self._serve_source)
+
+    async def _serve(self, step: Step, stream: TransferStream, volume_id: str) -> None:
+        """Run a step for the leader and report its progress. Cancel it if the leader is gone."""
+        request = await stream.receive()
+        if request is None:
+            return
+        progress, changed = SyncProgress(), asyncio.Event()
+
+        def on_progress(totals: CopyResult) -> None:
+            progress.data_bytes, progress.sent_bytes = totals.data_bytes, totals.sent_bytes
+            changed.set()
+
+        async def report() -> None:
+            while True:
+                await changed.wait()
+                changed.clear()
+                await stream.send(progress.SerializeToString())
+                await self._clock.sleep(PROGRESS_S)
+
+        async def watch_leader() -> None:
+            await stream.receive()
+            raise Unavailable("the leader has abandoned the transfer")
+
+        try:
+            async with self._locks.setdefault(volume_id, asyncio.Lock()), TaskGroup() as group:
+                helpers = [group.create_task(report()), group.create_task(watch_leader())]
+                await step(Volume.FromString(request), on_progress)
+                for helper in helpers:
+                    helper.cancel()
+        except ExceptionGroup as errors:
+            if all(isinstance(error, SwarmPyError) for error in errors.exceptions):
+                raise errors.exceptions[0] from None
+            raise
+        progress.complete = True
+        await stream.send(progress.SerializeToString())
+
+    async def _sync(self, volume: Volume, progress: Progress) -> None:
+        data, move = self._runtime.volume_data, volume.move
+        await self._refuse_existing(volume)
+        subject = kinds.source_subject(volume)
+        async with self._transfers.open(move.source_node_id, kinds.SOURCE, subject) as source:
+            totals = await data.sync_target(volume, kinds.staging_id(move.id), source, progress)
+            if await source.receive() != CONFIRMED:
+                raise Unavailable("the source node did not confirm the copy")
+        await self._refuse_existing(volume)
+        progress(totals)
+
+    async def _refuse_existing(self, volume: Volume) -> None:
+        if await self._runtime.volume_data.has_data(volume):
+            name = volume.spec.name
+            raise AlreadyExists(
+                f"the target node already has data of volume {name!r}, which a move never "
+                "overwrites",
+                remedy=f"remove {name}.{volume.id} there, unless both nodes share one engine",
+            )
+
+    async def _commit(self, volume: Volume, _progress: Progress) -> None:
+        await self._runtime.volume_data.commit(volume, kinds.staging_id(volume.move.id))
+
+    async def _clean(self, volume: Volume, _progress: Progress) -> None:
+        """Remove the one copy that the leader has listed in the volume."""
+        [copy] = volume.copies
+        await self._runtime.volume_data.discard(Staging(volume.id, kinds.staging_id(copy.move_id)))
+        if copy.has_volume:
+            await self._runtime.remove_volume(volume)
+            log.info("volume_copy_removed", volume=volume.spec.name, id=volume.id)
+
+    async def _serve_source(self, stream: TransferStream, subject: str) -> None:
+        volume, is_final = kinds.parse_source_subject(subject)
+        if is_final:
+            await self._require_unused(volume, UNUSED_WAIT_S)
+        await self._runtime.volume_data.sync_source(volume, stream)
+        if is_final:
+            await self._require_unused(volume, 0)
+        await stream.send(CONFIRMED)
+
+    async def _require_unused(self, volume: Volume, wait_s: float) -> None:
+        deadline_s = self._clock.monotonic() + wait_s
+        while await self._runtime.volume_data.in_use(volume):
+            if self._clock.monotonic() >= deadline_s:
+                name = f"{volume.spec.name}.{volume.id}"
+                raise InUse(
+                    f"a container that is not one of its tasks uses volume {volume.spec.name!r}",
+                    remedy=f"stop it on the source node; see docker ps --filter volume={name}",
+                )
+            await self._clock.sleep(UNUSED_POLL_S)

@@ -1,0 +1,145 @@
+"""`swarmpy volume move`, and the moves of `swarmpy node drain --move-volumes`."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.commands.system import format_size
+from swarmpy.cli.output import render
+from swarmpy.cli.output.messages import escape_controls
+from swarmpy.core.model.volumes import is_bound
+from swarmpy.errors import SwarmPyError
+from swarmpy.pb.volume_move_pb2 import (
+    MOVE_PHASE_COMMITTING,
+    MOVE_PHASE_COMPLETED,
+    MOVE_PHASE_COPYING,
+    MOVE_PHASE_STARTING,
+    MOVE_PHASE_STOPPING,
+    MOVE_PHASE_SYNCING,
+    VolumeMove,
+)
+
+_PHASES = {
+    MOVE_PHASE_COPYING: "copying from {source} to {target}",
+    MOVE_PHASE_STOPPING: "stopping its tasks on {source}",
+    MOVE_PHASE_SYNCING: "copying the changes and verifying",
+    MOVE_PHASE_COMMITTING: "switching to {target}",
+    MOVE_PHASE_STARTING: "waiting for its tasks to be healthy on {target}",
+}
+CLEAR_LINE = "\r\x1b[K"
+
+
+def move(
+    volume: Annotated[str, typer.Argument(metavar="VOLUME")],
+    node: Annotated[str, typer.Argument(metavar="[NODE]", show_default=False)] = "",
+    cancel: Annotated[
+        bool, typer.Option("--cancel", help="Cancel the volume's move. Takes no NODE.")
+    ] = False,
+    detach: Annotated[
+        bool,
+        typer.Option("--detach", "-d", help="Exit immediately instead of waiting for completion."),
+    ] = False,
+    force: Annotated[
+        bool,
+        typer.Option(
+            "--force",
+            "-f",
+            help="Move even if a task would start with an empty node-scoped volume.",
+        ),
+    ] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Suppress progress output.")] = False,
+) -> None:
+    """Move a pinned or slot volume and its tasks to another node.
+
+    The data is copied while the tasks run. They are then stopped until the changes are copied and
+    verified. The old copy is removed when they are healthy on NODE. Their other volumes move too.
+    """
+    if cancel == bool(node):
+        raise typer.BadParameter("specify either NODE or --cancel")
+    with SyncClient.connect() as client:
+        if cancel:
+            render.echo(escape_controls(client.cancel_volume_move(volume).error))
+            return
+        started = client.move_volume(volume, node, force=force, wait=False)
+        if detach and started.id:
+            render.echo(f"{_names(started)}: moving to {escape_controls(started.target_hostname)}")
+        else:
+            _follow(client, started, quiet=quiet)
+
+
+def move_off_nodes(client: SyncClient, nodes: Sequence[str], *, force: bool) -> None:
+    """Move every pinned and slot volume to a node other than these, one group at a time."""
+    for node in nodes:
+        while remaining := [
+            item.volume
+            for item in client.volumes(node=node)
+            if is_bound(item.volume) and not item.volume.removing
+        ]:
+            volume = min(remaining, key=lambda volume: volume.spec.name)
+            try:
+                started = client.move_volume(volume.id, avoid=nodes, force=force, wait=False)
+                _follow(client, started, quiet=False)
+            except SwarmPyError as error:
+                raise type(error)(
+                    f"{error.message}\nno node was drained", remedy=error.remedy
+                ) from error
+
+
+def _follow(client: SyncClient, started: VolumeMove, *, quiet: bool) -> None:
+    """Show a move's progress on stderr, and its result on stdout."""
+    last, progress = started, _ProgressLines()
+    try:
+        for last in client.follow_volume_move(started):
+            if not quiet and last.phase != MOVE_PHASE_COMPLETED:
+                progress.show(last)
+    except KeyboardInterrupt:
+        progress.end()
+        name = started.volume_names[0]
+        render.warn(f"the move continues; to cancel it: swarmpy volume move --cancel {name}")
+        raise
+    finally:
+        progress.end()
+    target = escape_controls(last.target_hostname)
+    if not last.id:
+        render.echo(f"{_names(last)}: already on {target}")
+        return
+    stopped_s = (last.switched_at_ms - last.stopped_at_ms) / 1000
+    downtime = f", tasks stopped for {stopped_s:.1f}s" if last.service_ids else ""
+    render.echo(f"{_names(last)}: moved to {target} ({format_size(last.data_bytes)}{downtime})")
+
+
+class _ProgressLines:
+    """Prints a line for each phase. On a terminal, the current one also counts the bytes."""
+
+    def __init__(self) -> None:
+        self._status = ""
+        self._is_line_open = False
+
+    def show(self, state: VolumeMove) -> None:
+        phase = _PHASES[state.phase].format(
+            source=state.source_hostname, target=state.target_hostname
+        )
+        retry = f"; retrying: {state.error}" if state.error else ""
+        status = escape_controls(f"{_names(state)}: {phase}{retry}")
+        if status != self._status:
+            self.end()
+            self._status = status
+            render.write(f"{status}\n", sys.stderr)
+        if state.phase in {MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING} and sys.stderr.isatty():
+            sys.stderr.write(f"{CLEAR_LINE}  {format_size(state.sent_bytes)} sent")
+            sys.stderr.flush()
+            self._is_line_open = True
+
+    def end(self) -> None:
+        if self._is_line_open:
+            sys.stderr.write(CLEAR_LINE)
+            self._is_line_open = False
+
+
+def _names(state: VolumeMove) -> str:
+    return ", ".join(state.volume_names)

@@ -1,0 +1,304 @@
+"""Decides which volumes move together, and whether their tasks can run on a target node.
+
+A task needs all its bound volumes on one node. A move therefore includes every volume on the same
+node that is connected to the requested one through a task, or through a task that a service or cron
+job would create.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from swarmpy.core.allocator.volume_reattach import can_be_reattached, owner_id
+from swarmpy.core.model.actions import AssignTask
+from swarmpy.core.model.events import node_name
+from swarmpy.core.model.node import is_ready, is_schedulable
+from swarmpy.core.model.service import desired_slots, is_stateful
+from swarmpy.core.model.task import has_node, is_live, should_run
+from swarmpy.core.model.volumes import (
+    VolumeLookup,
+    is_kept,
+    mounted_volumes,
+    volume_uses,
+    volumes_empty_elsewhere,
+)
+from swarmpy.core.orchestrator.task_factory import new_task, successor
+from swarmpy.core.scheduler.context import SchedulingContext
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
+from swarmpy.core.scheduler.filters.pipeline import FILTERS, NODE_FILTERS, applicable_filters
+from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
+from swarmpy.core.scheduler.place import place
+from swarmpy.core.scheduler.topology import TopologyIndex
+from swarmpy.core.volumes.hold import TaskLookup, check_available
+from swarmpy.errors import AlreadyExists, CannotBePlaced, SwarmPyError, WrongState
+from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task, Volume
+from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
+from swarmpy.pb.volume_move_pb2 import VolumeMove
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterState:
+    """What the decisions about moves read."""
+
+    nodes: Mapping[str, Node]
+    services: Mapping[str, Service]
+    cron_jobs: Iterable[CronJob]
+    volumes: Iterable[Volume]
+    tasks: Iterable[Task]
+    tasks_on: TaskLookup
+    tasks_of: TaskLookup
+    find_volume: VolumeLookup
+    context: SchedulingContext
+    now_ms: int
+
+    def name_of(self, node_id: str) -> str:
+        return node_name(self.nodes.get(node_id), node_id)
+
+
+@dataclass(frozen=True, slots=True)
+class MovePlan:
+    volumes: tuple[Volume, ...]
+    source_id: str
+    target_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class _Group:
+    """Volumes that must be on the same node, and what uses them."""
+
+    volumes: tuple[Volume, ...]
+    tasks: tuple[Task, ...]
+    """The tasks that run or wait to run."""
+    templates: tuple[Task, ...]
+    """Examples of the tasks that services and cron jobs would create."""
+
+
+def plan_move(
+    volume: Volume, targets: Sequence[Node], state: ClusterState, *, force: bool = False
+) -> MovePlan:
+    """Return the move of a volume to the least loaded of `targets` that can run its tasks.
+
+    Raises:
+        WrongState: this volume, or one that has to move with it, cannot be moved.
+        InUse: one of them has a hold or a move.
+        AlreadyExists: the only target has data of one of them.
+        CannotBePlaced: no target can run the tasks.
+    """
+    check_movable(volume)
+    source = state.nodes.get(owner_id(volume))
+    if source is None or not is_ready(source):
+        raise WrongState(
+            f"volume {volume.spec.name!r} is on node {state.name_of(owner_id(volume))}, which is "
+            + ("no longer in the swarm" if source is None else "not ready"),
+            remedy="start that node; if its host has joined again: swarmpy volume reattach",
+        )
+    group = _group_of(volume, state)
+    for member in group.volumes:
+        check_movable(member)
+        check_available(member)
+    _check_users(group, state, force=force)
+    infos = _node_infos(group, state)
+    errors: list[SwarmPyError] = []
+    for target in sorted(targets, key=lambda node: _rank(infos[node.id])):
+        try:
+            _check_no_data(group, target, state)
+            _check_placement(group, infos[target.id], infos, state)
+        except SwarmPyError as error:
+            errors.append(error)
+        else:
+            return MovePlan(group.volumes, source.id, target.id)
+    if len(errors) == 1:
+        raise errors[0]
+    raise CannotBePlaced(
+        f"no other node can take volume {volume.spec.name!r}"
+        + "".join(f"; {error.message}" for error in errors[:3]),
+        remedy=errors[0].remedy if errors else "add a node, or upgrade the other nodes",
+    )
+
+
+def check_movable(volume: Volume) -> None:
+    """Raise WrongState unless the volume's data is a directory on exactly one node."""
+    name, spec = volume.spec.name, volume.spec
+    if volume.removing:
+        raise WrongState(f"volume {name!r} is being removed", remedy="swarmpy volume ls")
+    if not can_be_reattached(volume):
+        raise WrongState(
+            f"volume {name!r} cannot be moved: it must be a pinned volume, or the slot volume of "
+            "one task",
+            remedy="see swarmpy volume ls; the data of a node-scoped volume can be copied with "
+            "swarmpy volume backup and restore",
+        )
+    if not volume.node_ids:
+        raise WrongState(
+            f"volume {name!r} is not on a node yet, so there is no data to move",
+            remedy="its first task decides the node; give that service a placement constraint",
+        )
+    if spec.driver not in {"", "local"} or "device" in spec.options:
+        storage = f"device {spec.options['device']}" if "device" in spec.options else "its driver"
+        raise WrongState(
+            f"volume {name!r} cannot be moved: its data is stored by {storage}",
+            remedy="move the data with that storage's tools, then: swarmpy volume reattach",
+        )
+
+
+def check_unchanged(
+    volumes: Sequence[Volume], move: VolumeMove, state: ClusterState
+) -> Sequence[Task]:
+    """Repeat the checks of `plan_move` that can fail later, and return the tasks that move.
+
+    Raises:
+        WrongState: a task now also needs a volume that is not part of the move.
+        CannotBePlaced: the target can no longer run the tasks.
+    """
+    group = _group_of(volumes[0], state, also=volumes)
+    for volume in group.volumes:
+        if volume.id not in move.volume_ids:
+            raise WrongState(f"its tasks now also use volume {volume.spec.name}")
+    _check_users(group, state, force=True)
+    infos = _node_infos(group, state)
+    _check_placement(group, infos[move.target_node_id], infos, state)
+    return group.tasks
+
+
+def mounts(task: Task, volume: Volume, state: ClusterState) -> bool:
+    """Return whether a task has the volume, or will get it when it is assigned."""
+    return any(other.id == volume.id for other in _volumes_of(task, state))
+
+
+def _volumes_of(task: Task, state: ClusterState) -> list[Volume]:
+    return [use.volume for use in volume_uses(task, state.find_volume) if use.volume is not None]
+
+
+def _group_of(volume: Volume, state: ClusterState, also: Iterable[Volume] = ()) -> _Group:
+    source_id = owner_id(volume)
+    users = [service for service in state.services.values() if _mounts_volumes(service)]
+    tasks = (task for service in state.services for task in state.tasks_of(service))
+    candidates = (*(task for task in tasks if _is_wanted(task)), *_templates(users, state))
+    remaining = [
+        (task, on_source)
+        for task in candidates
+        if (
+            on_source := {
+                row.id: row
+                for row in _volumes_of(task, state)
+                if can_be_reattached(row) and owner_id(row) == source_id
+            }
+        )
+    ]
+    volumes = {row.id: row for row in (volume, *also)}
+    members: list[Task] = []
+    while joining := [entry for entry in remaining if entry[1].keys() & volumes.keys()]:
+        remaining = [entry for entry in remaining if not entry[1].keys() & volumes.keys()]
+        for task, on_source in joining:
+            members.append(task)
+            volumes.update(on_source)
+    return _Group(
+        tuple(volumes.values()),
+        tuple(task for task in members if task.id),
+        tuple(task for task in members if not task.id),
+    )
+
+
+def _mounts_volumes(service: Service) -> bool:
+    return not service.removing and any(mounted_volumes(service.spec.task))
+
+
+def _is_wanted(task: Task) -> bool:
+    """Return whether a task runs or will run, and may have a bound volume."""
+    return should_run(task) and (bool(task.volumes) or (is_live(task) and not has_node(task)))
+
+
+def _templates(services: Iterable[Service], state: ClusterState) -> Iterator[Task]:
+    slots: dict[str, set[int]] = {}
+    for volume in state.volumes:
+        slots.setdefault(volume.service_id, set()).add(volume.slot)
+    for service in services:
+        if is_stateful(service):
+            numbers = sorted({*desired_slots(service), *slots.get(service.id, ())})
+            yield from (new_task(service, slot=number) for number in numbers)
+        else:
+            yield new_task(service, slot=1)
+    for cron_job in state.cron_jobs:
+        yield Task(spec=cron_job.spec.job.task, service_name=cron_job.spec.name, slot=1)
+
+
+def _check_users(group: _Group, state: ClusterState, *, force: bool) -> None:
+    name = group.volumes[0].spec.name
+    for task in group.tasks:
+        if not task.slot:
+            raise WrongState(
+                f"volume {name!r} cannot be moved: global service {task.service_name} uses it, and "
+                "a global task cannot change its node",
+                remedy=f"remove {task.service_name} or its mount first",
+            )
+    assigned = [task for task in group.tasks if has_node(task)]
+    for local, services in volumes_empty_elsewhere(state.volumes, assigned).items():
+        if not force:
+            raise WrongState(
+                f"{services} would start with an empty volume {local} after the move of {name!r}: "
+                "a node-scoped volume stays on its node",
+                remedy="to move it anyway, add --force",
+            )
+
+
+def _check_no_data(group: _Group, target: Node, state: ClusterState) -> None:
+    where = state.name_of(target.id)
+    for volume in group.volumes:
+        name = volume.spec.name
+        if is_kept(volume, target.id):
+            raise AlreadyExists(
+                f"node {where} keeps the previous copy of volume {name!r} until its task is "
+                "healthy",
+                remedy="repair the task first, or return to that copy and lose later writes: "
+                f"swarmpy volume reattach {name} {where}",
+            )
+        if target.id in volume.candidate_node_ids:
+            raise AlreadyExists(
+                f"node {where} already has data of volume {name!r}, which a move never overwrites",
+                remedy=f"use it with swarmpy volume reattach, or remove {name}.{volume.id} there",
+            )
+
+
+def _node_infos(group: _Group, state: ClusterState) -> dict[str, NodeInfo]:
+    """Return the nodes as they will be once the group's tasks have stopped."""
+    moving = {task.id for task in group.tasks}
+    others = (task for task in state.tasks if task.id not in moving)
+    return build_node_infos(state.nodes.values(), others, state.now_ms)
+
+
+def _rank(info: NodeInfo) -> tuple[bool, int, str]:
+    return (not is_schedulable(info.node), info.tasks, info.name)
+
+
+def _check_placement(
+    group: _Group, info: NodeInfo, infos: Mapping[str, NodeInfo], state: ClusterState
+) -> None:
+    """Raise CannotBePlaced unless the scheduler would assign all the group's tasks to the node."""
+    for template in (*group.templates, Task()):
+        _require(NODE_FILTERS, template, TaskRequirements.of(template), info)
+    probes = {task.id: successor(task) for task in group.tasks}
+    for task_id, probe in probes.items():
+        probe.id, probe.node_id, probe.status.state = task_id, info.id, TASK_STATE_PENDING
+    actions = place(probes.values(), infos, state.context)
+    placed = [probes.pop(action.task_id) for action in actions if isinstance(action, AssignTask)]
+    try:
+        for probe in probes.values():
+            topology = TopologyIndex(infos.values(), state.services)
+            requirements = TaskRequirements.of(probe).with_topology(topology, [info])
+            _require(FILTERS, probe, requirements, info)
+    finally:
+        for probe in placed:
+            info.remove(probe)
+
+
+def _require(
+    filters: Iterable[Filter], task: Task, requirements: TaskRequirements, info: NodeInfo
+) -> None:
+    for check in applicable_filters(filters, requirements):
+        if not check.passes(requirements, info):
+            what = f"run {task.name or task.service_name}" if task.service_name else "take tasks"
+            raise CannotBePlaced(
+                f"node {info.name} cannot {what}: {check.explain(requirements, info)}",
+                remedy=check.remedy(requirements, info),
+            )

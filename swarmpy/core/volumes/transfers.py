@@ -1,0 +1,52 @@
+"""The transfer streams of a move.
+
+    leader ── SYNC ──> target ── SOURCE ──> source     one pass into the staging copy
+    leader ── COMMIT ──> target                        the staging copy becomes the volume
+    leader ── CLEAN ──> either node                    an obsolete copy is removed
+
+The leader sends the Volume as the first frame, and the node answers with SyncProgress frames.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
+from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING
+
+SYNC: Final = "volume.sync"
+SOURCE: Final = "volume.sync.source"
+COMMIT: Final = "volume.sync.commit"
+CLEAN: Final = "volume.sync.clean"
+
+_PASSES: Final = {MOVE_PHASE_COPYING: "live", MOVE_PHASE_SYNCING: "final"}
+
+
+def staging_id(move_id: str) -> str:
+    return f"move-{move_id}"
+
+
+def source_subject(volume: Volume) -> str:
+    """Return the subject of a SOURCE stream.
+
+    It has everything that the source needs, so the source trusts only what the leader authorized.
+    """
+    return f"{volume.id}/{_PASSES[volume.move.phase]}/{volume.spec.name}"
+
+
+def parse_source_subject(subject: str) -> tuple[Volume, bool]:
+    """Return the volume of a SOURCE stream, and whether this is the final pass."""
+    volume_id, kind, name = subject.split("/", 2)
+    spec = VolumeSpec(name=name, scope=VOLUME_SCOPE_PINNED)
+    return Volume(id=volume_id, spec=spec), kind == _PASSES[MOVE_PHASE_SYNCING]
+
+
+def may_read(volume: Volume | None, caller_id: str, serving_id: str, subject: str) -> bool:
+    """Return whether a SOURCE stream belongs to the current phase of the volume's move."""
+    return (
+        volume is not None
+        and volume.move.phase in _PASSES
+        and (caller_id, serving_id) == (volume.move.target_node_id, volume.move.source_node_id)
+        and subject == source_subject(volume)
+    )

@@ -1,0 +1,96 @@
+"""Handlers that start and cancel moves of volumes between nodes."""
+
+from __future__ import annotations
+
+from swarmpy.core.allocator.volume_reattach import owner_id
+from swarmpy.core.model.volumes import is_before_switch, is_moving
+from swarmpy.core.volumes.move import begin, cancel
+from swarmpy.core.volumes.move_plan import check_movable, plan_move
+from swarmpy.errors import WrongState
+from swarmpy.manager.api.lookup import find_node
+from swarmpy.manager.api.volumes import find_volume
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.version_gate import is_upgraded, require_upgraded, require_upgraded_managers
+from swarmpy.manager.volumes.controllers import cluster_state, volumes_of
+from swarmpy.pb.volume_move_pb2 import (
+    MOVE_PHASE_COMPLETED,
+    CancelVolumeMoveRequest,
+    MoveVolumeRequest,
+    VolumeMove,
+)
+from swarmpy.store.transaction import Transaction
+
+
+class VolumeMoves:
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
+
+    async def move_volume(self, request: MoveVolumeRequest) -> VolumeMove:
+        """Start a move. Repeating the call returns the same move, or an empty one afterwards.
+
+        Raises:
+            WrongState, InUse, AlreadyExists, CannotBePlaced: as `plan_move`.
+        """
+        ctx = self._ctx
+
+        def decide(tx: Transaction) -> VolumeMove:
+            view = tx.view
+            row = find_volume(view, request.volume)
+            check_movable(row)
+            target = find_node(view, request.node) if request.node else None
+            if is_moving(row) and (target is None or target.id == row.move.target_node_id):
+                return row.move
+            source_id = owner_id(row)
+            if target is not None and target.id == source_id and not is_moving(row):
+                return VolumeMove(
+                    volume_ids=[row.id],
+                    volume_names=[row.spec.name],
+                    source_node_id=source_id,
+                    target_node_id=source_id,
+                    source_hostname=target.description.hostname,
+                    target_hostname=target.description.hostname,
+                    phase=MOVE_PHASE_COMPLETED,
+                )
+            operation = f"move volume {row.spec.name!r}"
+            require_upgraded_managers(view, ctx.node_id, operation)
+            require_upgraded(filter(None, (view.nodes.find(source_id), target)), operation)
+            avoided = {source_id, *(find_node(view, node).id for node in request.avoid)}
+            targets = [
+                node
+                for node in (view.nodes if target is None else [target])
+                if node.id not in avoided and is_upgraded(node.description.protocols)
+            ]
+            state = cluster_state(view, ctx.now_ms)
+            plan = plan_move(row, targets, state, force=request.force)
+            move, actions = begin(plan, ctx.ids.new_id(), state)
+            apply_actions(tx, actions, ctx.ids, ctx.now_ms)
+            return move
+
+        return await ctx.write(decide)
+
+    async def cancel_volume_move(self, request: CancelVolumeMoveRequest) -> VolumeMove:
+        """Cancel a move that has not switched to its target yet. The tasks start on the source.
+
+        Raises:
+            WrongState: the volume is not being moved, or the move has already switched.
+        """
+        ctx = self._ctx
+
+        def decide(tx: Transaction) -> str:
+            row, state = find_volume(tx.view, request.volume), cluster_state(tx.view, ctx.now_ms)
+            name = row.spec.name
+            if not is_moving(row):
+                raise WrongState(f"volume {name!r} is not being moved", remedy="swarmpy volume ls")
+            if not is_before_switch(row.move):
+                raise WrongState(
+                    f"the move of volume {name!r} cannot be cancelled: it has switched to "
+                    f"{row.move.target_hostname}, where tasks may have written to it",
+                    remedy="when it has finished, move the volume back: swarmpy volume move "
+                    f"{name} {row.move.source_hostname}",
+                )
+            apply_actions(tx, cancel(volumes_of(tx.view, row.move), state), ctx.ids, ctx.now_ms)
+            return row.id
+
+        volume_id = await ctx.write(decide)
+        return ctx.store.view.volumes.get(volume_id).move

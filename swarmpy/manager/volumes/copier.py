@@ -1,0 +1,240 @@
+"""Has the nodes do the work of volume moves: copy, commit, and remove obsolete copies.
+
+The jobs follow from the stored volumes. A job is cancelled when its phase ends, and a new leader
+starts the same jobs again. Only the controller changes a move's phase, except for a failure.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final, TypeAlias
+
+import structlog
+
+from swarmpy.core.model.events import volume_event
+from swarmpy.core.model.node import is_ready
+from swarmpy.core.volumes import transfers as kinds
+from swarmpy.core.volumes.hold import writers
+from swarmpy.core.volumes.move import fail
+from swarmpy.errors import StorageCorrupt, StorageFull, SwarmPyError, TimedOut, Unavailable
+from swarmpy.manager.brokers.transfer import TransferBroker
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.volumes.controllers import cluster_state, volumes_of
+from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.volume_move_pb2 import (
+    COPY_STATE_OBSOLETE,
+    MOVE_PHASE_COMMITTING,
+    MOVE_PHASE_COPYING,
+    MOVE_PHASE_SYNCING,
+    SyncProgress,
+    VolumeCopy,
+    VolumeMove,
+)
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+from swarmpy.task_group import TaskGroup
+
+log = structlog.get_logger()
+
+RETRY_S: Final = 2.0
+MAX_CLEAN_RETRY_S: Final = 30.0
+MAX_LIVE_PASSES: Final = 3
+SMALL_PASS_BYTES: Final = 64 << 20
+"""After a pass that sent less, few changes are left to copy while the tasks are stopped."""
+
+Job: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
+JobKey: TypeAlias = tuple[str | int, ...]
+
+
+class VolumeCopier:
+    """Runs one job for each move with unfinished work, and one for each obsolete copy."""
+
+    def __init__(self, ctx: ManagerContext, transfers: TransferBroker) -> None:
+        self._ctx = ctx
+        self._transfers = transfers
+
+    async def run(self) -> None:
+        running: dict[JobKey, asyncio.Task[None]] = {}
+        store = self._ctx.store
+        with store.watching(("volumes",)) as watch:
+            async with TaskGroup() as group:
+                while True:
+                    await watch.ready()
+                    watch.take()
+                    wanted = dict(job for row in store.view.volumes for job in self._jobs(row))
+                    for key in [key for key in running if key not in wanted]:
+                        running.pop(key).cancel()
+                    for key, job in wanted.items():
+                        if key not in running:
+                            running[key] = group.create_task(job(), name="volume move")
+
+    def _jobs(self, volume: Volume) -> Iterator[tuple[JobKey, Job]]:
+        if not volume.copies:
+            return
+        move = volume.move
+        has_work = move.phase in {MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING, MOVE_PHASE_COMMITTING}
+        if has_work and not move.phase_complete:
+            yield (move.id, move.phase), _PhaseJob(self._ctx, self._transfers, move).run
+        for copy in volume.copies:
+            if copy.state == COPY_STATE_OBSOLETE:
+                yield (volume.id, copy.node_id, copy.move_id), partial(self._clean, volume, copy)
+
+    async def _clean(self, volume: Volume, copy: VolumeCopy) -> None:
+        """Have a node remove a copy, however long the node is away."""
+        request = Volume(id=volume.id, spec=volume.spec, copies=[copy])
+        # A leader of the first release ignores copies, and may have reattached the volume there.
+        request.copies[0].has_volume &= copy.node_id not in volume.node_ids
+
+        def forget(tx: Transaction) -> None:
+            row = tx.view.volumes.find(volume.id)
+            if row is not None and copy in row.copies:
+                with tx.volumes.edit(row.id) as edited:
+                    edited.copies.remove(copy)
+                if request.copies[0].has_volume:
+                    message = f"removed the obsolete copy on {copy.hostname}"
+                    event = volume_event(row, "VolumeCopyRemoved", message)
+                    apply_actions(tx, [event], self._ctx.ids, self._ctx.now_ms)
+
+        delay_s = RETRY_S
+        while True:
+            await self._ctx.store.until(partial(_is_ready, copy.node_id), ("nodes",))
+            try:
+                await _run_step(self._transfers, copy.node_id, kinds.CLEAN, request)
+                await self._ctx.write(forget)
+            except SwarmPyError as error:
+                log.info("volume_copy_not_removed", volume=volume.spec.name, reason=error.message)
+            else:
+                return
+            await self._ctx.clock.sleep(delay_s)
+            delay_s = min(2 * delay_s, MAX_CLEAN_RETRY_S)
+
+
+class _PhaseJob:
+    """The work of one phase of a move, for one volume after the other."""
+
+    def __init__(self, ctx: ManagerContext, transfers: TransferBroker, move: VolumeMove) -> None:
+        self._ctx = ctx
+        self._transfers = transfers
+        self._move = move
+        self._sent_bytes = move.sent_bytes
+        self._data_bytes: dict[str, int] = {}
+        """By volume id: the most that a pass has covered."""
+        self._has_progressed = False
+
+    async def run(self) -> None:
+        """Work until the outcome is stored. The controller ends a move that only retries."""
+        while True:
+            self._has_progressed = False
+            try:
+                await self._work()
+            except SwarmPyError as error:
+                with suppress(SwarmPyError):
+                    await self._record_error(error)
+            else:
+                with suppress(SwarmPyError):
+                    await self._record(phase_complete=True)
+                    return
+            await self._ctx.clock.sleep(RETRY_S)
+
+    async def _work(self) -> None:
+        store = self._ctx.store
+        await store.until(self._is_target_clean, ("volumes",))
+        for volume in volumes_of(store.view, self._move):
+            if self._move.phase == MOVE_PHASE_COMMITTING:
+                await _run_step(self._transfers, self._move.target_node_id, kinds.COMMIT, volume)
+                continue
+            for _ in range(MAX_LIVE_PASSES):
+                is_small = await self._sync(volume) < SMALL_PASS_BYTES
+                if is_small or not writers(volume, partial(store.view.tasks.by, "node_id")):
+                    break
+
+    def _is_target_clean(self, view: View) -> bool:
+        """Return whether the target has removed what earlier moves left there."""
+        return not any(
+            copy.node_id == self._move.target_node_id and copy.move_id != self._move.id
+            for volume in volumes_of(view, self._move)
+            for copy in volume.copies
+        )
+
+    async def _sync(self, volume: Volume) -> int:
+        """Make one pass, and return the bytes that it sent."""
+        before = self._sent_bytes
+
+        async def on_progress(progress: SyncProgress) -> None:
+            self._has_progressed = True
+            self._sent_bytes = before + progress.sent_bytes
+            covered = self._data_bytes.get(volume.id, 0)
+            self._data_bytes[volume.id] = max(covered, progress.data_bytes)
+            with suppress(SwarmPyError):
+                await self._record()
+
+        request = Volume(id=volume.id, spec=volume.spec, move=self._move)
+        target_id = self._move.target_node_id
+        await _run_step(self._transfers, target_id, kinds.SYNC, request, on_progress)
+        return self._sent_bytes - before
+
+    def _current(self, view: View) -> list[Volume]:
+        """Return the move's volumes, or none if the phase has ended in the meantime."""
+        return [row for row in volumes_of(view, self._move) if row.move.phase == self._move.phase]
+
+    async def _record(self, *, phase_complete: bool = False) -> None:
+        def decide(tx: Transaction) -> None:
+            for row in self._current(tx.view):
+                with tx.volumes.edit(row.id) as volume:
+                    move = volume.move
+                    move.phase_complete, move.error = phase_complete, ""
+                    move.progressed_at_ms, move.sent_bytes = now_ms, self._sent_bytes
+                    move.data_bytes = sum(self._data_bytes.values()) or move.data_bytes
+
+        now_ms = self._ctx.now_ms
+        await self._ctx.write(decide)
+
+    async def _record_error(self, error: SwarmPyError) -> None:
+        """Fail the move, or store the reason for a retry."""
+        log.warning("volume_move_error", volumes=list(self._move.volume_names), error=error.message)
+        if isinstance(error, StorageFull):
+            error = StorageFull(
+                f"the target's disk is full ({error.message})",
+                remedy="free space on the target or choose another node, then repeat the command",
+            )
+
+        def decide(tx: Transaction) -> None:
+            rows, ctx = self._current(tx.view), self._ctx
+            if rows and not isinstance(error, Unavailable | TimedOut | StorageCorrupt):
+                actions = fail(rows, error, cluster_state(tx.view, ctx.now_ms))
+                apply_actions(tx, actions, ctx.ids, ctx.now_ms)
+                return
+            for row in rows:
+                with tx.volumes.edit(row.id) as volume:
+                    volume.move.error = error.message
+                    volume.move.interruptions += self._has_progressed
+
+        await self._ctx.write(decide)
+
+
+def _is_ready(node_id: str, view: View) -> bool:
+    node = view.nodes.find(node_id)
+    return node is not None and is_ready(node)
+
+
+async def _run_step(
+    transfers: TransferBroker,
+    node_id: str,
+    kind: str,
+    volume: Volume,
+    on_progress: Callable[[SyncProgress], Awaitable[None]] | None = None,
+) -> None:
+    """Have a node do one step, and return once it has confirmed it. Raises the node's error."""
+    async with transfers.open(node_id, kind, volume.id) as stream:
+        await stream.send(volume.SerializeToString())
+        while (frame := await stream.receive()) is not None:
+            progress = SyncProgress.FromString(frame)
+            if on_progress is not None:
+                await on_progress(progress)
+            if progress.complete:
+                return
+    raise Unavailable("the node ended the transfer without a result")
