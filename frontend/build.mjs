@@ -11,6 +11,8 @@ await build({
   splitting: true,
   format: "esm",
   target: ["es2022", "chrome123", "firefox120", "safari17.5"],
+  loader: { ".woff2": "file" },
+  assetNames: "[name]",
   minify: true,
   legalComments: "none",
   logLevel: "warning",

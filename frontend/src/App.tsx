@@ -4,7 +4,7 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Login, Logout } from "./access/Login";
 import { Toasts } from "./components/Actions";
 import { Empty, Icon, Page } from "./components/basics";
-import { capitalize } from "./format";
+import { capitalize, userName } from "./format";
 import { type Connection, connection, useView } from "./live";
 import { type Access, GROUPS, PAGES } from "./pages";
 import { href, useRoute } from "./router";
@@ -94,8 +94,7 @@ function Frame(props: { status: Connection; theme: Theme; setTheme: (theme: Them
         </nav>
         <div class="account">
           <span class="user" title={status.user}>
-            {status.user?.replace("system:serviceaccount:", "") ||
-              (status.user === "" && "Administrator")}
+            {userName(status.user ?? "") || (status.user === "" && "Administrator")}
           </span>
           {status.can_log_out && <Logout />}
           <button

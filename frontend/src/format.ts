@@ -21,3 +21,9 @@ export function duration(ms: number): string {
   if (seconds < 2 * 86400) return `${Math.floor(seconds / 3600)} h`;
   return `${Math.floor(seconds / 86400)} days`;
 }
+
+export const userName = (user: string) => user.replaceAll("system:serviceaccount:", "");
+
+/** Turns "TasksFailing" into "Tasks failing". */
+export const words = (reason: string) =>
+  reason.replace(/(?<=[a-z])[A-Z](?=[a-z])/g, (letter) => ` ${letter.toLowerCase()}`);

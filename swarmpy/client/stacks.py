@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from swarmpy.client.calls import Calls
 from swarmpy.core.stack.history import rollback_target
-from swarmpy.errors import NotFound
+from swarmpy.errors import NotFound, WrongState
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -14,6 +14,7 @@ from swarmpy.pb.control_pb2 import (
     GetStackResponse,
     ListStackRevisionsRequest,
     ListStacksRequest,
+    ObjectName,
     RemoveStackRequest,
     StackSummary,
 )
@@ -31,27 +32,46 @@ class StackCalls(Calls):
         reason: str = "",
         check_index: int = 0,
         image_digests: Mapping[str, str] | None = None,
+        keep_content: Sequence[tuple[str, str]] = (),
     ) -> DeployStackResponse:
         """Create or update a stack atomically so that it matches `spec`.
 
         `reason` is recorded in the revision of each service that changes. If `check_index` is the
         index of a plan, the stack must not have changed since that plan. `image_digests` come from
-        `resolve_stack_images`; a service whose digest has changed is updated.
+        `resolve_stack_images`; a service whose digest has changed is updated. `keep_content` lists
+        the ("config" or "secret", name) of files in `spec` that keep their deployed content.
 
         Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput or
         Clash.
         """
+        if keep_content:  # fails if the leader would store them empty
+            await self.plan_stack(spec, image_digests=image_digests, keep_content=keep_content)
         request = DeployStackRequest(
-            spec=spec, reason=reason, check_index=check_index, image_digests=image_digests
+            spec=spec,
+            reason=reason,
+            check_index=check_index,
+            image_digests=image_digests,
+            keep_content=[ObjectName(kind=kind, name=name) for kind, name in keep_content],
         )
         return await self._connection.write(lambda c: c.DeployStack, request)
 
     async def plan_stack(
-        self, spec: StackSpec, *, image_digests: Mapping[str, str] | None = None
+        self,
+        spec: StackSpec,
+        *,
+        image_digests: Mapping[str, str] | None = None,
+        keep_content: Sequence[tuple[str, str]] = (),
     ) -> DeployStackResponse:
         """Return what `deploy` would change and where new tasks would run, without deploying."""
         request = DeployStackRequest(spec=spec, dry_run=True, image_digests=image_digests)
-        return await self._connection.read(lambda c: c.DeployStack, request)
+        request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
+        response = await self._connection.read(lambda c: c.DeployStack, request)
+        if keep_content and not response.kept_content:
+            raise WrongState(
+                "the leader runs an older version that cannot keep deployed configs or secrets",
+                remedy="upgrade the managers, or deploy the stack with its files",
+            )
+        return response
 
     async def stack_revisions(self, name: str) -> list[StackRevision]:
         """List the revisions of a stack, oldest first."""

@@ -17,7 +17,7 @@ from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task
 T = TypeVar("T")
 
 TABLES = ("nodes", "stacks", "services", "tasks", "routes", "load_balancers", "cron_jobs",
-          "volumes", "networks", "events")  # fmt: skip
+          "volumes", "networks", "events", "revisions")  # fmt: skip
 ROWS_PER_STEP = 500
 """Rows that are processed before the event loop gets a turn."""
 RETRY_S = 1.0

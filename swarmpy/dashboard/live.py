@@ -140,7 +140,7 @@ class LiveConnection:
         while True:
             version, started_s = self._cache.version(view.tables), self._clock.monotonic()
             try:
-                if view.tables:
+                if view.tables and view.reads_state:
                     await self._cache.until_loaded()
                     version, started_s = self._cache.version(view.tables), self._clock.monotonic()
                 message = {"id": key, "data": await view.render(self._context(params))}

@@ -41,6 +41,18 @@ class Params:
             raise InvalidInput(f"invalid parameter {name!r}: expected a whole number, 0 or more")
         return value
 
+    def reference(self, name: str) -> str:
+        """Return an ID or name. An empty one would be a prefix of every ID."""
+        if not (value := self.text(name)):
+            raise InvalidInput(f"invalid parameter {name!r}: expected a name or an ID")
+        return value
+
+    def mapping(self, name: str) -> dict[str, str]:
+        value = self.values.get(name, {})
+        if not isinstance(value, dict) or not all(map(_is_unicode, value)):
+            raise InvalidInput(f"invalid parameter {name!r}: expected an object")
+        return {key: Params(value).text(key) for key in value}
+
     def flag(self, name: str) -> bool:
         return self.values.get(name) is True
 
@@ -84,6 +96,8 @@ class View:
     """Also compute it this often, for data that cannot be watched."""
     throttle_s: float = 0.25
     """The shortest pause between two computations."""
+    reads_state: bool = True
+    """False if `tables` only trigger it, so that it need not wait for the first snapshot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,12 +143,14 @@ async def permitted(ctx: ViewContext, subject: str, offers: Iterable[Offer]) -> 
     ]
 
 
-async def map_in_steps(function: Callable[[Any], T], items: Iterable[Any]) -> list[T]:
+async def map_in_steps(
+    function: Callable[[Any], T], items: Iterable[Any], step: int = ITEMS_PER_STEP
+) -> list[T]:
     """Map over many items without holding up the event loop."""
     results = []
     for count, item in enumerate(list(items), 1):
         results.append(function(item))
-        if count % ITEMS_PER_STEP == 0:
+        if count % step == 0:
             await asyncio.sleep(0)
     return results
 

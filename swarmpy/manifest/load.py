@@ -22,12 +22,14 @@ from swarmpy.manifest.problems import Problems, printable
 from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.traefik.routers import DeployedLabels
-from swarmpy.manifest.tree import Scalar, child
+from swarmpy.manifest.tree import Scalar, Value, child
 from swarmpy.pb.specs_pb2 import StackSpec
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]{0,62}")
 NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
 PROFILES_VARIABLE = "COMPOSE_PROFILES"
+TEXT_NAME = "compose.yaml"
+"""The file name in the messages of `load_stack_text`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +39,8 @@ class LoadedStack:
     """Messages of the form `file:line:col path: message`. They do not stop a deployment."""
     builds: list[ImageBuild]
     """Images that must be built before the stack is deployed."""
+    kept: Sequence[tuple[str, str]] = ()
+    """From `load_stack_text`: pass this to the client as `keep_content`."""
 
 
 @contextmanager
@@ -76,6 +80,37 @@ def load_stack(
         return _load(paths, name, environment, profiles, elsewhere)
 
 
+def load_stack_text(
+    text: str,
+    *,
+    name: str,
+    deployed: Mapping[str, Collection[str]],
+    elsewhere: DeployedLabels = tuple,
+) -> LoadedStack:
+    """Return the stack that a text from a remote user describes. Raises as `load_stack`.
+
+    No file or environment variable of this host is read, and nothing is built. Keys that need
+    that are errors, as are variables without a default. `deployed` maps "configs" and "secrets" to
+    the names that the stack already has: these may name a `file`, and then keep their content.
+    """
+    _check_name(name)
+    problems = Problems(is_strict=True)
+    sources = Sources(problems, text)
+    tree = read_project([Path(TEXT_NAME)], Scope(Path(), {NAME_VARIABLE: name}), sources)
+    context = Context(
+        name, sources.scopes, sources.budget, frozenset(), problems, elsewhere, deployed=deployed
+    )
+    return _read(tree, sources, context)
+
+
+def _check_name(stack: str) -> None:
+    if not _NAME.fullmatch(stack):
+        raise InvalidInput(
+            printable(f"invalid stack name {stack!r}: expected 1 to 63 letters, digits, - and _"),
+            remedy="pass a name: swarmpy stack deploy -c FILE NAME",
+        )
+
+
 def _load(
     paths: Sequence[Path],
     name: str | None,
@@ -91,15 +126,16 @@ def _load(
     stack = name or variables.get(NAME_VARIABLE) or _declared_name(paths, variables, sources)
     variables = layered({NAME_VARIABLE: stack}, variables)
     tree = read_project(paths, Scope(directory, variables), sources)
-    if not _NAME.fullmatch(stack):
-        raise InvalidInput(
-            printable(f"invalid stack name {stack!r}: expected 1 to 63 letters, digits, - and _"),
-            remedy="pass a name: swarmpy stack deploy -c FILE NAME",
-        )
+    _check_name(stack)
     active = profiles or filter(
         None, map(str.strip, variables.get(PROFILES_VARIABLE, "").split(","))
     )
     context = Context(stack, sources.scopes, sources.budget, frozenset(active), problems, elsewhere)
+    return _read(tree, sources, context)
+
+
+def _read(tree: Value, sources: Sources, context: Context) -> LoadedStack:
+    problems = context.problems
     file = Reader(tree, "", problems)
     spec = read_stack(file, context)
     if problems.is_clean:
@@ -111,9 +147,8 @@ def _load(
             spec.source = source
         else:
             problems.warn(file.place, "top level", "the file's text is too large to be stored")
-    return LoadedStack(
-        spec, list(dict.fromkeys(problems.warnings)), used_builds(context.builds, spec)
-    )
+    warnings = list(dict.fromkeys(problems.warnings))
+    return LoadedStack(spec, warnings, used_builds(context.builds, spec), tuple(context.kept))
 
 
 def _declared_name(paths: Sequence[Path], variables: Mapping[str, str], sources: Sources) -> str:

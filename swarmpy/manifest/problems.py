@@ -41,7 +41,9 @@ def printable(message: str) -> str:
 class Problems:
     """Errors stop the deployment; warnings do not."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_strict: bool = False) -> None:
+        """`is_strict` makes an error of every possible cause, such as an unset variable."""
+        self._is_strict = is_strict
         self._errors: set[tuple[SourcePosition, str]] = set()
         self.warnings: list[str] = []
         self._possible_causes: list[str] = []
@@ -76,6 +78,9 @@ class Problems:
 
     def warn_possible_cause(self, place: SourcePosition, path: str, message: str) -> None:
         """Warn about a possible cause of errors. If there are errors, it is printed with them."""
+        if self._is_strict:
+            self._add_error(place, path, message)
+            return
         self.warn(place, path, message)
         self._possible_causes.append(self.warnings[-1])
 

@@ -2250,6 +2250,7 @@ class DeployStackRequest(_message.Message):
     CHECK_INDEX_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
+    KEEP_CONTENT_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2264,6 +2265,12 @@ class DeployStackRequest(_message.Message):
     def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """image -> digest to run, from ResolveImages"""
 
+    @_builtins.property
+    def keep_content(self) -> _containers.RepeatedCompositeFieldContainer[Global___ObjectName]:
+        """Configs and secrets of spec that keep their deployed content. An older leader ignores this, so
+        check kept_content in a dry run first.
+        """
+
     def __init__(
         self,
         *,
@@ -2273,10 +2280,11 @@ class DeployStackRequest(_message.Message):
         check_index: _builtins.int = ...,
         dry_run: _builtins.bool = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        keep_content: _abc.Iterable[Global___ObjectName] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "reason", b"reason", "revision", b"revision", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "revision", b"revision", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2414,8 +2422,11 @@ class DeployStackResponse(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
     FORECASTS_FIELD_NUMBER: _builtins.int
+    KEPT_CONTENT_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """identifies the stack's state after the call; a dry run leaves it unchanged"""
+    kept_content: _builtins.bool
+    """keep_content was applied"""
     @_builtins.property
     def stack(self) -> _objects_pb2.Stack: ...
     @_builtins.property
@@ -2434,10 +2445,11 @@ class DeployStackResponse(_message.Message):
         services: _abc.Iterable[_objects_pb2.Service] | None = ...,
         index: _builtins.int = ...,
         forecasts: _abc.Iterable[Global___TaskForecast] | None = ...,
+        kept_content: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "forecasts", b"forecasts", "index", b"index", "services", b"services", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "forecasts", b"forecasts", "index", b"index", "kept_content", b"kept_content", "services", b"services", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

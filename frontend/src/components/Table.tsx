@@ -121,3 +121,14 @@ export function Pager(props: { page: Paged<unknown>; onChange: (offset: number) 
     </span>
   );
 }
+
+/** A checkbox whose state is the URL's query parameter `name`. */
+export function Toggle({ name, label }: { name: string; label: string }) {
+  const [value, setValue] = useQuery(name);
+  return (
+    <label class="check">
+      <input type="checkbox" checked={Boolean(value)} onChange={() => setValue(value ? "" : "1")} />
+      {label}
+    </label>
+  );
+}

@@ -151,3 +151,19 @@ export function Time({ ms }: { ms: number }) {
     </time>
   );
 }
+
+/** The page of one object: `children` once it has arrived, or else a page with the error. */
+export function ObjectPage<T>(props: {
+  view: Live<T>;
+  kind: string;
+  parent: [string, string];
+  children: (data: T) => ComponentChildren;
+}) {
+  const { view, kind, parent, children } = props;
+  if (view.data !== undefined) return <>{children(view.data)}</>;
+  return (
+    <Page title={kind} crumbs={[parent]}>
+      <Loaded view={view}>{children}</Loaded>
+    </Page>
+  );
+}

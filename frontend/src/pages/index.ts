@@ -1,7 +1,12 @@
 // The registry of pages, in the order of the navigation.
-import { type IconNode, LayoutDashboard } from "lucide";
+import { Activity, Box, Boxes, type IconNode, Layers, LayoutDashboard, Server } from "lucide";
 import type { ComponentType } from "preact";
+import { Events } from "./Events";
+import { NodePage, Nodes } from "./Nodes";
 import { Overview } from "./Overview";
+import { ServicePage, Services } from "./Services";
+import { StackPage, Stacks } from "./Stacks";
+import { TaskPage, Tasks } from "./Tasks";
 
 /** What the user may see; the `access` view computes it. */
 export type Access = Record<string, boolean>;
@@ -29,4 +34,31 @@ interface PageEntry {
 
 export const PAGES: PageEntry[] = [
   { path: "", label: "Overview", icon: LayoutDashboard, group: "", list: Overview },
+  {
+    path: "stacks",
+    label: "Stacks",
+    icon: Layers,
+    group: "Workloads",
+    list: Stacks,
+    detail: StackPage,
+  },
+  {
+    path: "services",
+    label: "Services",
+    icon: Boxes,
+    group: "Workloads",
+    list: Services,
+    detail: ServicePage,
+  },
+  { path: "tasks", label: "Tasks", icon: Box, group: "Workloads", list: Tasks, detail: TaskPage },
+  {
+    path: "nodes",
+    label: "Nodes",
+    icon: Server,
+    group: "Cluster",
+    needs: "nodes",
+    list: Nodes,
+    detail: NodePage,
+  },
+  { path: "events", label: "Events", icon: Activity, group: "Cluster", list: Events },
 ];

@@ -4,10 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarmpy.dashboard.pages import overview
+from swarmpy.dashboard.pages import editor, nodes, overview, services, stacks, tasks
 from swarmpy.dashboard.views import Action, Stream, View
 
 VIEWS: Mapping[str, View | Stream] = {
     **overview.VIEWS,
+    **stacks.VIEWS,
+    **editor.VIEWS,
+    **services.VIEWS,
+    **tasks.VIEWS,
+    **nodes.VIEWS,
 }
-ACTIONS: Mapping[str, Action] = {}
+ACTIONS: Mapping[str, Action] = {
+    **stacks.ACTIONS,
+    **editor.ACTIONS,
+    **services.ACTIONS,
+    **nodes.ACTIONS,
+}

@@ -1,11 +1,19 @@
-"""The overview page, and what the navigation needs to know."""
+"""The overview's health summary, recent deploys and events, and what the navigation shows."""
 
 from __future__ import annotations
 
-from swarmpy.dashboard.views import Json, View, ViewContext
-from swarmpy.pb.access_pb2 import AccessQuestion
+from functools import partial
+from typing import Any
 
-LIST_NODES = AccessQuestion(verb="list", resource="nodes")
+from swarmpy.core.model.events import event_matches
+from swarmpy.dashboard.cache import SwarmState
+from swarmpy.dashboard.pages.nodes import LIST_NODES
+from swarmpy.dashboard.views import Json, View, ViewContext, paged
+from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, HealthProblem
+from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Revision
+
+PROBLEMS_MAX = 100
+RECENT = 7
 
 
 async def access(ctx: ViewContext) -> Json:
@@ -15,4 +23,108 @@ async def access(ctx: ViewContext) -> Json:
     }
 
 
-VIEWS = {"access": View(access)}
+async def health(ctx: ViewContext) -> Json:
+    """Return the swarm's problems, or only those of the object `id`."""
+    found = await ctx.client.health()
+    object_id = ctx.params.text("id", "")
+    problems = [item for item in found.problems if object_id in {"", item.id}]
+    totals = {
+        field.name: getattr(found.totals, field.name) for field in found.totals.DESCRIPTOR.fields
+    }
+    return {"problems": [_problem(item) for item in problems[:PROBLEMS_MAX]], "totals": totals}
+
+
+def _problem(problem: HealthProblem) -> Json:
+    return {
+        "tone": "bad" if problem.severity == SEVERITY_CRITICAL else "warn",
+        "reason": problem.reason,
+        "kind": problem.kind,
+        "id": problem.id,
+        "name": problem.name,
+        "namespace": problem.namespace,
+        "cause": problem.cause,
+        "remedy": problem.remedy,
+    }
+
+
+def _newest_first(rows: Any) -> list[Any]:
+    return sorted(rows, key=lambda row: (row.created_at_ms, row.version, row.id), reverse=True)
+
+
+async def activity(ctx: ViewContext) -> Json:
+    """Return the latest deploys and events. Revisions from one commit count as one deploy."""
+    state = ctx.state
+    deploys: dict[tuple[int, str], list[Revision]] = {}
+    for revision in _newest_first(state.tables["revisions"].values()):
+        service = state.services.get(revision.service_id)
+        if service is not None and not service.cron_job_id:
+            key = (revision.created_at_ms, state.stack_name(service))
+            if key not in deploys and len(deploys) == RECENT:
+                break
+            deploys.setdefault(key, []).append(revision)
+    return {
+        "deploys": [
+            {
+                "id": revisions[0].id,
+                "at_ms": at_ms,
+                "stack": stack,
+                "service": state.services[revisions[0].service_id].spec.name,
+                "services": len(revisions),
+                "revision": revisions[0].number,
+                "reason": revisions[0].reason,
+                "by": revisions[0].deployed_by,
+            }
+            for (at_ms, stack), revisions in deploys.items()
+        ],
+        "events": [
+            _event(state, row) for row in _newest_first(state.tables["events"].values())[:RECENT]
+        ],
+    }
+
+
+def _event(state: SwarmState, event: Event) -> Json:
+    """An event outlives its object, so it links to the service of a task that is gone."""
+    link = None
+    if event.object_id in state.tasks:
+        link = ["tasks", event.object_id]
+    elif event.object_id in state.nodes:
+        link = ["nodes", event.object_id]
+    elif event.object_id in state.services:
+        link = ["services", event.object_name]
+    elif event.service_name:
+        link = ["services", event.service_name]
+    return {
+        "id": event.id,
+        "at_ms": event.created_at_ms,
+        "tone": "warn" if event.level == EVENT_LEVEL_WARNING else "neutral",
+        "reason": event.reason,
+        "name": event.object_name,
+        "message": event.message,
+        "link": link,
+    }
+
+
+async def events(ctx: ViewContext) -> Json:
+    """List the events of the `object` (an ID, or a service's name), or all, newest first."""
+    reference, only_warnings = ctx.params.text("object", ""), ctx.params.flag("warnings")
+    found = _newest_first(
+        row
+        for row in ctx.state.tables["events"].values()
+        if event_matches(row, reference) and (row.level == EVENT_LEVEL_WARNING or not only_warnings)
+    )
+    return await paged(
+        ctx,
+        found,
+        partial(_event, ctx.state),
+        lambda row: f"{row.object_name} {row.reason} {row.message}",
+    )
+
+
+VIEWS = {
+    "access": View(access),
+    "health": View(
+        health, ("nodes", "services", "tasks", "routes"), 5, throttle_s=1, reads_state=False
+    ),
+    "activity": View(activity, ("revisions", "events", "services"), throttle_s=0.5),
+    "events": View(events, ("events",), throttle_s=0.5),
+}

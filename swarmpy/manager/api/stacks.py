@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Any
 
 from swarmpy.core.container.images import NO_DIGESTS, validate_digests
+from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import KINDS, ObjectPlan
 from swarmpy.core.stack.plan import CurrentState, PrunePredicate, StackPlan, plan, prune_all
 from swarmpy.core.validation.stack import validate_stack
-from swarmpy.errors import Clash, InUse
+from swarmpy.errors import Clash, InUse, NotFound
 from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.file_versions import update_followers
 from swarmpy.manager.api.lookup import relevant_files
@@ -40,6 +42,7 @@ from swarmpy.pb.control_pb2 import (
     ListStackRevisionsResponse,
     ListStacksRequest,
     ListStacksResponse,
+    ObjectName,
     RemoveStackRequest,
     RemoveStackResponse,
     StackSummary,
@@ -125,6 +128,32 @@ class StackChanges:
     def _plan(self, spec: StackSpec, stack_id: str, should_remove: PrunePredicate) -> StackPlan:
         current = _current_state(self.tx.view, spec, stack_id, self.created_networks)
         return plan(spec, stack_id, current, self.ctx.ids.new_id, should_remove)
+
+
+def _with_deployed_content(view: View, spec: StackSpec, kept: Sequence[ObjectName]) -> StackSpec:
+    """Return a copy of `spec` whose `kept` configs and secrets have their newest stored content.
+
+    Raises:
+        NotFound: the spec or the deployed stack does not have one of them.
+    """
+    filled = StackSpec()
+    filled.CopyFrom(spec)
+    stack_ids = {row.id for row in view.stacks.by("name", spec.name)}
+    files: dict[tuple[str, str], Any] = {("config", item.name): item for item in filled.configs}
+    files |= {("secret", item.name): item for item in filled.secrets}
+    for item in kept:
+        file = files.get((item.kind, item.name))
+        versions = [] if file is None else view.table(f"{item.kind}s").by("family", item.name)
+        newest = newest_of(row for row in versions if row.stack_id in stack_ids)
+        if file is None or newest is None:
+            raise NotFound(
+                f"stack {spec.name!r} has no {item.kind} {item.name!r} whose content could be kept",
+                remedy="deploy it with its content",
+            )
+        file.data = newest.spec.data
+        file.entries.clear()
+        file.entries.update(newest.spec.entries)
+    return filled
 
 
 def _mark_removing(tx: Transaction, planned: StackPlan) -> None:
@@ -244,6 +273,8 @@ class Stacks:
             if request.revision:
                 spec, recorded = stack_revisions.find(tx.view, spec.name, request.revision)
                 digests = {**recorded, **digests}
+            if request.keep_content:
+                spec = _with_deployed_content(tx.view, spec, request.keep_content)
             validate_stack(spec)
             changes = StackChanges(self._ctx, tx, request.reason)
             stack = changes.ensure_stack(spec.name)
@@ -255,7 +286,11 @@ class Stacks:
             stack_revisions.record(self._ctx, tx, stack, spec, planned, request.reason)
             forecasts = self._forecast(tx, planned) if request.dry_run else []
             return DeployStackResponse(
-                stack=stack, changes=planned.changes, index=index, forecasts=forecasts
+                stack=stack,
+                changes=planned.changes,
+                index=index,
+                forecasts=forecasts,
+                kept_content=bool(request.keep_content),
             )
 
         if request.dry_run:

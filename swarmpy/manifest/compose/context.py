@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.core.container.images import ImageBuild
-from swarmpy.manifest.compose.sources import Scope
+from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
@@ -46,6 +47,21 @@ class Context:
     """Images to build before the stack is deployed."""
     inline_secrets: list[str] = field(default_factory=list)
     """Secrets whose content is written in the Compose file."""
+    deployed: Mapping[str, Collection[str]] | None = None
+    """Set if the project is a single text that must not use this host's files or environment:
+    "configs" and "secrets" -> the names that the deployed stack has."""
+    kept: list[tuple[str, str]] = field(default_factory=list)
+    """("config" or "secret", name) of each file that keeps its deployed content."""
+
+    @property
+    def is_text_only(self) -> bool:
+        return self.deployed is not None
+
+    def refuses_files(self, place: SourcePosition, path: str) -> bool:
+        """Record an error and return True if the project may not use this host's files."""
+        if self.is_text_only:
+            self.problems.add(place, path, NO_FILES, remedy=NO_FILES_REMEDY)
+        return self.is_text_only
 
     def stored_name(self, name: str) -> str:
         """Return the swarm-wide name of the stack's object `name`."""
@@ -56,7 +72,13 @@ class Context:
         return self.scopes[place.file].variables
 
     def path(self, text: str, place: SourcePosition) -> Path:
-        """Resolve a path written at `place`. It may be on another node, so it need not exist."""
+        """Resolve a path written at `place`. It may be on another node, so it need not exist.
+
+        Raises:
+            InvalidManifest: the project is a single text. Check `is_text_only` first to go on.
+        """
+        if self.is_text_only:
+            raise InvalidManifest(f"{place} {NO_FILES}", remedy=NO_FILES_REMEDY)
         if text.startswith("~"):
             path = Path.home() / system_path(text[1:].lstrip("/"))
         else:

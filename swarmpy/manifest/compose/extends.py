@@ -11,7 +11,7 @@ from functools import reduce
 from pathlib import Path
 
 from swarmpy.manifest.compose.merge import merge, remove_merge_tags
-from swarmpy.manifest.compose.sources import Scope, Sources, is_file
+from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope, Sources, is_file
 from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.text_file import name_of, system_path
 from swarmpy.manifest.tree import MappingNode, Scalar, Value, child
@@ -86,6 +86,9 @@ class _Resolver:
             section = Reader(reference, path, problems)
             name, file_name = section.text("service"), section.text("file")
             section.done()
+        if file_name and self._sources.is_text_only:
+            problems.add(reference.place, path, NO_FILES, remedy=NO_FILES_REMEDY)
+            return None
         if file_name:
             other = Path(os.path.normpath(file.scope.directory / system_path(file_name)))
             if not is_file(other):

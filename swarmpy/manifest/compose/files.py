@@ -59,9 +59,12 @@ def read_declared(
         external, explicit_name = read_external(section)
         extension = section.section(EXTENSION)
         entries = _entries(extension, context) if extension else {}
+        stored = explicit_name or (name if external else context.stored_name(name))
         data = None
         if external:
             _refuse_content(section)
+        elif not entries and _keeps_content(section, kind, stored, context):
+            data = b""
         else:
             data = b"" if entries else _data(section, context, is_used=name in mentioned)
         if kind == "secrets":
@@ -69,9 +72,22 @@ def read_declared(
         template = section.choice("template_driver", {"golang": True}, default=False)
         labels = section.string_map("labels")
         section.done(dict.fromkeys(("driver", "driver_opts"), "use file, content or environment"))
-        stored = explicit_name or (name if external else context.stored_name(name))
         found[name] = DeclaredFile(stored, labels, data, entries, template)
     return found
+
+
+def _keeps_content(section: Reader, kind: str, stored: str, context: Context) -> bool:
+    """In a single text, a deployed object with `file` or `environment` keeps its content."""
+    sources = [key for key in SOURCES if section.has(key)]
+    if sources not in (["file"], ["environment"]) or stored not in (context.deployed or {}).get(
+        kind, ()
+    ):
+        return False
+    section.text(sources[0])
+    context.kept.append((kind.removesuffix("s"), stored))
+    what = "is not read here; the deployed content is kept"
+    section.problems.warn(section.position_of(sources[0]), section.path_of(sources[0]), what)
+    return True
 
 
 def _warn_if_inline(name: str, section: Reader, context: Context) -> None:
@@ -107,6 +123,10 @@ def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes |
     text, place = section.text(key), section.position_of(key)
     if key == "content":
         data = text.encode()
+    elif context.is_text_only:
+        what = "files and variables of the server cannot be used here"
+        section.error(key, what, remedy="use content or external, or swarmpy stack deploy")
+        return None
     elif key == "environment" and text in context.variables(place):
         data = context.variables(place)[text].encode(errors="surrogateescape")
     else:

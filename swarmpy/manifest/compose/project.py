@@ -10,7 +10,7 @@ from pathlib import Path
 
 from swarmpy.manifest.compose.extends import resolve_extends
 from swarmpy.manifest.compose.merge import content_of, merge, remove_merge_tags
-from swarmpy.manifest.compose.sources import Scope, Sources, is_file
+from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope, Sources, is_file
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.text_file import name_of, system_path
 from swarmpy.manifest.tree import MappingNode, Value, child
@@ -32,7 +32,8 @@ def read_project(
         for document in sources.load(path, scope):
             layer = document
             if isinstance(layer, MappingNode):
-                layer = _resolve_includes(layer, scope, sources, (*including, path.resolve()))
+                own = path if sources.is_text_only else path.resolve()
+                layer = _resolve_includes(layer, scope, sources, (*including, own))
                 layer = resolve_extends(layer, scope, sources)
             tree = remove_merge_tags(layer if tree is None else merge(tree, layer))
     assert tree is not None, "there is at least one path"
@@ -62,6 +63,9 @@ def _read_include(
 ) -> Value | None:
     """Return the project that one `include` item names. It has its own variables and directory."""
     problems, project_directory = sources.problems, ""
+    if sources.is_text_only:
+        problems.add(item.place, path, NO_FILES, remedy=NO_FILES_REMEDY)
+        return None
     env_names: list[str] = []
     if isinstance(item, MappingNode):
         section = Reader(item, path, problems)

@@ -21,6 +21,9 @@ from swarmpy.manifest.yaml_tree import read_documents
 LOADS_MAX = 1000
 """Files loaded for one project. A file counts once for each `include` that names it."""
 
+NO_FILES = "files on the server cannot be used here"
+NO_FILES_REMEDY = "write the values in this file, or use swarmpy stack deploy"
+
 
 @dataclass(frozen=True, slots=True)
 class Scope:
@@ -33,8 +36,10 @@ class Scope:
 class Sources:
     """Parses each file once, and enforces the limits that apply to the whole project."""
 
-    def __init__(self, problems: Problems) -> None:
+    def __init__(self, problems: Problems, only_text: str | None = None) -> None:
+        """With `only_text`, the project is that text alone, and no file is opened."""
         self.problems = problems
+        self._only_text = only_text
         self.budget = ExpansionBudget()
         self.texts: dict[str, str] = {}
         """File name -> its text, in the order of reading."""
@@ -44,6 +49,10 @@ class Sources:
         self._input_size = 0
         self._loads = 0
 
+    @property
+    def is_text_only(self) -> bool:
+        return self._only_text is not None
+
     def parse(self, path: Path) -> list[Value]:
         """Return the non-empty YAML documents of a file, or one empty mapping if it has none.
 
@@ -52,7 +61,9 @@ class Sources:
         """
         name = name_of(path)
         if name not in self._parsed:
-            text = self.texts[name] = read_text(path)
+            assert not (self.is_text_only and self._parsed), "callers refuse further files"
+            text = read_text(path) if self._only_text is None else self._only_text
+            self.texts[name] = text
             self._input_size += len(text)
             if self._input_size > INPUT_MAX_BYTES:
                 what = f"the project's files together are larger than {INPUT_MAX_BYTES >> 20} MiB"

@@ -44,6 +44,11 @@ def read_build(
     """
     explicit_image = service.text("image")
     image = explicit_image or f"{context.stack}-{name}".lower()
+    if context.is_text_only:
+        service.value("build")
+        remedy = "name an existing image, or use swarmpy stack deploy"
+        service.error("build", "images cannot be built here", remedy=remedy)
+        return image
     options: dict[str, tuple[str, ...]] = {}
     secrets: dict[str, bytes] = {}
     dockerfile, place = "", service.position_of("build")

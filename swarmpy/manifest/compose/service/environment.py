@@ -50,7 +50,7 @@ def _read_files(
     in the files before the current one.
     """
     value = service.value(key)
-    if value is None:
+    if value is None or context.refuses_files(value.place, service.path_of(key)):
         return {}
     items = (
         service.items(key) if isinstance(value, SequenceNode) else [(service.path_of(key), value)]

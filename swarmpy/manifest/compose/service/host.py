@@ -207,6 +207,8 @@ def _security(service: Reader, context: Context) -> list[str]:
         text = as_text(item, path, service.problems) or ""
         kind, _, profile = text.replace(":", "=", 1).partition("=")
         if kind == "seccomp" and profile not in {"unconfined", "builtin"}:
+            if context.refuses_files(item.place, path):
+                continue
             try:
                 content = read_text(context.path(profile, item.place), profile)
             except InvalidManifest as error:

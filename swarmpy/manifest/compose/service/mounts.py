@@ -201,7 +201,12 @@ def _resolve(
     if mount.type == MOUNT_TYPE_BIND:
         if not mount.source:
             add(place, path, "a bind needs a source", "a path on the node")
-        mount.source = from_system(str(context.path(mount.source, place)))
+        if not context.is_text_only:
+            mount.source = from_system(str(context.path(mount.source, place)))
+        elif mount.source.startswith("/"):
+            mount.source = posixpath.normpath(mount.source)
+        else:
+            add(place, path, f"source {mount.source!r}", "an absolute path on the node")
     elif mount.type == MOUNT_TYPE_VOLUME and mount.source:
         if mount.source in volumes:
             mount.source = volumes[mount.source]

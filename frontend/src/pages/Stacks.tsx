@@ -1,0 +1,135 @@
+import { Pencil, Plus } from "lucide";
+import { Card, Facts, Icon, ObjectPage, Page, Time } from "../components/basics";
+import { History } from "../components/History";
+import { Replicas, type Status, StatusBadge } from "../components/status";
+import { type Column, PagedTable } from "../components/Table";
+import { Tabs } from "../components/Tabs";
+import { count } from "../format";
+import { useView } from "../live";
+import { href, useRoute } from "../router";
+import type { Access, PageProps } from ".";
+import { ServiceTable } from "./Services";
+import { EditStack, NewStack } from "./StackEditor";
+
+interface StackRow {
+  id: string;
+  name: string;
+  status: Status;
+  services: number;
+  ready: number;
+  wanted: number;
+  created_at_ms: number;
+}
+interface StackDetail extends StackRow {
+  objects: Record<keyof typeof OBJECT_LABELS, string[]>;
+  can_deploy: boolean;
+}
+
+const OBJECT_LABELS = {
+  cronjobs: "Cron jobs",
+  routes: "Routes",
+  volumes: "Volumes",
+  networks: "Networks",
+};
+
+const COLUMNS: Column<StackRow>[] = [
+  { title: "Stack", cell: (row) => <a href={href(["stacks", row.name])}>{row.name}</a> },
+  { title: "Status", cell: (row) => <StatusBadge status={row.status} /> },
+  { title: "Services", cell: (row) => count(row.services), optional: true },
+  { title: "Replicas", cell: (row) => <Replicas {...row} /> },
+  { title: "Created", cell: (row) => <Time ms={row.created_at_ms} />, optional: true },
+];
+
+export function Stacks() {
+  const access = useView<Access>("access").data;
+  if (useRoute().query.has("new")) return <NewStack />;
+  return (
+    <Page
+      title="Stacks"
+      subtitle="Compose stacks and Kubernetes namespaces"
+      actions={
+        access?.admin && (
+          <a class="button primary" href="#/stacks?new=1">
+            <Icon of={Plus} />
+            New stack
+          </a>
+        )
+      }
+    >
+      <PagedTable label="Stacks" view="stacks" columns={COLUMNS} />
+    </Page>
+  );
+}
+
+export function StackPage({ id, path }: PageProps) {
+  return path[1] === "edit" ? <EditStack name={id} /> : <Stack id={id} />;
+}
+
+function objectLinks(page: string, names: string[]) {
+  return (
+    names.length > 0 && (
+      <span class="row">
+        {names.map((name) => (
+          <a
+            key={name}
+            href={page === "cronjobs" ? href([page, name]) : href([page], { search: name })}
+          >
+            {name}
+          </a>
+        ))}
+      </span>
+    )
+  );
+}
+
+function Stack({ id }: { id: string }) {
+  const parent: [string, string] = ["Stacks", "#/stacks"];
+  return (
+    <ObjectPage view={useView<StackDetail>("stack", { id })} kind="Stack" parent={parent}>
+      {(stack) => (
+        <Page
+          title={stack.name}
+          crumbs={[parent]}
+          badge={<StatusBadge status={stack.status} />}
+          actions={
+            stack.can_deploy && (
+              <a class="button primary" href={href(["stacks", stack.name, "edit"])}>
+                <Icon of={Pencil} />
+                Edit
+              </a>
+            )
+          }
+        >
+          <Card>
+            <Facts
+              items={[
+                ["Replicas", <Replicas key="replicas" {...stack} />],
+                ["Created", <Time key="created" ms={stack.created_at_ms} />],
+                ...Object.entries(OBJECT_LABELS).map(
+                  ([page, label]): [string, ReturnType<typeof objectLinks>] => [
+                    label,
+                    objectLinks(page, stack.objects[page as keyof typeof OBJECT_LABELS]),
+                  ],
+                ),
+              ]}
+            />
+          </Card>
+          <Tabs
+            tabs={[
+              {
+                id: "services",
+                label: "Services",
+                render: () => <ServiceTable stack={stack.id} />,
+              },
+              stack.can_deploy && {
+                id: "history",
+                label: "History",
+                render: () => <History view="stack_history" id={stack.id} />,
+              },
+            ]}
+          />
+        </Page>
+      )}
+    </ObjectPage>
+  );
+}

@@ -1,0 +1,183 @@
+"""The stack editor: the text to start from, the plan for an edited text, and its deployment.
+
+The text comes from a browser, so it is loaded without access to this host's files or environment.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncGenerator
+from typing import Any
+
+from swarmpy.client.client import Client
+from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.model.file_versions import family_of
+from swarmpy.dashboard.pages.services import change_models
+from swarmpy.dashboard.views import Json, Params, Stream, ViewContext
+from swarmpy.errors import InvalidInput, InvalidManifest, NotFound, WrongState
+from swarmpy.manifest.export.stack import dump_compose, export_stack_document
+from swarmpy.manifest.load import TEXT_NAME, LoadedStack, load_stack_text
+from swarmpy.pb.objects_pb2 import StackRevision
+from swarmpy.pb.specs_pb2 import StackSpec
+
+TEXT_MAX_BYTES = 1 << 20
+INLINE_CONFIG_MAX_BYTES = 16 << 10
+INDEX_MAX = 2**64 - 1
+_LOCATED = re.compile(rf"{re.escape(TEXT_NAME)}:(\d+)(?::(\d+))?:? (.*)")
+
+
+async def _load(client: Client, name: str, text: str) -> LoadedStack:
+    """Raises InvalidManifest, InvalidInput or PermissionDenied."""
+    await client.check_access(EVERYTHING, enforce=True)  # before any work is spent on the text
+    if len(text.encode()) > TEXT_MAX_BYTES:
+        raise InvalidInput(
+            f"the file is larger than {TEXT_MAX_BYTES >> 20} MiB",
+            remedy="deploy it with swarmpy stack deploy",
+        )
+    stack_ids = {row.stack.id for row in await client.stacks() if row.stack.name == name}
+    deployed = {
+        kind: {family_of(row) for row in rows if row.stack_id in stack_ids}
+        for kind, rows in (("configs", await client.configs()), ("secrets", await client.secrets()))
+    }
+    services = (await client.services()).services
+
+    def labels() -> list[dict[str, str]]:
+        return [
+            {**container.labels, **row.spec.labels}
+            for row in services
+            for container in row.spec.task.containers
+        ]
+
+    return await asyncio.to_thread(
+        load_stack_text, text, name=name, deployed=deployed, elsewhere=labels
+    )
+
+
+async def source(ctx: ViewContext) -> AsyncGenerator[Json, None]:
+    """Yield the stack's own file if that alone reproduces its last deploy, or else an export."""
+    client, name = ctx.client, ctx.params.reference("name")
+    revisions = await client.stack_revisions(name)
+    if not revisions:
+        raise WrongState(
+            f"stack {name!r} was not deployed from a Compose file",
+            remedy="change its objects with swarmpy apply or kubectl",
+        )
+    text = (await client.stack(name)).stack.source
+    try:
+        is_complete = _matches((await _load(client, name, text)).spec, revisions[-1])
+    except InvalidInput:
+        is_complete = False
+    if is_complete:
+        yield {"text": text, "exported": False, "missing": []}
+    else:
+        yield await _export(client, revisions[-1])
+
+
+def _matches(spec: StackSpec, revision: StackRevision) -> bool:
+    """Compare without the source and the content of files, which a revision does not hold."""
+    specs = StackSpec(), StackSpec()
+    for copy, original in zip(specs, (spec, revision.spec), strict=True):
+        copy.CopyFrom(original)
+        copy.ClearField("source")
+        files: list[Any] = [*copy.configs, *copy.secrets]
+        for file in files:
+            file.ClearField("data")
+            file.ClearField("entries")
+    return specs[0] == specs[1]
+
+
+async def _export(client: Client, revision: StackRevision) -> Json:
+    """Short text configs are written inline. Other configs, and secrets, keep their content."""
+    spec, kept = revision.spec, []
+    for config, config_id in zip(spec.configs, revision.config_ids, strict=True):
+        try:
+            stored = (await client.config(config_id)).spec
+        except NotFound:
+            stored = None
+        if stored and all(map(_is_short_text, (stored.data, *stored.entries.values()))):
+            config.data = stored.data
+            config.entries.update(stored.entries)
+        else:
+            kept.append(config.name.removeprefix(f"{spec.name}_"))
+    document, missing = await asyncio.to_thread(export_stack_document, spec)
+    for key in kept:
+        del document["configs"][key]["content"]
+        document["configs"][key]["file"] = f"./{key}"
+    text = await asyncio.to_thread(dump_compose, document)
+    return {"text": text, "exported": True, "missing": missing}
+
+
+def _is_short_text(data: bytes) -> bool:
+    return len(data) <= INLINE_CONFIG_MAX_BYTES and data.decode(errors="replace").encode() == data
+
+
+def _located(lines: list[str]) -> list[Json]:
+    """Split "compose.yaml:3:5 message" into its parts. Line 0 means that it has no position."""
+    matches = [(line, _LOCATED.fullmatch(line)) for line in lines]
+    return [
+        {"line": int(match[1]), "column": int(match[2] or 1), "message": match[3]}
+        if match
+        else {"line": 0, "column": 0, "message": line}
+        for line, match in matches
+    ]
+
+
+async def plan(client: Client, params: Params) -> Json:
+    """Return the errors of a text, or what deploying it would change. Nothing is written."""
+    try:
+        loaded = await _load(client, params.reference("name"), params.text("text"))
+    except InvalidManifest as error:
+        return {"errors": _located(error.message.splitlines())}
+    images = await client.resolve_stack_images(loaded.spec, only_changed=True)
+    planned = await client.plan_stack(
+        loaded.spec, image_digests=images.digests, keep_content=loaded.kept
+    )
+    unresolved = [f"cannot look up {image}: {error}" for image, error in images.errors.items()]
+    return {
+        "errors": [],
+        "warnings": _located([*loaded.warnings, *unresolved]),
+        "index": str(planned.index),  # too large for a JavaScript number
+        "digests": dict(images.digests),
+        "changes": [
+            {
+                "kind": item.kind,
+                "name": item.name,
+                "action": item.action,
+                "fields": change_models(item.fields),
+            }
+            for item in planned.changes
+            if item.action != "unchanged"
+        ],
+        "forecasts": {
+            item.service: {
+                "started": item.started,
+                "replaced": item.replaced,
+                "stopped": item.stopped,
+                "nodes": sorted(item.nodes.items()),
+                "pending": item.reason,
+            }
+            for item in planned.forecasts
+        },
+    }
+
+
+async def deploy(client: Client, params: Params) -> Json:
+    """Deploy a text with the `index` and `digests` of its plan. Raises Clash if that is stale."""
+    name, index = params.reference("name"), params.text("index")
+    if not re.fullmatch("[1-9][0-9]{0,19}", index) or int(index) > INDEX_MAX:
+        raise InvalidInput("invalid parameter 'index': expected the index of a plan")
+    digests, reason = params.mapping("digests"), params.text("reason", "")
+    loaded = await _load(client, name, params.text("text"))
+    await client.deploy(
+        loaded.spec,
+        reason=reason or "deployed from the dashboard",
+        check_index=int(index),
+        image_digests=digests,
+        keep_content=loaded.kept,
+    )
+    return {"message": f"Deploying {name}"}
+
+
+VIEWS = {"stack_source": Stream(source)}
+ACTIONS = {"plan_stack": plan, "deploy_stack": deploy}

@@ -1,0 +1,158 @@
+"""The node map, the list of nodes, and the page of one node with its actions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from swarmpy.client.client import Client
+from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.model.enums import enum_value_name
+from swarmpy.core.model.events import node_name
+from swarmpy.dashboard.cache import SwarmState
+from swarmpy.dashboard.status import load_of, name_of_task, node_status
+from swarmpy.dashboard.views import (
+    Json,
+    Offer,
+    Params,
+    View,
+    ViewContext,
+    map_in_steps,
+    paged,
+    permitted,
+)
+from swarmpy.errors import PermissionDenied
+from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.types_pb2 import (
+    AVAILABILITY_ACTIVE,
+    AVAILABILITY_DRAIN,
+    AVAILABILITY_PAUSE,
+    Availability,
+    TaintEffect,
+)
+
+TABLES = ("nodes", "tasks")
+LIST_NODES = AccessQuestion(verb="list", resource="nodes")
+MAP_NODES_MAX = 12
+MAP_TASKS_MAX = 60
+"""Per node."""
+
+
+def _role(node: Node) -> str:
+    return "manager" if node.HasField("manager") else "worker"
+
+
+def node_row(state: SwarmState, node: Node) -> Json:
+    load, capacity = state.derived(node, load_of), node.description.resources
+    return {
+        "id": node.id,
+        "name": node_name(node, node.id),
+        "role": _role(node),
+        "status": node_status(node),
+        "address": node.status.address,
+        "version": node.description.swarmpy_version,
+        "task_count": len(load.tasks),
+        "capacity": [capacity.nano_cpus / 1e9, capacity.memory_bytes],
+        "reserved": [load.nano_cpus / 1e9, load.memory_bytes],
+    }
+
+
+async def _require_nodes(ctx: ViewContext) -> None:
+    """Other accounts get only the names of nodes, which would make for a misleading page."""
+    if not await ctx.permissions.allows(LIST_NODES):
+        raise PermissionDenied(f"{ctx.session.user} may not list nodes")
+
+
+def _sort_key(node: Node) -> tuple[bool, str, int, str]:
+    """Nodes with problems come first. The length puts n2 before n10."""
+    name = node.description.hostname
+    return node_status(node).tone not in {"bad", "warn"}, _role(node), len(name), name
+
+
+async def node_map(ctx: ViewContext) -> Json:
+    """Return the nodes that most need attention, each with its tasks."""
+    await _require_nodes(ctx)
+    state = ctx.state
+    ordered = sorted(state.nodes.values(), key=_sort_key)
+    if len(ordered) > MAP_NODES_MAX:
+        troubled = await map_in_steps(partial(_has_failing_tasks, state), ordered, step=5)
+        ranks = {node.id: not flag for node, flag in zip(ordered, troubled, strict=True)}
+        ordered.sort(key=lambda node: (_sort_key(node)[0], ranks[node.id]))
+    return {
+        "total": len(ordered),
+        "nodes": [
+            {
+                **node_row(state, node),
+                "tasks": [
+                    {"id": task.id, "name": name_of_task(state, task), "status": status}
+                    for task, status in state.derived(node, load_of).tasks[:MAP_TASKS_MAX]
+                ],
+            }
+            for node in ordered[:MAP_NODES_MAX]
+        ],
+    }
+
+
+def _has_failing_tasks(state: SwarmState, node: Node) -> bool:
+    return bool(state.derived(node, load_of).tones["bad"])
+
+
+async def nodes(ctx: ViewContext) -> Json:
+    await _require_nodes(ctx)
+
+    def text_of(node: Node) -> str:
+        labels = " ".join(f"{key}={value}" for key, value in node.spec.labels.items())
+        words = (node.description.hostname, node.status.address, _role(node), labels)
+        return " ".join((*words, node_status(node).label))
+
+    ordered = sorted(ctx.state.nodes.values(), key=_sort_key)
+    return await paged(ctx, ordered, partial(node_row, ctx.state), text_of)
+
+
+async def node(ctx: ViewContext) -> Json:
+    await _require_nodes(ctx)
+    found = ctx.state.node(ctx.params.text("id"))
+    row, description = node_row(ctx.state, found), found.description
+    return {
+        **row,
+        "availability": enum_value_name(Availability.DESCRIPTOR, found.spec.availability),
+        "since_ms": found.status.since_ms,
+        "engine": description.engine,
+        "platform": f"{description.platform.os}/{description.platform.architecture}",
+        "labels": sorted(f"{key}={value}" for key, value in found.spec.labels.items()),
+        "taints": [
+            f"{item.key}={item.value}:{enum_value_name(TaintEffect.DESCRIPTOR, item.effect)}"
+            for item in found.spec.taints
+        ],
+        "offers": await permitted(ctx, row["name"], _offers(ctx.state, found)),
+    }
+
+
+def _offers(state: SwarmState, node: Node) -> Iterator[Offer]:
+    offer = partial(Offer, params={"id": node.id}, permission=EVERYTHING)
+    if node.spec.availability in {AVAILABILITY_DRAIN, AVAILABILITY_PAUSE}:
+        yield offer("activate_node", "Activate")
+    if node.spec.availability != AVAILABILITY_DRAIN:
+        effect = "Its tasks move to other nodes, and it gets no new ones until it is activated."
+        if any(node.id in row.node_ids for row in state.tables["volumes"].values()):
+            effect += " Volumes stay on this node, and tasks that are bound to them wait for it."
+        yield offer("drain_node", "Drain", confirm=effect, danger=True)
+
+
+async def drain(client: Client, params: Params) -> Json:
+    updated = await client.update_node(params.reference("id"), availability=AVAILABILITY_DRAIN)
+    return {"message": f"Draining {node_name(updated, updated.id)}"}
+
+
+async def activate(client: Client, params: Params) -> Json:
+    updated = await client.update_node(params.reference("id"), availability=AVAILABILITY_ACTIVE)
+    return {"message": f"Activated {node_name(updated, updated.id)}"}
+
+
+VIEWS = {
+    "node_map": View(node_map, TABLES),
+    "nodes": View(nodes, TABLES),
+    "node": View(node, (*TABLES, "volumes")),
+}
+ACTIONS = {"drain_node": drain, "activate_node": activate}

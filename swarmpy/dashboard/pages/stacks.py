@@ -1,0 +1,145 @@
+"""The list of stacks, and the page of one stack with its history."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from swarmpy.client.client import Client
+from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.model.service import is_job
+from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
+from swarmpy.dashboard.status import Status, tally_of, worst_of
+from swarmpy.dashboard.views import Json, Offer, Params, View, ViewContext, paged, permitted
+from swarmpy.errors import InvalidInput
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    REVISION_OUTCOME_SUCCEEDED,
+    REVISION_OUTCOME_SUPERSEDED,
+    Service,
+    Stack,
+    StackRevision,
+)
+from swarmpy.pb.specs_pb2 import StackSpec
+
+TABLES = ("stacks", "services", "tasks", "nodes")
+OUTCOMES = {
+    REVISION_OUTCOME_IN_PROGRESS: Status("in progress", "info"),
+    REVISION_OUTCOME_SUCCEEDED: Status("succeeded", "ok"),
+    REVISION_OUTCOME_FAILED: Status("failed", "bad"),
+    REVISION_OUTCOME_SUPERSEDED: Status("superseded", "neutral"),
+}
+OBJECT_TABLES = {
+    "cronjobs": "cron_jobs",
+    "routes": "routes",
+    "volumes": "volumes",
+    "networks": "networks",
+}
+"""Page -> table, for the stack's objects other than services."""
+NAMES_MAX = 30
+
+
+def _row(ctx: ViewContext, stack: Stack, services: list[tuple[Service, Status]]) -> Json:
+    tallies = [ctx.state.derived(row, tally_of) for row, _ in services if not is_job(row)]
+    statuses = sorted((status for _, status in services), key=lambda item: item.tone == "neutral")
+    status = worst_of(statuses, Status("no services", "neutral"))
+    return {
+        "id": stack.id,
+        "name": stack.name,
+        "status": Status("removing", "neutral") if stack.removing else status._replace(reason=""),
+        "services": len(services),
+        "ready": sum(tally.ready for tally in tallies),
+        "wanted": sum(tally.wanted for tally in tallies),
+        "created_at_ms": stack.created_at_ms,
+    }
+
+
+async def stacks(ctx: ViewContext) -> Json:
+    by_stack = defaultdict(list)
+    for item in await with_statuses(ctx):
+        by_stack[item[0].stack_id].append(item)
+    ordered = sorted(ctx.state.stacks.values(), key=lambda row: row.name)
+    return await paged(
+        ctx, ordered, lambda row: _row(ctx, row, by_stack[row.id]), lambda row: row.name
+    )
+
+
+async def stack(ctx: ViewContext) -> Json:
+    found = ctx.state.stack(ctx.params.text("id"))
+    services = [item for item in await with_statuses(ctx) if item[0].stack_id == found.id]
+    objects = {
+        page: sorted(
+            row.spec.name for row in ctx.state.tables[table].values() if row.stack_id == found.id
+        )[:NAMES_MAX]
+        for page, table in OBJECT_TABLES.items()
+    }
+    is_admin = await ctx.permissions.is_admin()
+    return {**_row(ctx, found, services), "objects": objects, "can_deploy": is_admin}
+
+
+def _changes(ctx: ViewContext, before: StackRevision, after: StackRevision) -> list[list[str]]:
+    """Revisions hold the IDs of config and secret versions, never their content."""
+    specs = StackSpec(), StackSpec()
+    for spec, revision in zip(specs, (before, after), strict=True):
+        spec.CopyFrom(revision.spec)
+        spec.ClearField("source")
+    changes = changes_between(ctx.state, *specs)
+    for kind, ids in (("configs", "config_ids"), ("secrets", "secret_ids")):
+        old, new = (
+            dict(
+                zip((item.name for item in getattr(row.spec, kind)), getattr(row, ids), strict=True)
+            )
+            for row in (before, after)
+        )
+        changed = [name for name in new if old.get(name, new[name]) != new[name]]
+        changes += ([f"{kind}[{name}]", "", "new content"] for name in changed)
+    return changes
+
+
+async def history(ctx: ViewContext) -> Json:
+    """List a stack's revisions, newest first, each with its differences from the one before."""
+    name = ctx.state.stack(ctx.params.text("id")).name
+    revisions = await ctx.client.stack_revisions(name)
+    models = []
+    for before, revision in zip([None, *revisions], revisions, strict=False):
+        offer = Offer(
+            "roll_back_stack",
+            "Roll back",
+            {"name": name, "revision": revision.number},
+            EVERYTHING,
+            confirm=f"The stack returns to revision {revision.number}, including its configs and "
+            "secrets. Objects that were added since are removed.",
+            danger=True,
+        )
+        outcome = OUTCOMES.get(revision.outcome)
+        is_current = revision is revisions[-1]
+        models.append(
+            {
+                "number": revision.number,
+                "at_ms": revision.created_at_ms,
+                "by": revision.deployed_by,
+                "reason": revision.reason,
+                "current": is_current,
+                "outcome": outcome and outcome._replace(reason=revision.outcome_message),
+                "changes": before and _changes(ctx, before, revision),
+                "offers": await permitted(ctx, name, [] if is_current else [offer]),
+            }
+        )
+        await ctx.clock.sleep(0)
+    return {"revisions": models[::-1]}
+
+
+async def roll_back(client: Client, params: Params) -> Json:
+    name, revision = params.reference("name"), params.number("revision")
+    if not revision:
+        raise InvalidInput("invalid parameter 'revision': revisions count from 1")
+    await client.return_stack(name, revision, reason=f"rolled back to revision {revision}")
+    return {"message": f"Rolling back {name} to revision {revision}"}
+
+
+VIEWS = {
+    "stacks": View(stacks, TABLES, STATUS_REFRESH_S),
+    "stack": View(stack, (*TABLES, *OBJECT_TABLES.values()), STATUS_REFRESH_S),
+    "stack_history": View(history, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1),
+}
+ACTIONS = {"roll_back_stack": roll_back}
