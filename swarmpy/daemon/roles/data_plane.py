@@ -19,8 +19,6 @@ import structlog
 from swarmpy import linux
 from swarmpy.daemon.roles.backends import needs_overlays, overlay_unsupported_reason
 from swarmpy.daemon.settings import Settings
-from swarmpy.dataplane.ipvs import IpvsRouter
-from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.mesh.vip_namespace import can_create_vip_namespace
 from swarmpy.dataplane.mesh.vip_router import VipMeshRouter
@@ -35,14 +33,29 @@ log = structlog.get_logger()
 
 DRAIN_S: Final = 5.0
 """How long a stopping daemon drains the open connections of published ports."""
+
+
+# IPVS is imported on first use, because its netlink library takes 10 MB.
+def _check_ipvs() -> None:
+    from swarmpy.dataplane.ipvs.kernel import check_ipvs  # noqa: PLC0415
+
+    check_ipvs()
+
+
+def _ipvs_kernel() -> KernelBackend:
+    from swarmpy.dataplane.ipvs.kernel import IpvsKernel  # noqa: PLC0415
+
+    return IpvsKernel()
+
+
 SUPPORT_CHECKS: Final[Mapping[str, Callable[[], None]]] = {
     "nftables": check_nftables,
-    "ipvs": check_ipvs,
+    "ipvs": _check_ipvs,
 }
 """A support check for each kernel data plane, in order of preference. Each raises on failure."""
 KERNELS: Final[Mapping[str, Callable[[], KernelBackend]]] = {
     "nftables": NftablesKernel,
-    "ipvs": IpvsKernel,
+    "ipvs": _ipvs_kernel,
 }
 
 
@@ -137,6 +150,8 @@ def open_data_plane(
             mesh = MeshRouter(host, clock, rng, drain_s=DRAIN_S, sockets=sockets)
             parts = mesh, clock, settings.published_on, claim.close
             if choice.name == "ipvs":
+                from swarmpy.dataplane.ipvs import IpvsRouter  # noqa: PLC0415
+
                 return IpvsRouter(*parts, scheduler=settings.ipvs_scheduler), choice
             node = _ipv4(settings.advertise_address)
             return NftablesRouter(*parts, node=node, private=settings.private_address), choice

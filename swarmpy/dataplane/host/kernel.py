@@ -8,10 +8,10 @@ from typing import Final
 
 from swarmpy import linux
 from swarmpy.dataplane.host import rules
+from swarmpy.dataplane.netlink import NETFILTER, ROUTE, Message, Netlink, attributes
 from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.managed_table import ManagedTable
-from swarmpy.dataplane.nftables.netlink import NETFILTER, ROUTE, Message, Netlink, attributes
 from swarmpy.dataplane.overlay.lan import is_swarm_bridge
 
 _GET_ADDRESS, _LOCAL, _LABEL, _HEADER_BYTES = 22, 2, 3, 8

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Final
 
-from swarmpy.dataplane.nftables.netlink import (
+from swarmpy.dataplane.netlink import (
     F_CREATE,
     F_REPLACE,
     ROUTE,

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address
 from typing import Any, Final
 
-from pyroute2 import IPVS, IPRoute, IPVSDest, IPVSService
+from pyroute2 import IPVS, IPVSDest, IPVSService
 from pyroute2.netlink.exceptions import NetlinkError
 
 from swarmpy.core.model.protocol import NUMBERS, PROTOCOL_BY_NUMBER
@@ -28,11 +28,12 @@ from swarmpy.dataplane.ipvs.services import (
     desired_services,
     steps,
 )
+from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.conntrack import ANY_MARK, delete_stale_flows
 from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules, changed_entries
-from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.routes import VipRoutes
+from swarmpy.dataplane.rtnetlink import Rtnetlink
 from swarmpy.errors import Unavailable
 
 OWNER_FLAG: Final = 0x20
@@ -58,7 +59,7 @@ class IpvsKernel:
         """Raises Unavailable if the kernel has no IPVS."""
         with _translate_errors():
             self._ipvs = IPVS()
-        self._iproute = IPRoute()
+        self._iproute = Rtnetlink()
         self._routes = VipRoutes()
         self._netfilter = Netlink(NETFILTER)
         self._published_address = published_address
@@ -135,9 +136,7 @@ class IpvsKernel:
             return set()
         if self._published_address:
             return {self._published_address}
-        with _translate_errors():
-            found = self._iproute.get_addr(family=socket.AF_INET)
-            addresses = {str(address.get_attr("IFA_LOCAL")) for address in found}
+        addresses = {own.address for own in self._iproute.addresses(socket.AF_INET)}
         return {address for address in addresses if not address.startswith("127.")}
 
     def _list_services(self) -> Services:

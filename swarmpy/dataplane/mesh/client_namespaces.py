@@ -13,10 +13,9 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
-from pyroute2.netlink.rtnl import RTM_GETADDR, RTM_GETLINK, RTM_GETNSID
-
-from swarmpy.dataplane.nftables.netlink import ROUTE, Message, Netlink, attribute, attributes
+from swarmpy.dataplane.netlink import ROUTE, Message, Netlink, attribute, attributes
 from swarmpy.dataplane.overlay.namespace import DIRECTORY, inside
+from swarmpy.dataplane.rtnetlink import RTM_GETADDR, RTM_GETLINK, RTM_GETNSID
 
 MISSES_MAX: Final = 16
 """Maximum number of failed lookups until `clear_misses` is called.

@@ -16,7 +16,6 @@ from hashlib import sha256
 from typing import Self
 
 import structlog
-from pyroute2 import IPRoute
 
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.core.network.routing import Listener
@@ -24,6 +23,7 @@ from swarmpy.dataplane.mesh.client_namespaces import ClientNamespaces, addresses
 from swarmpy.dataplane.mesh.socket_factory import EVERY_PORT, SocketFactory
 from swarmpy.dataplane.mesh.steering import Steering
 from swarmpy.dataplane.overlay.namespace import create_anonymous, inside
+from swarmpy.dataplane.rtnetlink import Rtnetlink, link_settings, veth_options
 from swarmpy.linux import claim
 
 log = structlog.get_logger()
@@ -77,30 +77,30 @@ class VipNamespace(SocketFactory):
             return super().socket_for(client, family, kind)
 
     def set_addresses(self, addresses: Collection[str]) -> None:
-        """Assign exactly these VIPs, once the bridge exists. Raises OSError or NetlinkError."""
+        """Assign exactly these VIPs, once the bridge exists. Raises OSError."""
         bridge = addresses_in(None).get(gateway_of(self._subnet))
         if bridge is None:
             return
         if self._clients is None or (self._outer_index(), bridge) != self._attached:
             self._clients = ClientNamespaces(bridge)
-            with IPRoute() as route:
+            with Rtnetlink() as route:
                 self._attach(route, bridge)
         self._clients.clear_misses()
         if changed := self._addresses.symmetric_difference(addresses):
-            with self._inside(), IPRoute() as route:
+            with self._inside(), Rtnetlink() as route:
                 index = socket.if_nametoindex(INNER)
                 for address in sorted(changed):
-                    verb = "add" if address in addresses else "del"
-                    route.addr(verb, index=index, address=address, prefixlen=32)
+                    change = route.set_address if address in addresses else route.delete_address
+                    change(index, f"{address}/32")
                     self._addresses ^= {address}
-                route.route("replace", dst=self._subnet, oif=index, scope="link")
+                route.set_route(self._subnet, index)
                 _announce(changed & self._addresses)
 
     def close(self) -> None:
         """Release the namespace, which must have no open ports. Raises as `set_addresses`."""
         try:
-            with IPRoute() as route:
-                self._detach(route)
+            with Rtnetlink() as route:
+                route.delete_link(self._outer)
         finally:
             if self._steering is not None:
                 self._steering.close()
@@ -115,29 +115,22 @@ class VipNamespace(SocketFactory):
             return socket.if_nametoindex(self._outer)
         return None
 
-    def _attach(self, route: IPRoute, bridge: int) -> None:
+    def _attach(self, route: Rtnetlink, bridge: int) -> None:
         """Attach the namespace to the bridge.
 
         The inner end has the same MAC address for every owner, because containers cache it. The
         outer end has a high one, because a bridge may adopt the lowest MAC address of its ports.
         """
-        self._detach(route)
-        [bridge_link] = route.get_links(bridge)
-        mtu, mark = bridge_link.get_attr("IFLA_MTU"), self._mark.hex(":")
-        inner = {"ifname": INNER, "net_ns_fd": self._namespace, "address": f"06:{mark}", "mtu": mtu}
-        route.link(
-            "add", ifname=self._outer, kind="veth", peer=inner, address=f"fe:{mark}", mtu=mtu
-        )
-        [outer] = route.link_lookup(ifname=self._outer)
-        route.link("set", index=outer, master=bridge, state="up")
-        with self._inside(), IPRoute() as inner_route:
-            inner_route.link("set", index=socket.if_nametoindex(INNER), state="up")
+        route.delete_link(self._outer)  # possibly left by a daemon that has just died
+        mtu, mark = route.existing_link(bridge).mtu_bytes, self._mark.hex(":")
+        inner = link_settings(mac=f"06:{mark}", mtu_bytes=mtu, netns_fd=self._namespace)
+        settings = link_settings(mac=f"fe:{mark}", mtu_bytes=mtu)
+        route.add_link(self._outer, "veth", veth_options(INNER, inner), settings)
+        outer = route.existing_link(self._outer).index
+        route.set_link(outer, link_settings(master=bridge), up=True)
+        with self._inside(), Rtnetlink() as inner_route:
+            inner_route.set_link(socket.if_nametoindex(INNER), up=True)
         self._attached, self._addresses = (outer, bridge), set()
-
-    def _detach(self, route: IPRoute) -> None:
-        """Delete the veth, including one left by a daemon that has just died."""
-        if index := self._outer_index():
-            route.link("del", index=index)
 
 
 def _announce(addresses: Collection[str]) -> None:

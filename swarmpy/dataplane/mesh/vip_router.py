@@ -15,7 +15,6 @@ from dataclasses import replace
 from typing import Final, TypeAlias
 
 import structlog
-from pyroute2 import NetlinkError
 
 from swarmpy.core.model.diff import DerivedMapping
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Vip, VirtualPort
@@ -108,7 +107,7 @@ class VipMeshRouter(MeshRouter):
         for subnet in subnets:
             try:
                 await asyncio.wrap_future(self._namespace_thread.submit(work, subnet))
-            except (OSError, NetlinkError) as error:
+            except OSError as error:
                 log.warning("vip_namespace_failed", subnet=subnet, error=str(error))
 
     def _build(self, subnet: str) -> None:

@@ -22,8 +22,8 @@ from typing import Final
 
 from swarmpy.core.model.protocol import PROTOCOL_BY_NUMBER, SCTP, TCP, UDP
 from swarmpy.core.network.routing import Listener, VirtualPort
+from swarmpy.dataplane.netlink import NESTED, Message, Netlink, attribute, attributes
 from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules
-from swarmpy.dataplane.nftables.netlink import NESTED, Message, Netlink, attribute, attributes
 from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, PUBLISHED_MARK, VIRTUAL_MARK
 
 ANY_MARK: Final = 0

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from swarmpy.dataplane.nftables.netlink import (
+from swarmpy.dataplane.netlink import (
     Message,
     Netlink,
     attribute,

@@ -19,8 +19,8 @@ from typing import Final
 
 import structlog
 
+from swarmpy.dataplane.netlink import Netlink
 from swarmpy.dataplane.nftables.fingerprint import generation
-from swarmpy.dataplane.nftables.netlink import Netlink
 from swarmpy.dataplane.nftables.skeleton import INTERNAL_MARK, PUBLISHED_MARK
 from swarmpy.errors import Unavailable
 

@@ -12,13 +12,13 @@ from typing import Final
 import structlog
 
 from swarmpy.dataplane.host import sysctls
+from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables import firewall, policies
 from swarmpy.dataplane.nftables.conntrack import delete_stale_flows, delete_unreplied_flows
 from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules, changed_entries
 from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.managed_table import ManagedTable
-from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.routes import VipRoutes
 from swarmpy.dataplane.nftables.rules import changes, full_ruleset, removal
 from swarmpy.dataplane.nftables.skeleton import TABLE, Options, skeleton

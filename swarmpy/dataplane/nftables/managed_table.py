@@ -7,8 +7,8 @@ from contextlib import AbstractContextManager
 
 import structlog
 
+from swarmpy.dataplane.netlink import Netlink
 from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
-from swarmpy.dataplane.nftables.netlink import Netlink
 
 log = structlog.get_logger()
 

@@ -12,19 +12,22 @@ import socket
 import struct
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from pyroute2 import IPRoute
-from pyroute2.netlink.exceptions import NetlinkError
-
-from swarmpy.dataplane.nftables.netlink import (
+from swarmpy.dataplane.netlink import (
     F_CREATE,
     F_REPLACE,
-    ROUTE,
     Message,
-    Netlink,
     attribute,
     attributes,
+)
+from swarmpy.dataplane.rtnetlink import (
+    RTM_DELROUTE,
+    RTM_GETROUTE,
+    RTM_NEWROUTE,
+    Interface,
+    PortFlag,
+    Rtnetlink,
 )
 from swarmpy.errors import Unavailable
 
@@ -33,7 +36,6 @@ PROTOCOL: Final = 83
 TABLE_LOCAL: Final = 255
 RTN_LOCAL: Final = 2
 SCOPE_HOST: Final = 254
-_NEW_ROUTE, _DELETE_ROUTE, _GET_ROUTE = 24, 25, 26
 _HEADER_BYTES: Final = 12
 _RTA_DESTINATION, _RTA_INTERFACE = 1, 4
 PROC: Final = Path("/proc/sys/net")
@@ -43,31 +45,31 @@ class VipRoutes:
     """Used by one thread. Every method may raise Unavailable or OSError."""
 
     def __init__(self) -> None:
-        self._netlink = IPRoute()
-        self._raw = Netlink(ROUTE)
+        self._netlink = Rtnetlink()
         self._loopback = socket.if_nametoindex("lo")
 
     def close(self) -> None:
         self._netlink.close()
-        self._raw.close()
 
     def installed(self) -> set[str]:
         """Return the VIPs for which a local route is installed."""
-        request = Message(_GET_ROUTE, 0, bytes([socket.AF_INET]).ljust(_HEADER_BYTES, b"\0"))
+        request = Message(RTM_GETROUTE, 0, bytes([socket.AF_INET]).ljust(_HEADER_BYTES, b"\0"))
         return {
             socket.inet_ntoa(attributes(route[_HEADER_BYTES:])[_RTA_DESTINATION])
-            for route in self._raw.dump(request)
+            for route in self._netlink.dump(request)
             if route[4:6] == bytes([TABLE_LOCAL, PROTOCOL])
         }
 
     def add(self, addresses: Iterable[str]) -> None:
         """Add local routes for these VIPs."""
         flags = F_CREATE | F_REPLACE
-        self._raw.execute(Message(_NEW_ROUTE, flags, self._route(address)) for address in addresses)
+        self._netlink.execute(
+            Message(RTM_NEWROUTE, flags, self._route(address)) for address in addresses
+        )
 
     def delete(self, addresses: Iterable[str]) -> None:
-        routes = (Message(_DELETE_ROUTE, 0, self._route(address)) for address in addresses)
-        self._raw.execute(routes, missing_ok=True)
+        routes = (Message(RTM_DELROUTE, 0, self._route(address)) for address in addresses)
+        self._netlink.execute(routes, missing_ok=True)
 
     def _route(self, address: str) -> bytes:
         header = struct.pack(
@@ -86,37 +88,29 @@ class VipRoutes:
         Returns: the names of the bridges.
         """
         networks = {ipaddress.IPv4Network(subnet) for subnet in subnets}
-        found: set[str] = set()
+        if not networks:
+            return set()
         with translate_netlink_errors():
-            for address in self._netlink.get_addr(family=socket.AF_INET) if networks else ():
-                cidr = f"{address.get_attr('IFA_ADDRESS')}/{address['prefixlen']}"
-                if ipaddress.IPv4Interface(cidr).network in networks:
-                    found.update(self._prepare(int(address["index"])))
-        return found
+            indexes = {
+                address.interface
+                for address in self._netlink.addresses(socket.AF_INET)
+                if ipaddress.IPv4Interface(address.cidr).network in networks
+            }
+            links = self._netlink.links()
+            bridges = [link for link in links if link.index in indexes and link.kind == "bridge"]
+            for bridge in bridges:
+                self._prepare(bridge.name, [link for link in links if link.master == bridge.index])
+        return {bridge.name for bridge in bridges}
 
-    def _prepare(self, index: int) -> Iterator[str]:
-        (bridge,) = self._netlink.get_links(index)
-        if _kind(bridge) != "bridge":
-            return
-        name = str(bridge.get_attr("IFLA_IFNAME"))
+    def _prepare(self, name: str, ports: Iterable[Interface]) -> None:
         set_sysctl(f"ipv4/conf/{name}/accept_local", "1")
         for scope in ("all", name):  # checking for ICMP redirects costs time on every packet
             set_sysctl(f"ipv4/conf/{scope}/send_redirects", "0")
         if _has_strict_rp_filter(name):
             set_sysctl(f"ipv4/conf/{name}/rp_filter", "2")
-        for port in self._netlink.get_links(master=index):
-            if _kind(port) == "veth":
-                self._netlink.brport("set", index=port["index"], IFLA_BRPORT_MODE=1)
-        yield name
-
-
-def mtu_of(netlink: IPRoute, address: str) -> int | None:
-    """Return the MTU of the interface that has an address, or None if there is none."""
-    for message in netlink.get_addr(family=socket.AF_INET6 if ":" in address else socket.AF_INET):
-        if message.get_attr("IFA_ADDRESS") == address:
-            (link,) = netlink.get_links(message["index"])
-            return int(link.get_attr("IFLA_MTU"))
-    return None
+        for port in ports:
+            if port.kind == "veth" and not port.port_flags.get(PortFlag.HAIRPIN):
+                self._netlink.set_port_flags(port.index, {PortFlag.HAIRPIN: True})
 
 
 @contextlib.contextmanager
@@ -124,7 +118,7 @@ def translate_netlink_errors() -> Iterator[None]:
     """Translate netlink errors to Unavailable."""
     try:
         yield
-    except NetlinkError as error:
+    except OSError as error:
         raise Unavailable(f"the kernel rejected a route or bridge setting: {error}") from error
 
 
@@ -143,8 +137,3 @@ def _has_strict_rp_filter(interface: str) -> bool:
     """Return whether strict reverse path filtering is in effect on an interface."""
     values = [(PROC / f"ipv4/conf/{name}/rp_filter").read_text() for name in ("all", interface)]
     return max(int(value) for value in values) == 1
-
-
-def _kind(link: Any) -> str:
-    info = link.get_attr("IFLA_LINKINFO")
-    return "" if info is None else str(info.get_attr("IFLA_INFO_KIND"))

@@ -15,28 +15,38 @@ import contextlib
 import socket
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
-
-from pyroute2 import IPRoute
-from pyroute2.netlink.exceptions import NetlinkError
-from pyroute2.netlink.rtnl import rt_scope
-from pyroute2.netlink.rtnl.ndmsg import NTF_SELF, NUD_NOARP, NUD_PERMANENT
+from typing import Final
 
 from swarmpy.core.network.overlay import mac_of
 from swarmpy.dataplane.host import path_routes, sysctls
+from swarmpy.dataplane.netlink import F_CREATE, F_REPLACE, Message
 from swarmpy.dataplane.nftables.node_marks import mark_of
-from swarmpy.dataplane.nftables.routes import mtu_of, translate_netlink_errors
+from swarmpy.dataplane.nftables.routes import translate_netlink_errors
 from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, TUNNEL
 from swarmpy.dataplane.overlay.diff import OVERHEAD_BYTES, VXLAN_PORT
 from swarmpy.dataplane.overlay.echo import echo
 from swarmpy.dataplane.overlay.namespace import inside, namespace_path
+from swarmpy.dataplane.rtnetlink import (
+    NTF_SELF,
+    NUD_NOARP,
+    NUD_PERMANENT,
+    RTM_DELNEIGH,
+    RTM_NEWNEIGH,
+    SCOPE_LINK,
+    Interface,
+    Rtnetlink,
+    Rule,
+    Vxlan,
+    fdb_entry,
+    link_settings,
+    neighbour_entry,
+    vxlan_options,
+)
 
 TUNNEL_ADDRESS: Final = "169.254.83.83"
 """The tunnel's address on every node. The kernel distrusts an interface without an address."""
 MTU_BYTES: Final = 1500
 """Used if no interface has the node's address."""
-INVERTED: Final = 0x2
-"""FIB_RULE_INVERT of linux/fib_rules.h."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +92,7 @@ class TunnelRoutes:
         self._skip_priority, self._node_priority, self._end_priority = range(
             device.priority, device.priority + 3
         )
-        self._netlink = IPRoute()
+        self._netlink = Rtnetlink()
 
     def close(self) -> None:
         """Close the netlink socket. The device and routes stay."""
@@ -94,43 +104,35 @@ class TunnelRoutes:
         A device left by an earlier daemon is reused, unless the node's address has changed. Its
         MTU and sysctls are corrected.
         """
-        with translate_netlink_errors():
-            interface_bytes = mtu_of(self._netlink, self._bind_address) or MTU_BYTES
-            mtu_bytes = path_routes.limited(interface_bytes) - self._overhead_bytes
-            index = self._link_index()
-            for link in self._netlink.get_links(index) if index else ():
-                if self._has_own_addresses(link):
-                    if link.get_attr("IFLA_MTU") != mtu_bytes:
-                        self._netlink.link("set", index=index, mtu=mtu_bytes)
-                    self.restore_sysctls()
-                    return index
-        self.remove()
         name = self._device.interface
+        with translate_netlink_errors():
+            interface_bytes = self._netlink.mtu_of(self._bind_address) or MTU_BYTES
+            mtu_bytes = path_routes.limited(interface_bytes) - self._overhead_bytes
+            link = self._netlink.link(name)
+            if link is not None and self._has_own_addresses(link):
+                if link.mtu_bytes != mtu_bytes:
+                    self._netlink.set_link(link.index, link_settings(mtu_bytes=mtu_bytes))
+                self.restore_sysctls()
+                return link.index
+        self.remove()
         with translate_netlink_errors():
             # A VXLAN device sends and receives in the namespace where it was created.
             with (
                 namespace_path(None).open() as current_netns,
                 inside(self._underlay),
-                IPRoute() as netlink,
+                Rtnetlink() as netlink,
             ):
-                netlink.link(
-                    "add",
-                    ifname=name,
-                    kind="vxlan",
-                    address=mac_of(self._address),
-                    mtu=mtu_bytes,
-                    vxlan_id=self._device.vxlan_id,
-                    vxlan_port=VXLAN_PORT,
-                    vxlan_local=self._source,
-                    vxlan_learning=False,
-                    **({"net_ns_fd": current_netns.fileno()} if self._underlay else {}),
+                options = vxlan_options(Vxlan(self._device.vxlan_id, self._source, VXLAN_PORT))
+                settings = link_settings(
+                    mac=mac_of(self._address),
+                    mtu_bytes=mtu_bytes,
+                    netns_fd=current_netns.fileno() if self._underlay else None,
                 )
+                netlink.add_link(name, "vxlan", options, settings)
             self.restore_sysctls()
-            index = self._link_index()
-            self._netlink.addr(
-                "add", index=index, address=TUNNEL_ADDRESS, prefixlen=32, scope=rt_scope["link"]
-            )
-            self._netlink.link("set", index=index, state="up")
+            index = self._netlink.existing_link(name).index
+            self._netlink.set_address(index, f"{TUNNEL_ADDRESS}/32", SCOPE_LINK)
+            self._netlink.set_link(index, up=True)
         return index
 
     def restore_sysctls(self) -> None:
@@ -166,92 +168,67 @@ class TunnelRoutes:
         """Remove the routing rules and the device."""
         with translate_netlink_errors():
             self._remove_rules()
-            if index := self._link_index():
-                self._netlink.link("del", index=index)
+            self._netlink.delete_link(self._device.interface)
 
-    def _link_index(self) -> int:
-        """Return the device's interface index, or 0 if it does not exist."""
-        return next(iter(self._netlink.link_lookup(ifname=self._device.interface)), 0)
-
-    def _has_own_addresses(self, link: Any) -> bool:
+    def _has_own_addresses(self, link: Interface) -> bool:
         """Return whether a device was created for the node's current addresses."""
-        source = link.get_nested("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_VXLAN_LOCAL")
-        return (link.get_attr("IFLA_ADDRESS"), source) == (mac_of(self._address), self._source)
+        source = link.vxlan.local if link.vxlan else ""
+        return (link.mac, source) == (mac_of(self._address), self._source)
 
     def _add_skip_rules(self) -> None:
         """Add the rules that let unmarked packets skip the per-node rules."""
-        installed = self._priorities()
+        installed, mark = self._priorities(), self._device.mark
         if self._end_priority not in installed:
-            self._netlink.rule("add", priority=self._end_priority, action="FR_ACT_NOP")
+            self._netlink.add_rule(Rule(self._end_priority))
         if self._skip_priority not in installed:
-            self._netlink.rule(
-                "add",
-                priority=self._skip_priority,
-                action="FR_ACT_GOTO",
-                goto=self._end_priority,
-                flags=INVERTED,
-                fwmark=self._device.mark,
-                fwmask=self._device.mark,
+            self._netlink.add_rule(
+                Rule(self._skip_priority, mark, mark, goto=self._end_priority, is_inverted=True)
             )
 
     def _remove_rules(self) -> None:
         for priority in self._priorities():
-            self._netlink.rule("del", priority=priority)
+            self._netlink.delete_rule(Rule(priority))
 
     def _priorities(self) -> list[int]:
         """Return the priorities of this tunnel's installed routing rules."""
-        rules = self._netlink.get_rules(family=socket.AF_INET)
-        priorities = [rule.get_attr("FRA_PRIORITY") for rule in rules]
-        return [
-            entry
-            for entry in priorities
-            if entry in {self._skip_priority, self._node_priority, self._end_priority}
-        ]
+        own = {self._skip_priority, self._node_priority, self._end_priority}
+        return [rule.priority for rule in self._netlink.rules() if rule.priority in own]
 
     def _routed_nodes(self, index: int) -> dict[str, str]:
         """Return the MAC address of each node that has a route."""
-        marks = {
-            rule.get_attr("FRA_FWMARK")
-            for rule in self._netlink.get_rules(family=socket.AF_INET)
-            if rule.get_attr("FRA_PRIORITY") == self._node_priority
-        }
-        neighbours = {
-            str(entry.get_attr("NDA_DST")): str(entry.get_attr("NDA_LLADDR"))
-            for entry in self._netlink.get_neighbours(family=socket.AF_INET, ifindex=index)
-            if entry["state"] & NUD_PERMANENT
-        }
+        rules = self._netlink.rules()
+        marks = {rule.mark for rule in rules if rule.priority == self._node_priority}
+        neighbours = self._netlink.permanent_neighbours(index)
         return {node: mac for node, mac in neighbours.items() if self._mark_of(node) in marks}
 
     def _add_node(self, index: int, node: str, remote: str) -> None:
         mac, mark = mac_of(remote), self._mark_of(node)
-        fixed = NUD_PERMANENT | NUD_NOARP
-        self._netlink.fdb(
-            "replace", ifindex=index, lladdr=mac, dst=remote, flags=NTF_SELF, state=fixed
-        )
-        self._netlink.neigh("replace", ifindex=index, dst=node, lladdr=mac, state=NUD_PERMANENT)
-        self._netlink.route(
-            "replace", dst="0.0.0.0/0", gateway=node, oif=index, table=mark, flags=["onlink"]
-        )
-        self._netlink.rule("add", **self._rule(mark))
+        entries = _entries(index, node, mac, remote)
+        self._netlink.execute(Message(RTM_NEWNEIGH, F_CREATE | F_REPLACE, e) for e in entries)
+        self._netlink.set_route("0.0.0.0/0", index, gateway=node, table=mark)
+        self._netlink.add_rule(self._rule(mark))
 
     def _remove_node(self, index: int, node: str, mac: str) -> None:
         mark = self._mark_of(node)
         remote = socket.inet_ntoa(bytes.fromhex(mac.replace(":", ""))[2:])
-        with contextlib.suppress(NetlinkError):
-            self._netlink.rule("del", **self._rule(mark))
-        with contextlib.suppress(NetlinkError):
-            self._netlink.neigh("del", ifindex=index, dst=node)
-        with contextlib.suppress(NetlinkError):
-            self._netlink.fdb("del", ifindex=index, lladdr=mac, dst=remote, flags=NTF_SELF)
-        self._netlink.flush_routes(table=mark)
+        self._netlink.delete_rule(self._rule(mark))
+        with contextlib.suppress(OSError):
+            entries = _entries(index, node, mac, remote)
+            self._netlink.execute(Message(RTM_DELNEIGH, 0, entry) for entry in entries)
+        self._netlink.delete_default_route(mark)
 
     def _mark_of(self, node: str) -> int:
         return mark_of(node, self._device.mark)
 
-    def _rule(self, mark: int) -> Mapping[str, int]:
+    def _rule(self, mark: int) -> Rule:
         """Return the routing rule for a node. Deleting it requires the same attributes."""
-        mask = self._device.mark | NODE_BITS
-        return {"priority": self._node_priority, "table": mark, "fwmark": mark, "fwmask": mask}
+        return Rule(self._node_priority, mark, self._device.mark | NODE_BITS, table=mark)
+
+
+def _entries(index: int, node: str, mac: str, remote: str) -> tuple[bytes, bytes]:
+    """Return a node's forwarding entry and neighbour entry."""
+    forwarding = fdb_entry(index, mac, NUD_PERMANENT | NUD_NOARP, NTF_SELF, remote)
+    return forwarding, neighbour_entry(index, node, mac)
 
 
 def probe_nodes(nodes: Collection[str]) -> dict[str, float | None]:
@@ -259,8 +236,9 @@ def probe_nodes(nodes: Collection[str]) -> dict[str, float | None]:
 
     Raises Unavailable or OSError.
     """
-    with translate_netlink_errors(), IPRoute() as netlink:
-        mtu = next((link.get_attr("IFLA_MTU") for link in netlink.get_links(ifname=TUNNEL)), 0)
+    with translate_netlink_errors(), Rtnetlink() as netlink:
+        link = netlink.link(TUNNEL)
+    mtu = link.mtu_bytes if link else 0
     mtu = path_routes.limited(mtu, OVERHEAD_BYTES)  # the device follows a few seconds later
     round_trips = echo({node: mark_of(node) for node in nodes}, mtu) if mtu else {}
     return {node: round_trips.get(node) for node in nodes}

@@ -18,9 +18,9 @@ from typing import Final
 
 import structlog
 
+from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.managed_table import ManagedTable
-from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.skeleton import PUBLISHED_MARK
 from swarmpy.dataplane.overlay.diff import INTERNAL_GROUP
 from swarmpy.dataplane.overlay.namespace import inside

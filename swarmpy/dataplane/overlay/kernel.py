@@ -2,19 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
-import errno
 import socket
-from collections.abc import Iterator
 from hashlib import sha256
 from ipaddress import IPv4Address, IPv4Interface
-from typing import Any, Self
+from typing import Self
 
-from pyroute2 import IPRoute, NetlinkError
-from pyroute2.netlink.rtnl import rt_scope
-
-from swarmpy.dataplane.nftables.netlink import ROUTE, Netlink
-from swarmpy.dataplane.nftables.routes import mtu_of, set_sysctl
+from swarmpy.dataplane.nftables.routes import set_sysctl
 from swarmpy.dataplane.overlay import entries
 from swarmpy.dataplane.overlay.diff import (
     INTERNAL_GROUP,
@@ -36,23 +29,29 @@ from swarmpy.dataplane.overlay.diff import (
 )
 from swarmpy.dataplane.overlay.entries import Entries
 from swarmpy.dataplane.overlay.namespace import inside, namespace_path
+from swarmpy.dataplane.rtnetlink import (
+    SCOPE_LINK,
+    Address,
+    Interface,
+    PortFlag,
+    Rtnetlink,
+    Vxlan,
+    link_settings,
+    vxlan_options,
+)
 
-FAMILIES = (socket.AF_INET, socket.AF_INET6)
-NO_DAD = 0x02
-"""IFA_F_NODAD: every node has the gateway address, so duplicate address detection is disabled."""
 TTL = 64
 STATIC_PORT_FLAGS = {
-    "neigh_suppress": 1,
-    "learning": 0,
-    "unicast_flood": 0,
-    "mcast_flood": 0,
-    "bcast_flood": 0,
+    PortFlag.NEIGH_SUPPRESS: True,
+    PortFlag.LEARNING: False,
+    PortFlag.UNICAST_FLOOD: False,
+    PortFlag.MCAST_FLOOD: False,
+    PortFlag.BCAST_FLOOD: False,
 }
-MISSING_ERRNOS = frozenset({errno.ENOENT, errno.ENODEV, errno.EADDRNOTAVAIL})
 
 
 class OverlayKernel:
-    """All calls block, and raise NetlinkError or OSError if the kernel rejects a request."""
+    """All calls block, and raise OSError if the kernel rejects a request."""
 
     def __init__(self, node_id: str, tunnel: str, netns: str | None = None) -> None:
         """`netns` names the network namespace to use instead of this thread's.
@@ -63,8 +62,7 @@ class OverlayKernel:
         self._netns = netns
         self._tunnel = tunnel
         with inside(netns):
-            self._route = IPRoute()
-            self._raw = Netlink(ROUTE)
+            self._route = Rtnetlink()
         self._pairs: dict[int, tuple[int, int]] = {}
 
     def __enter__(self) -> Self:
@@ -72,78 +70,38 @@ class OverlayKernel:
 
     def __exit__(self, *_: object) -> None:
         self._route.close()
-        self._raw.close()
 
     # Reading
 
     def mtu_of(self, address: str) -> int | None:
         """Return the MTU of the interface that has an address, or None if there is none."""
-        return mtu_of(self._route, address)
+        return self._route.mtu_of(address)
 
     def overlapping_address(self, gateway: str) -> str:
         """Return the first host address that lies in this gateway's subnet, or "" if none."""
         subnet = IPv4Interface(gateway).network
-        addresses = (
-            entry.get_attr("IFA_LOCAL") for entry in self._route.get_addr(family=socket.AF_INET)
-        )
+        addresses = (entry.address for entry in self._route.addresses(socket.AF_INET))
         own = (entry for entry in addresses if entry != gateway.partition("/")[0])
         return next((port for port in own if IPv4Address(port) in subnet), "")
 
     def installed(self) -> dict[int, InstalledOverlay]:
         """Return the state of the interfaces with overlay names, by VXLAN id."""
-        messages = list(self._route.get_links())
-        names = {message["index"]: str(message.get_attr("IFLA_IFNAME")) for message in messages}
+        interfaces, addresses = self._route.links(), self._route.addresses()
+        names = {interface.index: interface.name for interface in interfaces}
         links: dict[int, dict[str, tuple[int, Link]]] = {}
-        for message in messages:
-            name = names[message["index"]]
-            number = name[3:]
-            if name[:3] in {"swb", "swx"} and number.isdigit():
+        for interface in interfaces:
+            prefix, number = interface.name[:3], interface.name[3:]
+            if prefix in {"swb", "swx"} and number.isdigit():
                 pair = links.setdefault(int(number), {})
-                pair[name[:3]] = message["index"], self._link(message, names)
+                pair[prefix] = interface.index, _link(interface, names, addresses)
         found = {
             index: Entries({}, set(), {})
             for by_kind in links.values()
             for index, _ in by_kind.values()
         }
         if found:
-            entries.read(self._raw, found)
+            entries.read(self._route, found)
         return {vxlan_id: _installed(pair, found) for vxlan_id, pair in links.items()}
-
-    def _link(self, message: Any, names: dict[int, str]) -> Link:
-        info = message.get_attr("IFLA_LINKINFO")
-        kind = str(info.get_attr("IFLA_INFO_KIND")) if info else ""
-        data = info.get_attr("IFLA_INFO_DATA") if info else None
-        port = info.get_attr("IFLA_INFO_SLAVE_DATA") if info else None
-        vxlan = (0, "", 0, False)
-        if kind == "vxlan" and data is not None:
-            local = data.get_attr("IFLA_VXLAN_LOCAL") or data.get_attr("IFLA_VXLAN_LOCAL6")
-            vxlan = (
-                data.get_attr("IFLA_VXLAN_ID"),
-                str(local),
-                data.get_attr("IFLA_VXLAN_PORT"),
-                message.get_attr("IFLA_LINK_NETNSID") is not None,
-            )
-        return Link(
-            name=str(message.get_attr("IFLA_IFNAME")),
-            kind=kind,
-            owner=str(message.get_attr("IFLA_IFALIAS") or ""),
-            mtu_bytes=int(message.get_attr("IFLA_MTU")),
-            is_up=bool(message["flags"] & 1),
-            is_internal=message.get_attr("IFLA_GROUP") == INTERNAL_GROUP,
-            master=names.get(message.get_attr("IFLA_MASTER"), ""),
-            addresses=frozenset(self._addresses(message["index"])),
-            is_static_port=port is not None
-            and all(
-                port.get_attr(f"IFLA_BRPORT_{k.upper()}") == v for k, v in STATIC_PORT_FLAGS.items()
-            ),
-            vxlan=vxlan,
-        )
-
-    def _addresses(self, index: int) -> Iterator[str]:
-        for family in FAMILIES:
-            for entry in self._route.get_addr(family=family, index=index):
-                if entry["scope"] != rt_scope["link"]:
-                    yield f"{entry.get_attr('IFA_ADDRESS')}/{entry['prefixlen']}"
 
     # Changing
 
@@ -153,13 +111,10 @@ class OverlayKernel:
             self._pairs.clear()
         match action:
             case RemoveLink(name):
-                index = self._index(name)
-                if index:
-                    with _ignore_missing():
-                        self._route.link("del", index=index)
+                self._route.delete_link(name)
             case CreateBridge(desired):
                 name, mac = bridge_name(desired.vxlan_id), self._mac(desired)
-                self._route.link("add", ifname=name, kind="bridge", address=mac)
+                self._route.add_link(name, "bridge", settings=link_settings(mac=mac))
                 self._configure_bridge(desired)
             case RepairBridge(desired):
                 self._configure_bridge(desired)
@@ -169,9 +124,11 @@ class OverlayKernel:
             case RepairVxlan(desired):
                 self._configure_vxlan(desired)
             case AddPeer(vxlan_id):
-                self._raw.execute(entries.additions(action, *self._pair(vxlan_id)))
+                self._route.execute(entries.additions(action, *self._pair(vxlan_id)))
             case RemovePeer(vxlan_id):
-                self._raw.execute(entries.removals(action, *self._pair(vxlan_id)), missing_ok=True)
+                self._route.execute(
+                    entries.removals(action, *self._pair(vxlan_id)), missing_ok=True
+                )
 
     def _pair(self, vxlan_id: int) -> tuple[int, int]:
         """Return the interface indexes of an overlay's bridge and VXLAN device."""
@@ -187,64 +144,68 @@ class OverlayKernel:
 
     def _configure_bridge(self, desired: DesiredOverlay) -> None:
         index = self._index(bridge_name(desired.vxlan_id))
-        self._route.link(
-            "set",
-            index=index,
-            ifalias=owner_of(self._node_id, desired.network_id),
+        settings = link_settings(
+            alias=owner_of(self._node_id, desired.network_id),
             group=INTERNAL_GROUP if desired.is_internal else 0,
-            mtu=desired.mtu_bytes,
-            state="up",
+            mtu_bytes=desired.mtu_bytes,
         )
+        self._route.set_link(index, settings, up=True)
         if desired.ipv6_subnet:
             with inside(self._netns):
                 set_sysctl(f"ipv6/conf/{bridge_name(desired.vxlan_id)}/disable_ipv6", "0")
-        for gateway in sorted(desired.gateways):
-            address, _, bits = gateway.partition("/")
-            family, flags = (
-                (socket.AF_INET6, {"flags": NO_DAD}) if ":" in address else (socket.AF_INET, {})
-            )
-            self._route.addr(
-                "replace", index=index, address=address, prefixlen=int(bits), family=family, **flags
-            )
+        for gateway in sorted(desired.gateways):  # every node has these addresses
+            self._route.set_address(index, gateway, detect_duplicates=False)
 
     def _create_vxlan(self, desired: DesiredOverlay) -> None:
-        local = "vxlan_local6" if ":" in desired.local else "vxlan_local"
-        request = {
-            "ifname": vxlan_name(desired.vxlan_id),
-            "kind": "vxlan",
-            "vxlan_id": desired.vxlan_id,
-            "vxlan_port": VXLAN_PORT,
-            "vxlan_learning": False,
-            "vxlan_ttl": TTL,
-            local: desired.local,
-        }
+        name = vxlan_name(desired.vxlan_id)
+        options = vxlan_options(Vxlan(desired.vxlan_id, desired.local, VXLAN_PORT), TTL)
         if not desired.is_encrypted:
-            self._route.link("add", **request)
+            self._route.add_link(name, "vxlan", options)
             return
         # The device lives here, but sends and receives in the namespace where it is created.
         with (
             namespace_path(self._netns).open() as target_netns,
             inside(self._tunnel),
-            IPRoute() as route,
+            Rtnetlink() as route,
         ):
-            route.link("add", net_ns_fd=target_netns.fileno(), **request)
+            route.add_link(name, "vxlan", options, link_settings(netns_fd=target_netns.fileno()))
 
     def _configure_vxlan(self, desired: DesiredOverlay) -> None:
         index = self._index(vxlan_name(desired.vxlan_id))
-        self._route.link(
-            "set",
-            index=index,
-            ifalias=owner_of(self._node_id, desired.network_id),
-            mtu=desired.mtu_bytes,
+        settings = link_settings(
+            alias=owner_of(self._node_id, desired.network_id),
+            mtu_bytes=desired.mtu_bytes,
             master=self._index(bridge_name(desired.vxlan_id)),
         )
+        self._route.set_link(index, settings)
         # Disable flooding before the link is up, so that no frame is ever flooded.
-        self._route.brport("set", index=index, **STATIC_PORT_FLAGS)
-        self._route.link("set", index=index, state="up")
+        self._route.set_port_flags(index, STATIC_PORT_FLAGS)
+        self._route.set_link(index, up=True)
 
     def _index(self, name: str) -> int:
         """Return an interface's index, or 0 if it does not exist."""
-        return next(iter(self._route.link_lookup(ifname=name)), 0)
+        link = self._route.link(name)
+        return link.index if link else 0
+
+
+def _link(interface: Interface, names: dict[int, str], addresses: list[Address]) -> Link:
+    vxlan = interface.vxlan
+    return Link(
+        name=interface.name,
+        kind=interface.kind,
+        owner=interface.alias,
+        mtu_bytes=interface.mtu_bytes,
+        is_up=interface.is_up,
+        is_internal=interface.group == INTERNAL_GROUP,
+        master=names.get(interface.master, ""),
+        addresses=frozenset(
+            address.cidr
+            for address in addresses
+            if address.interface == interface.index and address.scope != SCOPE_LINK
+        ),
+        is_static_port=STATIC_PORT_FLAGS.items() <= interface.port_flags.items(),
+        vxlan=(*vxlan, interface.has_foreign_link) if vxlan else (0, "", 0, False),
+    )
 
 
 def _installed(links: dict[str, tuple[int, Link]], found: dict[int, Entries]) -> InstalledOverlay:
@@ -258,12 +219,3 @@ def _installed(links: dict[str, tuple[int, Link]], found: dict[int, Entries]) ->
         forwarding=frozenset(found[vxlan_index].forwarding if vxlan else ()),
         tunnels=found[vxlan_index].tunnels if vxlan else {},
     )
-
-
-@contextlib.contextmanager
-def _ignore_missing() -> Iterator[None]:
-    try:
-        yield
-    except NetlinkError as error:
-        if error.code not in MISSING_ERRNOS:
-            raise

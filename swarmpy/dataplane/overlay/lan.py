@@ -13,14 +13,14 @@ from ipaddress import (
     ip_network,
 )
 from operator import itemgetter
-from typing import Any, Final
+from typing import Final
 
 import structlog
-from pyroute2 import IPRoute, NetlinkError
 
 from swarmpy.core.allocator.subnets import overlap
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.dataplane.overlay.namespace import inside
+from swarmpy.dataplane.rtnetlink import Rtnetlink
 from swarmpy.pb.objects_pb2 import NodeSubnet
 
 log = structlog.get_logger()
@@ -33,8 +33,6 @@ routes 10.0.0.0/8.
 """
 SUBNETS_MAX: Final = 256
 """Only the widest subnets are reported. A host that runs BGP may have a million routes."""
-TABLE_MAIN: Final = 254
-UNICAST: Final = 1
 ENGINE_BRIDGE: Final = re.compile(r"br-[0-9a-f]{12}")
 
 
@@ -43,18 +41,11 @@ def read_subnets(netns: str | None = None) -> list[NodeSubnet]:
     if sys.platform != "linux":
         return []
     try:
-        with inside(netns), IPRoute() as netlink:
-            names = {link["index"]: link.get_attr("IFLA_IFNAME") for link in netlink.get_links()}
-            addresses = [
-                (names.get(entry["index"], ""), f"{_local_address(entry)}/{entry['prefixlen']}")
-                for entry in netlink.get_addr()
-            ]
-            routes = [
-                (names.get(route.get_attr("RTA_OIF"), ""), f"{destination}/{route['dst_len']}")
-                for route in netlink.get_routes(table=TABLE_MAIN)
-                if route["type"] == UNICAST and (destination := route.get_attr("RTA_DST"))
-            ]
-    except (NetlinkError, OSError) as error:
+        with inside(netns), Rtnetlink() as netlink:
+            names = {link.index: link.name for link in netlink.links()}
+            addresses = [(names.get(own.interface, ""), own.cidr) for own in netlink.addresses()]
+            routes = [(names.get(index, ""), cidr) for index, cidr in netlink.main_routes()]
+    except OSError as error:
         log.warning("subnets_not_read", error=str(error))
         return []
     return subnets_of(addresses, routes)
@@ -65,19 +56,12 @@ def read_interface_networks() -> list[IPv4Network | IPv6Network]:
     if sys.platform != "linux":
         return []
     try:
-        with IPRoute() as netlink:
-            cidrs = [
-                f"{_local_address(entry)}/{entry['prefixlen']}" for entry in netlink.get_addr()
-            ]
-    except (NetlinkError, OSError) as error:
+        with Rtnetlink() as netlink:
+            cidrs = [address.cidr for address in netlink.addresses()]
+    except OSError as error:
         log.warning("subnets_not_read", error=str(error))
         return []
     return [ip_network(cidr, strict=False) for cidr in cidrs]
-
-
-def _local_address(message: Any) -> str:
-    """Return an interface's local address. For IPv4, IFA_ADDRESS is the peer's, if it has one."""
-    return str(message.get_attr("IFA_LOCAL") or message.get_attr("IFA_ADDRESS"))
 
 
 def subnets_of(

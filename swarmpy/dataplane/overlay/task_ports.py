@@ -15,9 +15,9 @@ import structlog
 
 from swarmpy import linux
 from swarmpy.core.network.task_ports import TaskPorts
+from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
 from swarmpy.dataplane.nftables.libnftables import Libnftables
-from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.tunnel_routes import Device, TunnelRoutes
 from swarmpy.dataplane.overlay import task_port_rules as rules
 from swarmpy.dataplane.overlay.namespace import inside

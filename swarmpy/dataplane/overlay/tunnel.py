@@ -17,10 +17,9 @@ import errno
 import os
 from collections.abc import Iterator, Mapping
 from hashlib import sha256
-from typing import Any, Final
+from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-from pyroute2 import IPRoute, NetlinkError
 
 from swarmpy.core.network.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
 from swarmpy.dataplane.host import path_routes
@@ -32,6 +31,7 @@ from swarmpy.dataplane.overlay.wireguard import (
     WireGuardBackend,
     first_available,
 )
+from swarmpy.dataplane.rtnetlink import Rtnetlink, link_settings
 
 OVERHEAD_BYTES: Final = 60
 """WireGuard over IPv4: IP 20, UDP 8, WireGuard 32."""
@@ -92,7 +92,7 @@ class Tunnel:
         if self._backend is not None:
             try:
                 self._peers = self._backend.peers(self.interface, self.netns)
-            except (OSError, NetlinkError):
+            except OSError:
                 self._backend = None  # its process has exited
         return self._peers
 
@@ -103,7 +103,7 @@ class Tunnel:
         to it.
 
         Raises:
-            OSError, NetlinkError: the tunnel cannot be created on this host.
+            OSError: the tunnel cannot be created on this host.
         """
         with inside(self._outside):
             path_mtu_bytes = path_routes.limited(underlay_mtu_bytes)
@@ -131,7 +131,7 @@ class Tunnel:
         `preshared` is as in `OverlayNetwork`.
 
         Raises:
-            OSError, NetlinkError: the backend is gone.
+            OSError: the backend is gone.
         """
         assert self._backend is not None
         for address, key in list(self._peers.items()):
@@ -151,15 +151,15 @@ class Tunnel:
         """Return each peer's round-trip time in seconds for a full-size packet, or None.
 
         Raises:
-            OSError, NetlinkError: the tunnel has just been removed.
+            OSError: the tunnel has just been removed.
         """
         peers = list(self._peers)
         if not peers:
             return {}
         with self._inside() as route:
-            [link] = route.get_links(ifname=self.interface)
+            link = route.existing_link(self.interface)
         with inside(self._outside):  # the interface follows a reduced path a few seconds later
-            mtu = path_routes.limited(link.get_attr("IFLA_MTU"), overhead_bytes(self._address))
+            mtu = path_routes.limited(link.mtu_bytes, overhead_bytes(self._address))
         with inside(self.netns):
             round_trips = echo(dict.fromkeys(peers, 0), mtu)
         return {address: round_trips.get(address) for address in peers}
@@ -176,9 +176,8 @@ class Tunnel:
     def _remove_interface(self) -> None:
         """Delete the interface from both namespaces, since it may not have been moved yet."""
         for netns in (self._outside, self.netns):
-            with inside(netns), IPRoute() as route:
-                for index in route.link_lookup(ifname=self.interface):
-                    route.link("del", index=index)
+            with inside(netns), Rtnetlink() as route:
+                route.delete_link(self.interface)
 
     def _start_backend(self, underlay_mtu_bytes: int) -> WireGuardBackend:
         """Start the tunnel with the best available backend."""
@@ -202,46 +201,40 @@ class Tunnel:
 
     def _set_mtu(self, underlay_mtu_bytes: int) -> None:
         """Set the MTU so that encrypted packets are not fragmented."""
+        settings = link_settings(mtu_bytes=underlay_mtu_bytes - overhead_bytes(self._address))
         with self._inside() as route:
-            (index,) = route.link_lookup(ifname=self.interface)
-            route.link("set", index=index, mtu=underlay_mtu_bytes - overhead_bytes(self._address))
+            route.set_link(route.existing_link(self.interface).index, settings)
         self._underlay_mtu_bytes = underlay_mtu_bytes
 
     def _move_to_namespace(self) -> None:
         """Move the interface into the tunnel's namespace, where it is the only one."""
-        with namespace_path(self.netns).open() as target, inside(self._outside), IPRoute() as route:
-            (index,) = route.link_lookup(ifname=self.interface)
-            route.link("set", index=index, net_ns_fd=target.fileno())
+        with (
+            namespace_path(self.netns).open() as target,
+            inside(self._outside),
+            Rtnetlink() as route,
+        ):
+            index = route.existing_link(self.interface).index
+            route.set_link(index, link_settings(netns_fd=target.fileno()))
         is_ipv6 = ":" in self._address
         with self._inside() as route:
-            (index,) = route.link_lookup(ifname=self.interface)
-            bits = 128 if is_ipv6 else 32
-            route.addr("add", index=index, address=self._address, prefixlen=bits)
-            route.link("set", index=index, state="up")
-            route.route("add", dst="::/0" if is_ipv6 else "0.0.0.0/0", oif=index)
+            index = route.existing_link(self.interface).index
+            route.set_address(index, f"{self._address}/{128 if is_ipv6 else 32}")
+            route.set_link(index, up=True)
+            route.set_route("::/0" if is_ipv6 else "0.0.0.0/0", index)
 
     def _existing_backend(self) -> WireGuardBackend | None:
         """Return the backend of the existing tunnel, if any."""
         if not namespace.exists(self.netns):
             return None
         with self._inside() as route:
-            for link in route.get_links(ifname=self.interface):
-                info = link.get_attr("IFLA_LINKINFO")
-                kind = info.get_attr("IFLA_INFO_KIND") if info else None
-                addresses = route.get_addr(index=link["index"])
-                has_address = any(
-                    address.get_attr("IFA_ADDRESS") == self._address for address in addresses
-                )
-                is_complete = link["flags"] & 1 and has_address
-                return next(
-                    (
-                        candidate
-                        for candidate in self._backends
-                        if is_complete and candidate.kind == kind
-                    ),
-                    None,
-                )
-        return None
+            link, addresses = route.link(self.interface), route.addresses()
+        if link is None or not link.is_up:
+            return None
+        if not any(
+            (own.interface, own.address) == (link.index, self._address) for own in addresses
+        ):
+            return None
+        return next((backend for backend in self._backends if backend.kind == link.kind), None)
 
     def _existing_key(self) -> bytes:
         """Return the existing tunnel's private key. One without a key is incomplete and
@@ -249,13 +242,13 @@ class Tunnel:
         """
         key = b""
         if self._backend is not None:
-            with contextlib.suppress(OSError, NetlinkError):
+            with contextlib.suppress(OSError):
                 key = self._backend.private_key(self.interface, self.netns)
         if not key:
             self._backend = None
         return key
 
     @contextlib.contextmanager
-    def _inside(self) -> Iterator[Any]:
-        with inside(self.netns), IPRoute() as route:
+    def _inside(self) -> Iterator[Rtnetlink]:
+        with inside(self.netns), Rtnetlink() as route:
             yield route

@@ -10,7 +10,6 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 import structlog
-from pyroute2 import NetlinkError
 
 from swarmpy.core.model.diff import without
 from swarmpy.core.network.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
@@ -111,7 +110,7 @@ class VxlanOverlay:
     async def found(self) -> Collection[OverlayNetwork]:
         try:
             installed, keys = await asyncio.to_thread(self._read_state)
-        except (NetlinkError, OSError) as error:
+        except OSError as error:
             log.warning("overlays_not_read", error=str(error))
             return ()
         return [
@@ -127,7 +126,7 @@ class VxlanOverlay:
     ) -> Mapping[str, Bridge | str]:
         try:
             return await asyncio.to_thread(self._install, networks, keep_others=keep_others)
-        except (NetlinkError, OSError) as error:
+        except OSError as error:
             return {
                 network.network_id: f"the kernel rejected the configuration: {error}"
                 for network in networks
@@ -136,7 +135,7 @@ class VxlanOverlay:
     async def try_tunnel(self) -> Mapping[str, float | None]:
         try:
             return await asyncio.to_thread(self.tunnel.probe_peers)
-        except (NetlinkError, OSError) as error:
+        except OSError as error:
             log.warning("tunnel_probe_failed", error=str(error))
             return {}
 
@@ -149,7 +148,7 @@ class VxlanOverlay:
     async def install_task_ports(self, ports: TaskPorts, *, repair: bool = False) -> str:
         try:
             return await asyncio.to_thread(self._install_task_ports, ports, repair=repair)
-        except (NetlinkError, OSError, Unavailable) as error:
+        except (OSError, Unavailable) as error:
             return str(error)
 
     def release_task_ports(self) -> None:
@@ -265,7 +264,7 @@ class VxlanOverlay:
             if self.tunnel.ensure(underlay_mtu_bytes):
                 self._remove_encrypted(kernel)
             self.tunnel.set_peers(keys, preshared, keep_others=keep_others)
-        except (OSError, NetlinkError, Unavailable) as error:
+        except (OSError, Unavailable) as error:
             return (
                 f"encryption is not available on this node: {error}; run modprobe wireguard "
                 "or modprobe tun, or create the network with --opt encrypted=false"
@@ -329,7 +328,7 @@ class VxlanOverlay:
         for _ in range(2):  # the retry sees external changes made since the last read
             try:
                 return self._reconcile(kernel, desired)
-            except (NetlinkError, OSError) as error:
+            except OSError as error:
                 problem = _describe_error(error, desired)
                 self._resync(kernel)
         return problem
@@ -378,8 +377,8 @@ def _tunnel_state(ports: TaskPorts) -> object:
     return ports.has_tunnels, ports.peers, ports.preshared
 
 
-def _describe_error(error: NetlinkError | OSError, desired: DesiredOverlay) -> str:
-    match error.errno if isinstance(error, OSError) else error.code:
+def _describe_error(error: OSError, desired: DesiredOverlay) -> str:
+    match error.errno:
         case errno.EPERM | errno.EACCES:
             return "the daemon is not permitted to create interfaces; grant it CAP_NET_ADMIN"
         case errno.EOPNOTSUPP:

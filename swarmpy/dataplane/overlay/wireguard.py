@@ -18,10 +18,9 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from pyroute2 import IPRoute, WireGuard
-
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.probe import link_error
+from swarmpy.dataplane.rtnetlink import Rtnetlink
 from swarmpy.dataplane.wireguard.control import BIND_ADDRESS, SOCKETS, UNPRIVILEGED
 
 TUNNEL_PORT: Final = 7949
@@ -33,7 +32,7 @@ RESPONSE_MAX_BYTES: Final = 4 << 20
 
 
 class WireGuardBackend(Protocol):
-    """A WireGuard implementation. All calls block, and may raise OSError or NetlinkError."""
+    """A WireGuard implementation. All calls block, and may raise OSError."""
 
     kind: str
     """The kernel's link type for its interface."""
@@ -80,8 +79,8 @@ class KernelWireGuard:
 
     def create(self, interface: str, address: str, netns: str | None) -> None:
         """Create the interface. The kernel always listens on all addresses."""
-        with inside(netns), IPRoute() as route:
-            route.link("add", ifname=interface, kind=self.kind)
+        with inside(netns), Rtnetlink() as route:
+            route.add_link(interface, self.kind)
 
     def private_key(self, interface: str, netns: str) -> bytes:
         for message in self._get(interface, netns):
@@ -135,12 +134,24 @@ class KernelWireGuard:
         """The kernel leaves nothing behind."""
 
     def _get(self, interface: str, netns: str) -> list[Any]:
-        with inside(netns), WireGuard() as device:
+        with _kernel_device(netns) as device:
             return list(device.info(interface))
 
     def _set(self, interface: str, netns: str, **settings: Any) -> None:
-        with inside(netns), WireGuard() as device:
+        with _kernel_device(netns) as device:
             device.set(interface, **settings)
+
+
+@contextlib.contextmanager
+def _kernel_device(netns: str) -> Iterator[Any]:
+    """Yield the kernel's WireGuard API in a namespace, and raise its errors as OSError."""
+    from pyroute2 import NetlinkError, WireGuard  # noqa: PLC0415  10 MB, only for encrypted networks
+
+    try:
+        with inside(netns), WireGuard() as device:
+            yield device
+    except NetlinkError as error:
+        raise OSError(error.code, os.strerror(error.code)) from error
 
 
 class UserspaceWireGuard:

@@ -2,8 +2,8 @@
 
 from contextlib import closing
 
+from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.fingerprint import fingerprint
-from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from tests.dataplane.namespaces import NetnsHost, require_namespaces
 
 MANY = ", ".join(f"{port} : 1" for port in range(1, 5000))

@@ -1,11 +1,9 @@
-"""A minimal netlink client for hot paths: it batches messages and returns raw replies.
-
-pyroute2 takes 15 ms to open a socket and 0.2 ms for each message. Source: netlink(7).
-"""
+"""A netlink socket that batches messages and returns raw replies. Source: netlink(7)."""
 
 from __future__ import annotations
 
 import contextlib
+import errno
 import itertools
 import os
 import socket
@@ -21,6 +19,7 @@ F_REQUEST: Final = 0x001
 F_ACK: Final = 0x004
 F_DUMP: Final = 0x300
 F_REPLACE: Final = 0x100
+F_EXCLUSIVE: Final = 0x200
 F_CREATE: Final = 0x400
 NESTED: Final = 0x8000
 
@@ -29,6 +28,8 @@ _ATTRIBUTE: Final = struct.Struct("=HH")
 _ERROR: Final = 2
 _DONE: Final = 3
 _SOL_NETLINK, _GET_STRICT_CHECK = 270, 12
+_F_DUMP_INTERRUPTED: Final = 0x10
+_DUMP_ATTEMPTS: Final = 10
 _RECEIVE_BYTES: Final = 1 << 18
 _BATCH: Final = 128
 """Messages per send. Their acknowledgements must fit in the socket's receive buffer."""
@@ -48,6 +49,7 @@ class Netlink:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, family)
         self._socket.bind((0, 0))
         self._sequence = itertools.count(1)
+        self._was_interrupted = False
 
     def close(self) -> None:
         self._socket.close()
@@ -97,6 +99,15 @@ class Netlink:
                     raise OSError(code, os.strerror(code))
                 yield body
 
+    def snapshot(self, message: Message) -> list[bytes]:
+        """Like `dump`, but start again if a concurrent change may have hidden an entry."""
+        for _ in range(_DUMP_ATTEMPTS):
+            self._was_interrupted = False
+            replies = list(self.dump(message))
+            if not self._was_interrupted:
+                return replies
+        raise OSError(errno.EAGAIN, "the kernel's state changed during every attempt to read it")
+
     def _send(self, messages: Iterable[Message], flags: int) -> None:
         self._pending: list[tuple[int, bytes]] = []
         self._socket.send(
@@ -122,7 +133,9 @@ class Netlink:
         data = self._socket.recv(_RECEIVE_BYTES)
         offset = 0
         while offset + _HEADER.size <= len(data):
-            length, kind, _, _, _ = _HEADER.unpack_from(data, offset)
+            length, kind, flags, _, _ = _HEADER.unpack_from(data, offset)
+            if flags & _F_DUMP_INTERRUPTED:
+                self._was_interrupted = True
             yield kind, data[offset + _HEADER.size : offset + length]
             offset += _aligned(length)
 
