@@ -43,6 +43,10 @@ class Membership:
         self._settings = settings
         self._lock = asyncio.Lock()
 
+    @property
+    def is_changing(self) -> bool:
+        return self._lock.locked()
+
     async def add(self, node_id: str, address: str) -> None:
         """Add a voter or change a voter's address.
 

@@ -125,6 +125,7 @@ class RaftNode:
             node_id, hostname, disk, directory, self._log, self._settings, clock.monotonic
         )
         self._commit_unsent = asyncio.Event()
+        self._stepped = asyncio.Event()
         self._failures = Failures()
         self._steps = StepScheduler(self._step, self._failures)
         self._commit = GroupCommit(self._log, self._on_durable, self._failures)
@@ -236,6 +237,7 @@ class RaftNode:
         await self._member.reads.barrier()
 
     async def add_member(self, node_id: str, address: str) -> None:
+        self._steps.now()  # restarts the timers of a sole member
         await self._membership.add(node_id, address)
 
     async def remove_member(self, node_id: str) -> None:
@@ -279,6 +281,7 @@ class RaftNode:
 
     def _step(self) -> None:
         self._member.step(self._clock.monotonic())
+        self._stepped.set()
         if not self._commit_unsent.is_set() and self._member.has_unsent_commit:
             self._commit_unsent.set()
         self._snapshots.take_if_due()
@@ -289,6 +292,9 @@ class RaftNode:
         while True:
             self._member.tick(self._clock.monotonic())
             self._steps.now()
+            if not (self._member.has_timers or self._membership.is_changing):
+                self._stepped.clear()
+                await self._stepped.wait()
             await self._clock.sleep(self._settings.tick_s)
 
     async def _send_delayed_commits(self) -> None:

@@ -198,6 +198,16 @@ class Replica:
             self.reachable.record_contact(self.core.leader_id, now)
 
     @property
+    def has_timers(self) -> bool:
+        """Whether time alone can cause work. It cannot for a sole leader that is up to date."""
+        return (
+            not self.core.is_established_leader
+            or bool(self.voters.others)
+            or self.core.applied_index < self.log.last_index
+            or self.full_disk.is_full
+        )
+
+    @property
     def has_unsent_commit(self) -> bool:
         """Whether some follower has not been sent a commit index that covers the whole log."""
         return not self.replication.has_sent_commit(self.log.last_index)

@@ -10,6 +10,7 @@ import pytest
 from swarmpy.errors import InvalidInput, NotLeader, OutcomeUnknown, Unavailable
 from swarmpy.interfaces import Leadership
 from swarmpy.raft.append import Append
+from swarmpy.raft.replica import Replica
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.transport.frames import encode_append
 from tests.raft.cluster import DIRECTORY, Cluster, Manager, simulate
@@ -39,6 +40,31 @@ def test_a_single_manager_becomes_leader_and_applies_proposals() -> None:
         assert await leader.node.propose(b"hello") == leader.machine.last_index
         assert leader.machine.words == ["hello"]
         assert leader.node.members() == {"a": "a:4242"}
+
+    simulate(scenario)
+
+
+def test_an_idle_single_manager_runs_no_steps_until_it_has_work(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    steps, step = [], Replica.step
+    monkeypatch.setattr(Replica, "step", lambda self, now: (steps.append(now), step(self, now)))
+
+    async def scenario(cluster: Cluster) -> None:
+        await cluster.start("a")
+        leader = await cluster.leader()
+        await asyncio.sleep(10)
+        steps.clear()
+        await asyncio.sleep(60)
+        assert steps == []
+
+        newcomer = cluster.add("b")
+        await newcomer.start()
+        await leader.node.add_member("b", newcomer.address)
+        term = leader.node.leadership.term
+        await asyncio.sleep(60)
+        assert await write(leader, "word", 1) == ["word0"]
+        assert newcomer.node.leadership == Leadership(term, "a", is_self=False)
 
     simulate(scenario)
 
