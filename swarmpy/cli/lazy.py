@@ -5,8 +5,9 @@ Lazy imports keep `--help` and mistyped commands fast.
 
 from __future__ import annotations
 
+import copy
 import importlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from difflib import get_close_matches
 from functools import cache
 from importlib.util import find_spec
@@ -17,6 +18,7 @@ import typer
 import typer.main
 from typer._click.shell_completion import CompletionItem
 from typer.core import TyperGroup
+from typer.models import CommandInfo
 
 from swarmpy.cli.go_flags import DockerCommand
 
@@ -31,23 +33,46 @@ class _App(typer.Typer):
         return super().command(name, **settings)
 
 
-class _SplitGroup(TyperGroup):
-    """A group that imports the module `more` only for a subcommand that it does not have itself."""
+class _DeferredGroup(TyperGroup):
+    """A group that builds only the subcommand that is run; each one takes almost a millisecond.
+
+    It imports the module `more`, if there is one, only for a subcommand that it does not have.
+    """
 
     more: ClassVar[str]
+    deferred: Sequence[CommandInfo] = ()
 
     def list_commands(self, ctx: Any) -> list[str]:
-        self._load_more()
+        self._build_all()
         return super().list_commands(ctx)
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name not in self.commands:
-            self._load_more()
+            self._build([info for info in self.deferred if _name_of(info) == cmd_name])
+        if cmd_name not in self.commands:
+            self._build_all()
         return super().get_command(ctx, cmd_name)
 
-    def _load_more(self) -> None:
-        group = typer.main.get_group(importlib.import_module(self.more).app)
-        self.commands = {**group.commands, **self.commands}
+    def _build(self, infos: Sequence[CommandInfo]) -> None:
+        built = {
+            _name_of(info): typer.main.get_command_from_info(
+                info, pretty_exceptions_short=True, rich_markup_mode=None
+            )
+            for info in infos
+        }
+        self.commands = {**built, **self.commands}
+
+    def _build_all(self) -> None:
+        self._build(self.deferred)
+        self.deferred = ()
+        if self.more:
+            group = typer.main.get_group(importlib.import_module(self.more).app)
+            self.commands = {**group.commands, **self.commands}
+
+
+def _name_of(info: CommandInfo) -> str:
+    assert info.callback is not None
+    return info.name or typer.main.get_command_name(info.callback.__name__)
 
 
 def group_app(help_text: str, *, more: str = "") -> typer.Typer:
@@ -56,7 +81,7 @@ def group_app(help_text: str, *, more: str = "") -> typer.Typer:
     `more` names a module whose `app` has further subcommands that are slow to load.
     """
     app = _App(
-        cls=type("Group", (_SplitGroup,), {"more": more}) if more else TyperGroup,
+        cls=type("Group", (_DeferredGroup,), {"more": more}),
         help=help_text,
         no_args_is_help=True,
         rich_markup_mode=None,
@@ -134,7 +159,13 @@ def load_command(packages: tuple[str, ...], name: str) -> Any:
     """Import the command's module from the first package that has it, and return the command."""
     module_name = f"{name}_" if iskeyword(name) else name.replace("-", "_")
     candidates = (f"{package}.{module_name}" for package in packages)
-    module = importlib.import_module(next(filter(find_spec, candidates)))
-    command = typer.main.get_command(module.app)
+    app = copy.copy(importlib.import_module(next(filter(find_spec, candidates))).app)
+    command: Any
+    if isinstance(app.info.cls, type) and issubclass(app.info.cls, _DeferredGroup):
+        deferred, app.registered_commands = app.registered_commands, []
+        command = typer.main.get_group(app)
+        command.deferred = deferred
+    else:
+        command = typer.main.get_command(app)
     command.name = name
     return command

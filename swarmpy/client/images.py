@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from swarmpy.client.services import ServiceCalls
-from swarmpy.core.container.images import common_digests, resolvable_images
-from swarmpy.core.container.pushed_images import unpinned_images, validate_name
 from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.errors import NotFound, WrongState
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
@@ -56,6 +54,9 @@ class ImageCalls(ServiceCalls):
 
         With `only_changed`, an image that the deployed stack already runs keeps its digest.
         """
+        from swarmpy.core.container.images import common_digests, resolvable_images  # noqa: PLC0415
+        from swarmpy.core.container.pushed_images import unpinned_images  # noqa: PLC0415
+
         images = {image for service in spec.services for image in resolvable_images(service)}
         request = ResolveImagesRequest(
             images=sorted(images), namespace=spec.name, pushed_only=sorted(unpinned_images(spec))
@@ -96,6 +97,7 @@ class ImageCalls(ServiceCalls):
             StorageFull, Unavailable: the image was not stored; the name keeps its old content.
         """
         from swarmpy.client.image_upload import exported, upload  # noqa: PLC0415
+        from swarmpy.core.container.pushed_images import validate_name  # noqa: PLC0415
 
         validate_name(namespace, repository or image)
         async with exported(image) as (archive, engine_tag):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from swarmpy.client.calls import Calls
-from swarmpy.core.stack.history import rollback_target
 from swarmpy.errors import NotFound, WrongState
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -84,6 +83,8 @@ class StackCalls(Calls):
 
         Raises NotFound: there is none that differs from the current revision.
         """
+        from swarmpy.core.stack.history import rollback_target  # noqa: PLC0415
+
         target = rollback_target(await self.stack_revisions(name))
         if target is None:
             raise NotFound(

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from swarmpy.core.container.messages import describe_exit_code
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_NORMAL,
@@ -113,6 +112,8 @@ def termination_reason(task: Task) -> str:
     if task.status.error:
         return task.status.error
     if task.status.exited:
+        from swarmpy.core.container.messages import describe_exit_code  # noqa: PLC0415
+
         return describe_exit_code(task.status.exit_code)
     return task.status.message or "terminated"
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
-from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.units import duration_s
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
@@ -23,6 +23,9 @@ from swarmpy.pb.http_pb2 import (
     RateLimit,
     Redirect,
 )
+
+if TYPE_CHECKING:
+    from swarmpy.manifest.reader import Reader
 
 NGINX = "nginx.ingress.kubernetes.io/"
 CLASS = "kubernetes.io/ingress.class"

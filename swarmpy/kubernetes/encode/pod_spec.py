@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from swarmpy.core.container.devices import GPU
-from swarmpy.core.container.template import is_template
 from swarmpy.core.model.pod import all_containers, start_order
 from swarmpy.core.model.pod_identity import HASH_LETTERS, template_hash
 from swarmpy.core.model.protocol import format_protocol
@@ -272,6 +271,14 @@ def pod_spec(
     ) | ({"terminationGracePeriodSeconds": 0} if _has_no_grace(spec) else {})
 
 
+def _literal_hostname(hostname: str) -> str:
+    if not hostname:
+        return ""
+    from swarmpy.core.container.template import is_template  # noqa: PLC0415  slow to import
+
+    return "" if is_template(hostname) else hostname
+
+
 def _host_settings(spec: TaskSpec) -> dict[str, Any]:
     first = spec.containers[0]
     hosts = (entry.partition(":") for entry in first.extra_hosts)
@@ -280,7 +287,7 @@ def _host_settings(spec: TaskSpec) -> dict[str, Any]:
         "hostNetwork": any(entry.network == HOST_NETWORK for entry in spec.networks),
         "hostPID": first.host.pid == "host",
         "hostIPC": first.host.ipc == "host",
-        "hostname": "" if is_template(first.hostname) else first.hostname,
+        "hostname": _literal_hostname(first.hostname),
         "hostAliases": [{"ip": address, "hostnames": [name]} for name, _, address in hosts],
         "dnsConfig": omit_empty(
             nameservers=list(first.dns.servers),
