@@ -3,7 +3,8 @@
     scripts/bench node [--quick] [--only cli|init|idle|stacks|logs]
     python -m bench.node --only quickstart
 
-All parts except quickstart need the private network and engine that scripts/bench sets up.
+All parts need the private network and engine that scripts/bench sets up. quickstart sets up its own
+after it has downloaded the dependencies.
 """
 
 from __future__ import annotations

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import psutil
+
 from bench.node.systems import IMAGE, SWARMPY, System, docker_swarm, engine, swarmpy_node, until
 from bench.process_usage import Cost, pss_mb, timed
 from bench.report import row, title
@@ -108,6 +110,8 @@ def _show_idle(systems: dict[str, System], seconds: float) -> None:
         share = (system.cpu_s() - before_s[name]) / seconds
         memory_mb = sum(map(pss_mb, system.pids()))
         row(name, f"{memory_mb:.0f} MB, {share:.1%} of a core", IDLE_TARGETS.get(name, ""))
+        for pid in system.pids() if name in IDLE_TARGETS else ():
+            row(f"  {psutil.Process(pid).cmdline()[2]}", f"{pss_mb(pid):.0f} MB")
 
 
 @contextmanager
@@ -131,15 +135,25 @@ def _worker() -> Iterator[tuple[System, System]]:
             yield manager, worker
 
 
+TIMED_QUICKSTART = """
+docker image rm swarmpy/hello:1 swarmpy/hello:2 >/dev/null
+TIMEFORMAT='%R %U %S'
+{ time scripts/quickstart --once >&3 2>&3; } 3>&2 2>&1
+"""
+
+
 def quickstart() -> None:
-    """Needs access to a package index, so it runs outside the sandbox."""
+    """Install with access to a package index, then run on a private network and engine."""
     repository = Path(__file__).parents[2]
     with tempfile.TemporaryDirectory() as root:
         timed(["git", "clone", "--quiet", repository, root])
-        environment = os.environ | {"PIP_NO_CACHE_DIR": "1"}
+        environment = os.environ | {"PIP_NO_CACHE_DIR": "1", "UV_NO_CACHE": "1"}
         install = timed([f"{root}/scripts/install"], environment)
-        run = timed([f"{root}/scripts/quickstart", "--once"], environment)
-    title("scripts/quickstart --once on a fresh clone, with an empty pip cache")
+        sandbox = [repository / "scripts/sandbox", "--engine", "bash", "-ec", TIMED_QUICKSTART]
+        times = subprocess.check_output(sandbox, cwd=root, text=True).split()[-3:]
+    wall_s, user_s, system_s = map(float, times)
+    run = Cost(wall_s, user_s + system_s)
+    title("scripts/quickstart --once on a fresh clone, with empty package caches")
     row("installation", str(install))
-    row("start, deploy and remove five nodes", str(run))
+    row("build the image; start, deploy and remove five nodes", str(run))
     row("total", str(Cost(install.wall_s + run.wall_s, install.cpu_s + run.cpu_s)), "30 s")
