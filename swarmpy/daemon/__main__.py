@@ -10,6 +10,7 @@ import signal
 import sys
 from pathlib import Path
 
+import swarmpy.daemon.lean_imports  # noqa: F401
 from swarmpy.daemon import config
 from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.daemon.lifecycle.overlap import Overlap

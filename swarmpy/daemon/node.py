@@ -16,6 +16,7 @@ from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.diagnostics.status import NodeStatus
+from swarmpy.daemon.heap import trim_heap
 from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, unlocker
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
@@ -117,6 +118,7 @@ class Node:
                     group.create_task(addresses.run(), name="addresses"),
                     group.create_task(self._status.run(), name="status"),
                     group.create_task(self._report_listening(), name="listening"),
+                    group.create_task(trim_heap(self._clock), name="heap"),
                 ]
                 self._settings.socket_path.parent.mkdir(parents=True, exist_ok=True)
                 node_key, seal = await self._open_node()

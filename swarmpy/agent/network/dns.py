@@ -82,11 +82,13 @@ class DnsSync:
 
     async def run(self) -> None:
         """Keep the DNS server up to date until cancelled."""
+        gateways = self._gateways()
         while True:
             if self._changed.is_set():
                 self._changed.clear()
                 self._install()
-            has_services, gateways = self._services is not None, self._gateways()
+                gateways = self._gateways()
+            has_services = self._services is not None
             await self._server.keep(gateways.keys())
             errors = {
                 network_id: reason

@@ -20,11 +20,12 @@ from swarmpy.daemon.keys.self_signing import sign_from_log
 from swarmpy.daemon.known_managers import KnownManagers, host_of
 from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.api_ports import ApiPorts
+from swarmpy.daemon.roles.consensus_thread import ConsensusThread, StoreProxy
 from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.gossip import GossipComponent, advertise_manager
 from swarmpy.daemon.roles.locked import NotLocked, serve_lock
 from swarmpy.daemon.roles.raft_port import RaftPort
-from swarmpy.daemon.roles.threads import ConsensusThread, LoopThread, StoreProxy
+from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.errors import NoLeader, NotLeader, SwarmPyError

@@ -212,6 +212,8 @@ class Engine:
                     + MAX_CONCURRENT_PULLS
                     + 2,
                 )
+                # Looking for proxies and .netrc entries takes half the CPU time of a request.
+                self._client.trust_env = not self.url.startswith("unix:")
             return self._client
 
     async def check(self) -> None:

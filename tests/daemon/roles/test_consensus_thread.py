@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.roles.threads import ConsensusThread, LoopThread, StoreProxy
+from swarmpy.daemon.roles.consensus_thread import ConsensusThread, StoreProxy
+from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.errors import NotLeader
 from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Config

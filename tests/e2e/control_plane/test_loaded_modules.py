@@ -1,0 +1,69 @@
+"""An idle node's memory is mostly imported code, so each process must load only what it uses."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.e2e.loopback import LoopbackSwarm
+
+RECORDER = """
+import os, sys
+if sys.orig_argv[1:2] == ["-m"]:
+    name = f"{os.environ['NODE']}-{sys.orig_argv[2]}"
+    file = open(os.path.join(os.path.dirname(__file__), name), "a", buffering=1)
+    class Recorder:
+        def find_spec(self, name, *_):
+            print(name, file=file)
+    sys.meta_path.insert(0, Recorder())
+"""
+"""A sitecustomize module that records the imports of each process in a file."""
+NOT_FOR_IDLE_NODES = {
+    "acme", "charset_normalizer", "pygments", "pyroute2", "rich", "starlette", "typer", "uvicorn",
+    "swarmpy.cli", "swarmpy.dashboard", "swarmpy.dockerapi", "swarmpy.kubernetes.apiserver",
+}  # fmt: skip
+NOT_FOR_WORKERS = NOT_FOR_IDLE_NODES | {
+    "pysyncobj", "yaml", "swarmpy.client.client", "swarmpy.kubernetes", "swarmpy.manager",
+    "swarmpy.manifest", "swarmpy.raft.node", "swarmpy.store.store",
+}  # fmt: skip
+NOT_FOR_CHILDREN = NOT_FOR_WORKERS | {
+    "cryptography.x509", "dns", "docker", "grpc", "prometheus_client", "structlog",
+    "swarmpy.agent", "swarmpy.daemon", "swarmpy.interfaces", "swarmpy.pb.control_pb2",
+}  # fmt: skip
+
+
+def test_each_process_of_a_node_loads_only_what_it_uses(
+    swarm: LoopbackSwarm, tmp_path: Path
+) -> None:
+    (tmp_path / "sitecustomize.py").write_text(RECORDER)
+    swarm.environment = {"PYTHONPATH": str(tmp_path), "NODE": "manager"}
+    swarm.init(1, "--published-addr", swarm.address(1))
+    swarm.environment["NODE"] = "worker"
+    swarm.join(2, "worker", "--published-addr", swarm.address(2))
+    swarm.until_ready(1, managers=1, nodes=2)
+    swarm.swarmpy(2, "start", "--state-dir", str(swarm.dir(2)))  # waits for the child processes
+    swarm.deploy(1, "word", replicas=2)
+
+    for process, own, unwanted in (
+        ("manager-swarmpy.daemon", "swarmpy.manager", NOT_FOR_IDLE_NODES),
+        ("worker-swarmpy.daemon", "swarmpy.agent", NOT_FOR_WORKERS),
+        ("worker-swarmpy.gossip", "swarmpy.gossip.node", NOT_FOR_CHILDREN),
+        ("worker-swarmpy.ingress.worker", "ngh2", NOT_FOR_CHILDREN | {"asyncio", "cryptography"}),
+    ):
+        loaded = set((tmp_path / process).read_text().split())
+        assert own in loaded, process
+        assert loaded & unwanted == set(), process
+
+
+def test_the_backends_of_a_node_with_an_engine_add_nothing_unwanted() -> None:
+    program = (
+        "import swarmpy.daemon.__main__, swarmpy.dataplane.overlay.vxlan, "
+        "swarmpy.runtime.docker.runtime, sys; "
+        "print(*(name for name, module in sys.modules.items() if module))"
+    )
+    result = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True
+    )
+    assert result.stderr == ""
+    assert set(result.stdout.split()) & NOT_FOR_WORKERS == set()
