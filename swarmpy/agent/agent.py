@@ -36,6 +36,7 @@ from swarmpy.agent.tasks.pull_reports import PullReports
 from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.transfers import NodeTransfers
+from swarmpy.agent.volume_archives import VolumeArchives
 from swarmpy.agent.volume_moves import VolumeMoveHandlers
 from swarmpy.agent.volumes import VolumeSync
 from swarmpy.core.dns.zone import DOMAIN
@@ -272,6 +273,8 @@ class Agent:
             group.create_task(routes.task_ports.run(), name="task ports")
             group.create_task(self.data_plane.keep(), name="data plane")
             group.create_task(components.volumes.run(), name="volumes")
+            archives = VolumeArchives(self.runtime, self.transfers, self.clock)
+            group.create_task(archives.run(), name="volume archives")
             gossip_sync = GossipSync(
                 self.membership, worker, routes, overlays, dns, self._node_endpoints()
             )

@@ -24,6 +24,7 @@ from swarmpy.client.registries import RegistryCalls
 from swarmpy.client.routes import RouteCalls
 from swarmpy.client.storage import StorageCalls
 from swarmpy.client.tasks import TaskCalls
+from swarmpy.client.volume_archives import VolumeArchiveCalls
 from swarmpy.client.volume_moves import VolumeMoveCalls
 from swarmpy.client.volumes import VolumeCalls
 from swarmpy.client.wait import WaitCalls
@@ -46,6 +47,7 @@ class Client(
     LoadBalancerCalls,
     RouteCalls,
     VolumeMoveCalls,
+    VolumeArchiveCalls,
     VolumeCalls,
     StorageCalls,
     ObjectCalls,

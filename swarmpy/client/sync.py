@@ -237,6 +237,8 @@ class SyncClient:
     create_volume = _blocking(Client.create_volume)
     volumes = _blocking(Client.volumes)
     volume = _blocking(Client.volume)
+    backup_volume = _blocking(Client.backup_volume)
+    restore_volume = _blocking(Client.restore_volume)
     disk_usage = _blocking(Client.disk_usage)
     prune = _blocking(Client.prune)
     reattach_volume = _blocking(Client.reattach_volume)

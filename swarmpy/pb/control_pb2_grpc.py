@@ -12,6 +12,7 @@ from swarmpy.pb import metric_history_pb2 as swarmpy_dot_pb_dot_metric__history_
 from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 from swarmpy.pb import storage_pb2 as swarmpy_dot_pb_dot_storage__pb2
+from swarmpy.pb import volume_archive_pb2 as swarmpy_dot_pb_dot_volume__archive__pb2
 from swarmpy.pb import volume_move_pb2 as swarmpy_dot_pb_dot_volume__move__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
@@ -382,6 +383,16 @@ class ControlStub:
                 '/swarmpy.v1.Control/RemoveVolume',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.RemoveVolumeRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.RemoveVolumeResponse.FromString,
+                _registered_method=True)
+        self.BackupVolume = channel.unary_stream(
+                '/swarmpy.v1.Control/BackupVolume',
+                request_serializer=swarmpy_dot_pb_dot_volume__archive__pb2.BackupVolumeRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_volume__archive__pb2.VolumeArchiveEvent.FromString,
+                _registered_method=True)
+        self.RestoreVolume = channel.stream_stream(
+                '/swarmpy.v1.Control/RestoreVolume',
+                request_serializer=swarmpy_dot_pb_dot_volume__archive__pb2.RestoreVolumeFrame.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_volume__archive__pb2.VolumeArchiveEvent.FromString,
                 _registered_method=True)
         self.ReattachVolume = channel.unary_unary(
                 '/swarmpy.v1.Control/ReattachVolume',
@@ -971,6 +982,20 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def BackupVolume(self, request, context):
+        """Streams a volume's data as an archive. Its tasks are stopped meanwhile, unless it is `live`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RestoreVolume(self, request_iterator, context):
+        """Replaces a volume's data with an archive, once all of it has been verified.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ReattachVolume(self, request, context):
         """Binds a pinned or slot volume to another node that reports holding its data.
         """
@@ -1531,6 +1556,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveVolume,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.RemoveVolumeRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.RemoveVolumeResponse.SerializeToString,
+            ),
+            'BackupVolume': grpc.unary_stream_rpc_method_handler(
+                    servicer.BackupVolume,
+                    request_deserializer=swarmpy_dot_pb_dot_volume__archive__pb2.BackupVolumeRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_volume__archive__pb2.VolumeArchiveEvent.SerializeToString,
+            ),
+            'RestoreVolume': grpc.stream_stream_rpc_method_handler(
+                    servicer.RestoreVolume,
+                    request_deserializer=swarmpy_dot_pb_dot_volume__archive__pb2.RestoreVolumeFrame.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_volume__archive__pb2.VolumeArchiveEvent.SerializeToString,
             ),
             'ReattachVolume': grpc.unary_unary_rpc_method_handler(
                     servicer.ReattachVolume,
@@ -3534,6 +3569,60 @@ class Control:
             '/swarmpy.v1.Control/RemoveVolume',
             swarmpy_dot_pb_dot_control__pb2.RemoveVolumeRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.RemoveVolumeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def BackupVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarmpy.v1.Control/BackupVolume',
+            swarmpy_dot_pb_dot_volume__archive__pb2.BackupVolumeRequest.SerializeToString,
+            swarmpy_dot_pb_dot_volume__archive__pb2.VolumeArchiveEvent.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreVolume(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/swarmpy.v1.Control/RestoreVolume',
+            swarmpy_dot_pb_dot_volume__archive__pb2.RestoreVolumeFrame.SerializeToString,
+            swarmpy_dot_pb_dot_volume__archive__pb2.VolumeArchiveEvent.FromString,
             options,
             channel_credentials,
             insecure,

@@ -16,6 +16,7 @@ from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
+from swarmpy.pb import volume_archive_pb2 as _volume_archive_pb2
 from swarmpy.pb import volume_move_pb2 as _volume_move_pb2
 import abc as _abc_1
 import grpc as _grpc
@@ -120,6 +121,10 @@ class ControlStub:
     ListVolumes: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListVolumesRequest, _control_pb2.ListVolumesResponse]
     GetVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetVolumeRequest, _control_pb2.VolumeSummary]
     RemoveVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveVolumeRequest, _control_pb2.RemoveVolumeResponse]
+    BackupVolume: _grpc.UnaryStreamMultiCallable[_volume_archive_pb2.BackupVolumeRequest, _volume_archive_pb2.VolumeArchiveEvent]
+    """Streams a volume's data as an archive. Its tasks are stopped meanwhile, unless it is `live`."""
+    RestoreVolume: _grpc.StreamStreamMultiCallable[_volume_archive_pb2.RestoreVolumeFrame, _volume_archive_pb2.VolumeArchiveEvent]
+    """Replaces a volume's data with an archive, once all of it has been verified."""
     ReattachVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.ReattachVolumeRequest, _objects_pb2.Volume]
     """Binds a pinned or slot volume to another node that reports holding its data."""
     MoveVolume: _grpc.UnaryUnaryMultiCallable[_volume_move_pb2.MoveVolumeRequest, _volume_move_pb2.VolumeMove]
@@ -256,6 +261,10 @@ class ControlAsyncStub(ControlStub):
     ListVolumes: _aio.UnaryUnaryMultiCallable[_control_pb2.ListVolumesRequest, _control_pb2.ListVolumesResponse]  # type: ignore[assignment]
     GetVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.GetVolumeRequest, _control_pb2.VolumeSummary]  # type: ignore[assignment]
     RemoveVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveVolumeRequest, _control_pb2.RemoveVolumeResponse]  # type: ignore[assignment]
+    BackupVolume: _aio.UnaryStreamMultiCallable[_volume_archive_pb2.BackupVolumeRequest, _volume_archive_pb2.VolumeArchiveEvent]  # type: ignore[assignment]
+    """Streams a volume's data as an archive. Its tasks are stopped meanwhile, unless it is `live`."""
+    RestoreVolume: _aio.StreamStreamMultiCallable[_volume_archive_pb2.RestoreVolumeFrame, _volume_archive_pb2.VolumeArchiveEvent]  # type: ignore[assignment]
+    """Replaces a volume's data with an archive, once all of it has been verified."""
     ReattachVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.ReattachVolumeRequest, _objects_pb2.Volume]  # type: ignore[assignment]
     """Binds a pinned or slot volume to another node that reports holding its data."""
     MoveVolume: _aio.UnaryUnaryMultiCallable[_volume_move_pb2.MoveVolumeRequest, _volume_move_pb2.VolumeMove]  # type: ignore[assignment]
@@ -797,6 +806,22 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RemoveVolumeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveVolumeResponse, _abc.Awaitable[_control_pb2.RemoveVolumeResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def BackupVolume(
+        self,
+        request: _volume_archive_pb2.BackupVolumeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_volume_archive_pb2.VolumeArchiveEvent], _abc.AsyncIterator[_volume_archive_pb2.VolumeArchiveEvent]]:
+        """Streams a volume's data as an archive. Its tasks are stopped meanwhile, unless it is `live`."""
+
+    @_abc_1.abstractmethod
+    def RestoreVolume(
+        self,
+        request_iterator: _MaybeAsyncIterator[_volume_archive_pb2.RestoreVolumeFrame],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_volume_archive_pb2.VolumeArchiveEvent], _abc.AsyncIterator[_volume_archive_pb2.VolumeArchiveEvent]]:
+        """Replaces a volume's data with an archive, once all of it has been verified."""
 
     @_abc_1.abstractmethod
     def ReattachVolume(

@@ -13,7 +13,7 @@ from swarmpy.cli.flags.base import Format, FormatOption
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import plain
-from swarmpy.cli.output.table import Columns
+from swarmpy.cli.output.table import Columns, format_size
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.storage_pb2 import NodeDiskUsage, PrunedNode, UsageTotal
 
@@ -23,15 +23,6 @@ NodesArgument = Annotated[
     list[str] | None,
     typer.Argument(metavar="[NODE]...", help="Default: all nodes.", show_default=False),
 ]
-
-
-def format_size(size_bytes: float) -> str:
-    """Format a size in decimal units, as Docker does: 512B, 1.5MB."""
-    for unit in ("B", "kB", "MB", "GB"):
-        if size_bytes < 999.5:
-            return f"{size_bytes:.3g}{unit}"
-        size_bytes /= 1000
-    return f"{size_bytes:.1f}TB"
 
 
 def _total(total: UsageTotal) -> str:

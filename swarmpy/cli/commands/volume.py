@@ -10,6 +10,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands import volume_move
+from swarmpy.cli.commands.volume_archive import backup, restore
 from swarmpy.cli.flags.base import InspectFlags, ListFlags, parse_choice, with_flags
 from swarmpy.cli.flags.parse import pairs
 from swarmpy.cli.lazy import group_app
@@ -170,6 +171,10 @@ def ls(
     render.listing(
         rows, _COLUMNS, lambda row: row.summary.volume.id, flags, lambda row: plain(row.summary)
     )
+
+
+app.command("backup")(backup)
+app.command("restore")(restore)
 
 
 @app.command("inspect")

@@ -170,3 +170,12 @@ class Template:
     def headers(self) -> str:
         """Return the header line."""
         return _FIELD.sub(lambda match: match[2].rpartition(".")[2].upper(), self.text)
+
+
+def format_size(size_bytes: float) -> str:
+    """Format a size in decimal units, as Docker does: 512B, 1.5MB."""
+    for unit in ("B", "kB", "MB", "GB"):
+        if size_bytes < 999.5:
+            return f"{size_bytes:.3g}{unit}"
+        size_bytes /= 1000
+    return f"{size_bytes:.1f}TB"

@@ -39,6 +39,11 @@ _EDIT = [
         groups=[ANY],
         resources=[*_SHARED, "secrets", "pods/log", "pods/exec", "pods/portforward", "*/scale"],
     ),
+    AccessRule(
+        verbs=["create"],
+        groups=[ANY],
+        resources=["persistentvolumeclaims/backup", "persistentvolumeclaims/restore"],
+    ),
     AccessRule(verbs=READ, groups=[ANY], resources=_READ_ONLY),
     AccessRule(verbs=["list", "create", "delete"], groups=[ANY], resources=["images"]),
     AccessRule(verbs=[USE], groups=[ANY], resources=["networks", "registrycredentials"]),

@@ -14,6 +14,11 @@ VERSION: Final = 1
 MARKER: Final = b"swarmpy-volume-archive "
 TRAILER_BYTES: Final = 512
 
+EXPORT, IMPORT = "volume.export", "volume.import"
+"""The kinds of the transfer streams that carry archives."""
+RESTORE_PREFIX: Final = "restore-"
+"""Starts the id of a restore's staging copy."""
+
 
 def trailer(sha256: str) -> bytes:
     return (b"%s%d sha256 %s\n" % (MARKER, VERSION, sha256.encode())).ljust(TRAILER_BYTES, b"\0")

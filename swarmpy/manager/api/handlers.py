@@ -31,6 +31,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.images.api import PushedImages
 from swarmpy.manager.kubernetes.write import KubernetesObjects
 from swarmpy.manager.leader import LeaderState
+from swarmpy.manager.volumes.archives import VolumeArchives
 
 
 def control_handlers(
@@ -46,6 +47,7 @@ def control_handlers(
         *(handler(ctx, leader_state) for handler in (Nodes, Logs, Exec, Usage, Routes)),
         Storage(ctx, leader_state),
         PushedImages(ctx, leader_state),
+        VolumeArchives(ctx, leader_state),
         Metrics(ctx, leader_state),
         Dashboard(ctx),
         VolumeMoves(ctx),

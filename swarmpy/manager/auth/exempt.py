@@ -41,6 +41,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RemoveConfigRequest": "config",
         "RemoveSecretRequest": "secret",
         "RemoveLoadBalancerRequest": "load_balancer",
+        "BackupVolumeRequest": "volume live",
+        "RestoreVolumeFrame": "volume force data end cancel",
         "ExecRequest": "task_id container",
         "PortForwardFrame": "task port",
         "ReattachVolumeRequest": "volume",
@@ -88,6 +90,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Names nodes or their resources, which belong to no namespace and are open to all.": {
         "Placement": "constraints spread",
         "ReattachVolumeRequest": "node",
+        "BackupVolumeRequest": "node",
+        "RestoreVolumeFrame": "node",
         "NodePreference": "constraint",
         "Toleration": "key operator value effect",
         "TopologySpread": "topology_key",

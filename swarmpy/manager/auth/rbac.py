@@ -31,6 +31,7 @@ from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.manager.api.file_versions import resolve_versions
 from swarmpy.manager.api.lookup import find_target, find_task
 from swarmpy.manager.api.objects import TABLES, find_named
+from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.auth.admission import ACTOR, CALLER, AccountCall
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.auth.service_accounts import account_with_id
@@ -155,6 +156,16 @@ def _on_object(verb: str, table: str, field: str) -> PermissionRule:
     def required(view: View, request: Any) -> Iterator[AccessQuestion]:
         row = view.table(table).resolve(getattr(request, field))
         yield permission_for(view, verb, RESOURCE_OF[table], row)
+
+    return required
+
+
+def _on_volume_data(part: str) -> PermissionRule:
+    """As for exec, the verb is `create`, so that no read-only role includes a volume's data."""
+
+    def required(view: View, request: Any) -> Iterator[AccessQuestion]:
+        row = find_volume(view, request.volume)
+        yield permission_for(view, "create", f"persistentvolumeclaims/{part}", row)
 
     return required
 
@@ -286,6 +297,8 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "RelabelFile": _for_relabel,
     "RemoveLoadBalancer": _on_object("delete", "load_balancers", "load_balancer"),
     "ReattachVolume": _on_object("patch", "volumes", "volume"),
+    "BackupVolume": _on_volume_data("backup"),
+    "RestoreVolume": _on_volume_data("restore"),
     "GetDiskUsage": lambda _view, _request: [AccessQuestion(verb="list", resource="nodes")],
     "ResolveImages": _for_resolve_images,
     "PushImage": lambda _view, request: _on_images("create", request.start.namespace),

@@ -62,6 +62,15 @@ class Hold:
 
         await self._ctx.write(decide)
 
+    async def stop_tasks(self) -> None:
+        """Turn a live hold into one that stops the tasks. Raises WrongState if it was lost."""
+
+        def decide(tx: Transaction) -> None:
+            with tx.volumes.edit(self._held_row(tx.view).id) as volume:
+                volume.hold.live = False
+
+        await self._ctx.write(decide)
+
     async def wait_until_stopped(self) -> None:
         """Wait until the agents have reported that every task with the volume has terminated.
 

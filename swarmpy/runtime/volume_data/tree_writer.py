@@ -21,6 +21,8 @@ _SELINUX_LABEL = b"security.selinux"
 """Assigned by the host's policy, so it is neither removed nor required."""
 WRITEBACK_BYTES = 8 << 20
 """Writeback starts after this much data, so that the final sync has little left to do."""
+RESERVE_BYTES = 256 << 20
+"""A copy fails before it takes this much, or 5 % of a small disk, from the running tasks."""
 
 
 class TreeWriter:
@@ -89,6 +91,7 @@ class TreeWriter:
         if self._unwritten_bytes >= WRITEBACK_BYTES:
             self._unwritten_bytes = 0
             write_back(descriptor, wait=False)
+            _require_reserve(descriptor)
 
     def remove(self, path: bytes) -> None:
         remove_entry(*self.locate(path))
@@ -163,6 +166,13 @@ class TreeWriter:
             raise UnsafePath(f"{what} to {target}, which is not an earlier entry") from None
         finally:
             os.close(source)
+
+
+def _require_reserve(descriptor: int) -> None:
+    disk = os.fstatvfs(descriptor)
+    reserve_bytes = min(RESERVE_BYTES, disk.f_blocks * disk.f_frsize // 20)
+    if disk.f_bavail * disk.f_frsize < reserve_bytes:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
 def _not_a_directory(path: bytes, directory: bytes) -> UnsafePath:

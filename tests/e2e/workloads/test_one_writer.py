@@ -80,11 +80,10 @@ class Database:
         done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
         return None if done.returncode else done.stdout.split()
 
-    def committed(self):
+    def committed(self, container="*"):
         """Return the ids of the rows whose commit was acknowledged."""
-        lines = (
-            line for path in self._directory.glob("*.rows") for line in path.read_text().split()
-        )
+        paths = self._directory.glob(f"{container}.rows")
+        lines = (line for path in paths for line in path.read_text().split())
         return {line.strip() for line in lines if len(line.strip()) == 36}
 
     @contextlib.contextmanager

@@ -1,0 +1,140 @@
+"""`swarmpy volume backup` and `swarmpy volume restore`."""
+
+from __future__ import annotations
+
+import signal
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated, BinaryIO, TextIO
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.output import render
+from swarmpy.cli.output.messages import escape_controls
+from swarmpy.cli.output.table import format_size
+from swarmpy.client.volume_archives import ArchiveProgress, OnProgress
+from swarmpy.errors import InvalidInput
+from swarmpy.pb.volume_archive_pb2 import VolumeArchiveSummary
+
+LIVE_WARNING = (
+    "--live copies files while tasks change them, so the archive is not a snapshot: a database "
+    "restored from it may be corrupt or lack committed writes"
+)
+
+VolumeArgument = Annotated[str, typer.Argument(metavar="VOLUME")]
+
+
+def backup(
+    volume: VolumeArgument,
+    file: Annotated[str, typer.Argument(metavar="FILE", help="Archive to write; - for stdout.")],
+    live: Annotated[
+        bool,
+        typer.Option(
+            "--live",
+            help="Do not stop the volume's tasks. Files that change during the copy can be "
+            "inconsistent, which can corrupt a database.",
+        ),
+    ] = False,
+    node: Annotated[
+        str,
+        typer.Option(help="The node to read, if the volume exists on several.", show_default=False),
+    ] = "",
+) -> None:
+    """Save a volume's data in a tar archive.
+
+    The tasks that use the volume are stopped for the copy and started again. FILE is created or
+    replaced only after its checksum has been verified.
+    """
+    target = _standard_stream(sys.stdout, "write an archive to") if file == "-" else file
+    if live:
+        render.warn(LIVE_WARNING)
+    with _terminable(), SyncClient.connect() as client, _progress() as report:
+        summary = client.backup_volume(volume, target, live=live, node=node, on_progress=report)
+    where = "stdout" if file == "-" else file
+    line = f"backed up volume {summary.volume} on {summary.hostname} to {where}"
+    _print_summary(summary, line, sys.stderr if file == "-" else sys.stdout)
+
+
+def restore(
+    volume: VolumeArgument,
+    file: Annotated[str, typer.Argument(metavar="FILE", help="Archive to read; - for stdin.")],
+    force: Annotated[
+        bool, typer.Option("--force", "-f", help="Replace all data of a volume that is not empty.")
+    ] = False,
+    node: Annotated[
+        str,
+        typer.Option(
+            help="The node to write, if the volume exists on several or on none.",
+            show_default=False,
+        ),
+    ] = "",
+) -> None:
+    """Restore a volume's data from an archive.
+
+    FILE comes from swarmpy volume backup, or is any tar or tar.gz file. The data is replaced only
+    after the whole archive has been verified. The tasks that use the volume are stopped for that
+    and started again.
+    """
+    source = _standard_stream(sys.stdin, "read an archive from") if file == "-" else file
+    with _terminable(), SyncClient.connect() as client, _progress() as report:
+        summary = client.restore_volume(volume, source, force=force, node=node, on_progress=report)
+    _print_summary(summary, f"restored volume {summary.volume} on {summary.hostname}", sys.stdout)
+
+
+def _standard_stream(stream: TextIO, action: str) -> BinaryIO:
+    """Return the unbuffered stream, which a thread can block on without holding a lock."""
+    if stream.isatty():
+        raise InvalidInput(f"cannot {action} a terminal", remedy="use a pipe, or name a file")
+    return getattr(stream.buffer, "raw", stream.buffer)
+
+
+def _print_summary(summary: VolumeArchiveSummary, line: str, stream: TextIO) -> None:
+    for warning in summary.warnings:
+        render.warn(warning)
+    totals = f"{summary.entries} entries, {format_size(summary.archive_bytes)}"
+    render.write(escape_controls(f"✔ {line} ({totals})") + "\n", stream)
+    if summary.stopped_tasks:
+        _note(f"starting {', '.join(summary.stopped_tasks)} again")
+
+
+def _note(text: str) -> None:
+    render.write(escape_controls(text) + "\n", sys.stderr)
+
+
+@contextmanager
+def _progress() -> Iterator[OnProgress]:
+    """Report stopped tasks on stderr, and on a terminal also the size so far."""
+    shown = ""
+
+    def show(text: str) -> None:
+        nonlocal shown
+        if text != shown and sys.stderr.isatty():
+            sys.stderr.write(f"\r{' ' * len(shown)}\r{text}")
+            sys.stderr.flush()
+            shown = text
+
+    def report(progress: ArchiveProgress) -> None:
+        show("" if progress.stopping else f"copied {format_size(progress.archive_bytes)}")
+        if progress.stopping:
+            _note(f"stopping {', '.join(progress.stopping)}")
+
+    try:
+        yield report
+    finally:
+        show("")
+
+
+@contextmanager
+def _terminable() -> Iterator[None]:
+    """Treat SIGTERM like Ctrl-C, so that a partial file is removed."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, previous)

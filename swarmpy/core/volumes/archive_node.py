@@ -1,0 +1,115 @@
+"""Decides which node's data a backup reads, and which node a restore writes to."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from swarmpy.core.model.events import node_name
+from swarmpy.core.model.node import is_ready, is_schedulable
+from swarmpy.core.model.volumes import is_bound, is_slot_volume, nonlocal_data_reason
+from swarmpy.errors import Ambiguous, WrongState
+from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_SLOT
+
+Nodes = Mapping[str, Node]
+"""The members of the swarm, by id."""
+
+
+def backup_node(volume: Volume, nodes: Nodes, requested: Node | None) -> Node:
+    """Return the node to back up. Raises WrongState or Ambiguous."""
+    _check_volume(volume, "back up")
+    node = _holder(volume, nodes, requested)
+    if node is None and volume.spec.scope == VOLUME_SCOPE_NODE:
+        node = requested  # the engine's volume can be older than the declaration
+    if node is None:
+        raise WrongState(
+            f"volume {volume.spec.name!r} has no data: "
+            + ("its node was removed" if volume.node_ids else "no task has used it yet"),
+            remedy="see swarmpy volume ls; if ALSO ON lists a node: swarmpy volume reattach",
+        )
+    return _ready(volume, node)
+
+
+def restore_node(
+    volume: Volume, nodes: Nodes, requested: Node | None, *, has_constraints: bool
+) -> Node:
+    """Return the node to restore to, which is a new one if the volume's node is gone.
+
+    `has_constraints`: a service that mounts the volume cannot run on every node.
+
+    Raises:
+        WrongState, Ambiguous: the operator has to repair or choose a node.
+    """
+    _check_volume(volume, "restore")
+    name, node = volume.spec.name, _holder(volume, nodes, requested)
+    if node is not None:
+        return _ready(volume, node)
+    others = [nodes[node_id] for node_id in volume.candidate_node_ids if node_id in nodes]
+    if others and (requested is None or requested.id not in volume.candidate_node_ids):
+        raise WrongState(
+            f"volume {name!r} has no node, but its data exists on {_names(others)}",
+            remedy=f"use that data (swarmpy volume reattach {name} NODE), or replace it with "
+            "--node NODE --force",
+        )
+    if requested is not None:
+        return _ready(volume, requested)
+    usable = sorted(filter(is_schedulable, nodes.values()), key=lambda item: item.id)
+    if not usable:
+        raise WrongState(f"no node is available for volume {name!r}", remedy="swarmpy node ls")
+    if len(usable) > 1 and (has_constraints or volume.spec.scope == VOLUME_SCOPE_NODE):
+        raise Ambiguous(
+            f"volume {name!r} is on no node, and its tasks may not run where it is restored",
+            remedy=f"add --node with the node that they will run on: {_names(usable)}",
+        )
+    return usable[0]
+
+
+def _check_volume(volume: Volume, verb: str) -> None:
+    name = volume.spec.name
+    if volume.spec.scope == VOLUME_SCOPE_SLOT and not is_slot_volume(volume):
+        raise WrongState(
+            f"cannot {verb} volume {name!r}: it is a template, and each task has its own volume",
+            remedy=f"deploy the service, then name one, such as {name}-SERVICE-0",
+        )
+    if reason := nonlocal_data_reason(volume.spec):
+        raise WrongState(
+            f"cannot {verb} volume {name!r}: {reason}",
+            remedy="use the tools of the storage system, or a task that mounts the volume",
+        )
+
+
+def _holder(volume: Volume, nodes: Nodes, requested: Node | None) -> Node | None:
+    """Return the member that has the volume and matches the request, if there is one."""
+    name = volume.spec.name
+    holders = [nodes[node_id] for node_id in volume.node_ids if node_id in nodes]
+    if requested is None:
+        if len(holders) > 1:
+            raise Ambiguous(
+                f"volume {name!r} exists on {len(holders)} nodes, each with its own data",
+                remedy=f"add --node with one of them: {_names(holders)}",
+            )
+        return holders[0] if holders else None
+    if requested.id in volume.node_ids:
+        return requested
+    if holders and is_bound(volume):
+        raise WrongState(
+            f"volume {name!r} is on node {_names(holders)}, not on {_names([requested])}",
+            remedy="omit --node; or use swarmpy volume move first; or, if that node is lost for "
+            "good, swarmpy node rm",
+        )
+    return None
+
+
+def _ready(volume: Volume, node: Node) -> Node:
+    if not is_ready(node):
+        raise WrongState(
+            f"cannot reach volume {volume.spec.name!r}: node {_names([node])} is not ready",
+            remedy="start the node; if it is lost for good, swarmpy node rm lets a restore use "
+            "another one",
+        )
+    return node
+
+
+def _names(nodes: Iterable[Node], limit: int = 10) -> str:
+    names = sorted(node_name(node, node.id) for node in nodes)
+    return ", ".join(names[:limit]) + (", ..." if len(names) > limit else "")
