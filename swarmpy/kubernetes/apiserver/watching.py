@@ -60,7 +60,7 @@ class Watch:
         try:
             async with asyncio.timeout(self.timeout_s), aclosing(listings):
                 async for listing in listings:
-                    changes = diff_listings(known, listing.by_uid, self.selection, self.resource)
+                    changes = diff_listings(known, listing, self.selection, self.resource)
                     if changes or not bookmark_sent:
                         self.on_change(listing)
                     for event_type, obj in changes:

@@ -22,7 +22,7 @@ def _metadata(swarm: ClusterView, service: Service, stored_name: str) -> Object:
 
 
 def autoscalers(swarm: ClusterView) -> Iterator[Object]:
-    for service in swarm.rows("services"):
+    for service in swarm.sources("services"):
         if service.spec.HasField("autoscale"):
             yield _autoscaler(swarm, service, service.spec.autoscale)
 
@@ -62,7 +62,7 @@ def _autoscaler(swarm: ClusterView, service: Service, config: AutoscaleConfig) -
 
 
 def disruption_budgets(swarm: ClusterView) -> Iterator[Object]:
-    for service in swarm.rows("services"):
+    for service in swarm.sources("services"):
         if service.spec.HasField("disruption"):
             yield _disruption_budget(swarm, service)
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
-from functools import cached_property
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from typing import Any, TypeAlias
 
 from swarmpy.client.picture import Picture
 from swarmpy.core.model.events import node_name
+from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes_object import POD_UID_ANNOTATION, TABLE, TEMPLATE_ANNOTATION
+from swarmpy.core.model.labels import label_strings
 from swarmpy.core.model.service import API_VERSION, DEPLOYMENT, is_job, kind_of
 from swarmpy.kubernetes.encode.metadata import owner_reference
 from swarmpy.kubernetes.encode.pod_spec import PodTemplate, template
@@ -23,30 +23,101 @@ Object: TypeAlias = dict[str, Any]
 DEFAULT_NAMESPACE = "default"
 """The namespace of objects outside any stack, and of the stack with this name."""
 
+INDEXES: Mapping[str, Mapping[str, Callable[[Any], Iterable[Hashable]]]] = {
+    "tasks": {"service_id": lambda task: (task.service_id,), "label": label_strings},
+    "revisions": {"service_id": lambda row: (row.service_id,)},
+    "services": {"cron_job_id": lambda row: (row.cron_job_id,)},
+    "load_balancers": {"name": lambda row: (row.spec.name,)},
+    "configs": {"family": lambda row: ((row.stack_id, family_of(row)),)},
+    "secrets": {"family": lambda row: ((row.stack_id, family_of(row)),)},
+    TABLE: {"key": lambda row: ((row.group, row.kind, row.namespace, row.name),)},
+}
+"""Table -> index -> the values under which `ClusterView.by` finds a row."""
+
 
 class ClusterView:
-    """A view of one snapshot of the swarm. Create a new one when the snapshot changes."""
+    """A view of one snapshot of the swarm. Create a new one when the snapshot changes.
 
-    def __init__(self, picture: Picture) -> None:
+    Every lookup goes through `rows`, `find`, `by` or `sources`, where a watch records it.
+    """
+
+    def __init__(self, picture: Picture, namespace: str | None = None) -> None:
+        """With a namespace, encoders may omit the objects of all others."""
         self._picture = picture
+        self._namespace = namespace
+        self._indexes: dict[tuple[str, str], dict[Hashable, dict[str, Any]]] = {}
         self._templates: dict[tuple[str, int], PodTemplate] = {}
 
     def rows(self, table: str) -> Collection[Any]:
         return self._picture.tables[table].values()
 
+    def find(self, table: str, row_id: str) -> Any:
+        """Return a row, or None."""
+        return self._picture.tables[table].get(row_id)
+
+    def by(self, table: str, index: str, value: Hashable) -> Collection[Any]:
+        """Return the rows that have a value in one of `INDEXES`."""
+        if (table, index) not in self._indexes:
+            found = self._indexes[table, index] = {}
+            for row in self._picture.tables[table].values():
+                for key in INDEXES[table][index](row):
+                    found.setdefault(key, {})[row.id] = row
+        return self._indexes[table, index].get(value, {}).values()
+
+    def sources(self, table: str) -> Iterable[Any]:
+        """Return the rows to encode. A watch passes them one at a time, so an encoder that calls
+        this must compute each of its views from one of these rows and from other lookups.
+        """
+        rows = self._source_rows(table)
+        return rows if self._namespace is None else filter(self._may_be_in_namespace, rows)
+
+    def _source_rows(self, table: str) -> Iterable[Any]:
+        return self.rows(table)
+
+    def _may_be_in_namespace(self, row: Any) -> bool:
+        owner = self.service(row.service_id) if isinstance(row, Task) else row
+        stack_id = getattr(owner, "stack_id", None)
+        return stack_id is None or self.namespace(stack_id) == self._namespace
+
+    def _reindex(self, table: str, old: Any, new: Any) -> None:
+        """Replace a row in the indexes that exist. None means that there is no such row."""
+        for index, values_of in INDEXES.get(table, {}).items():
+            if (found := self._indexes.get((table, index))) is None:
+                continue
+            values = set() if new is None else set(values_of(new))
+            for value in () if old is None else set(values_of(old)) - values:
+                del found[value][old.id]
+                if not found[value]:
+                    del found[value]
+            for value in values:
+                found.setdefault(value, {})[new.id] = new
+
     def stored(
         self, group: str, kind: str, *, tombstones: bool = False
     ) -> Mapping[tuple[str, str], KubernetesObject]:
         """Return (namespace, name) -> the stored object, for one kind."""
-        rows = self._stored_by_kind[group, kind]
-        return rows if tombstones else {key: row for key, row in rows.items() if not row.tombstone}
+        rows = [row for row in self.rows(TABLE) if (row.group, row.kind) == (group, kind)]
+        rows.sort(key=lambda row: not row.tombstone)
+        return {(row.namespace, row.name): row for row in rows if tombstones or not row.tombstone}
+
+    def stored_row(
+        self, group: str, kind: str, namespace: str, name: str
+    ) -> KubernetesObject | None:
+        """Return the stored object with this name, or else its tombstone."""
+        found: KubernetesObject | None = None
+        for row in self.by(TABLE, "key", (group, kind, namespace, name)):
+            if found is None or found.tombstone or not row.tombstone:
+                found = row
+        return found
 
     def stored_workload(self, row: Service | CronJob) -> KubernetesObject | None:
         """Return the stored object that a service or cron job is derived from."""
+        if not row.stack_id:
+            return None
         kind = "CronJob" if isinstance(row, CronJob) else kind_of(row)
         group = "batch" if isinstance(row, CronJob) else API_VERSION[kind].rpartition("/")[0]
         key = self.namespace(row.stack_id), self.name(row.spec.name, row.stack_id)
-        found = self._stored_by_kind[group, kind].get(key) if row.stack_id else None
+        found = self.stored_row(group, kind, *key)
         return None if found is None or found.tombstone else found
 
     def uid(self, row: Service | CronJob) -> str:
@@ -68,7 +139,7 @@ class ClusterView:
 
     def deleted_pod_uid(self, task_id: str) -> str:
         """Return the uid of the deleted Pod that a stopping task belongs to, or ""."""
-        task = self._picture.tasks.get(task_id)
+        task = self.find("tasks", task_id)
         service = self.service(task.service_id) if task else None
         return (
             service.spec.annotations.get(POD_UID_ANNOTATION, "")
@@ -82,22 +153,12 @@ class ClusterView:
         return max((row.version for row in rows if row is not None), default=0)
 
     def _native(self, native_id: str) -> Any:
-        tables = self._picture.tables.values()
-        return next((rows[native_id] for rows in tables if native_id in rows), None)
-
-    @cached_property
-    def _stored_by_kind(
-        self,
-    ) -> defaultdict[tuple[str, str], dict[tuple[str, str], KubernetesObject]]:
-        by_kind: defaultdict[tuple[str, str], dict[tuple[str, str], KubernetesObject]]
-        by_kind = defaultdict(dict)
-        for row in sorted(self.rows(TABLE), key=lambda row: not row.tombstone):
-            by_kind[row.group, row.kind][row.namespace, row.name] = row
-        return by_kind
+        found = (self.find(table, native_id) for table in self._picture.tables)
+        return next((row for row in found if row is not None), None)
 
     def namespace(self, stack_id: str) -> str:
         """Return the namespace of a stack, which is the stack's name."""
-        stack = self._picture.tables["stacks"].get(stack_id)
+        stack = self.find("stacks", stack_id)
         return stack.name if stack is not None else DEFAULT_NAMESPACE
 
     def name(self, stored_name: str, stack_id: str) -> str:
@@ -105,13 +166,16 @@ class ClusterView:
         return stored_name.removeprefix(f"{self.namespace(stack_id)}_") if stack_id else stored_name
 
     def service(self, service_id: str) -> Service | None:
-        return self._picture.services.get(service_id)
+        service: Service | None = self.find("services", service_id)
+        return service
 
     def cron_job(self, cron_job_id: str) -> CronJob | None:
-        return self._picture.tables["cron_jobs"].get(cron_job_id)
+        cron_job: CronJob | None = self.find("cron_jobs", cron_job_id)
+        return cron_job
 
     def node(self, node_id: str) -> Node | None:
-        return self._picture.tables["nodes"].get(node_id)
+        node: Node | None = self.find("nodes", node_id)
+        return node
 
     def node_name(self, node_id: str) -> str:
         return node_name(self.node(node_id), node_id)
@@ -124,7 +188,7 @@ class ClusterView:
         )
 
     def tasks_of(self, service_id: str) -> list[Task]:
-        return self._tasks_by_service[service_id]
+        return list(self.by("tasks", "service_id", service_id))
 
     def template(self, source: Service | Task) -> PodTemplate:
         """Return the pod template of a service's current version, or of a task's version."""
@@ -145,7 +209,7 @@ class ClusterView:
         service = self.service(task.service_id)
         if service is not None and service.spec_version == task.spec_version:
             return service.spec.task
-        for other in self._picture.tasks_of(task.service_id):
+        for other in self.tasks_of(task.service_id):
             if other.spec_version == task.spec_version and other.desired_state != TASK_STATE_REMOVE:
                 return other.spec
         return task.spec
@@ -162,13 +226,6 @@ class ClusterView:
             lambda stored: self.name(stored, stack_id),
             runs_to_completion=runs_to_completion,
         )
-
-    @cached_property
-    def _tasks_by_service(self) -> defaultdict[str, list[Task]]:
-        by_service: defaultdict[str, list[Task]] = defaultdict(list)
-        for task in self._picture.tasks.values():
-            by_service[task.service_id].append(task)
-        return by_service
 
 
 def owner_of_pod(

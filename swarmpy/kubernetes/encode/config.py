@@ -7,17 +7,14 @@ that use it, so its view has no `data`; `sizes` gives the length of each value i
 from __future__ import annotations
 
 import base64
-from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from swarmpy.core.model.file_versions import contents, family_of, newest_of
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty
 from swarmpy.kubernetes.encode.stored import WRITE_ONLY
 from swarmpy.pb.objects_pb2 import Config, Secret
-
-R = TypeVar("R", Config, Secret)
 
 DEFAULT_KEY = "data"
 """The key used for the content of a config or secret that has no keys."""
@@ -35,8 +32,7 @@ def write_only_warnings(objects: Iterable[Object]) -> Iterator[str]:
 
 
 def config_maps(swarm: ClusterView) -> Iterator[Object]:
-    rows: Iterable[Config] = swarm.rows("configs")
-    for row in _newest(rows):
+    for row in _newest(swarm, "configs"):
         text, binary = {}, {}
         for key, data in contents(row.spec).items():
             try:
@@ -48,8 +44,7 @@ def config_maps(swarm: ClusterView) -> Iterator[Object]:
 
 
 def secrets(swarm: ClusterView) -> Iterator[Object]:
-    rows: Iterable[Secret] = swarm.rows("secrets")
-    for row in _newest(rows):
+    for row in _newest(swarm, "secrets"):
         sizes = {key or DEFAULT_KEY: length for key, length in sorted(row.sizes.items())}
         yield {
             "apiVersion": "v1",
@@ -60,14 +55,11 @@ def secrets(swarm: ClusterView) -> Iterator[Object]:
         }
 
 
-def _newest(rows: Iterable[R]) -> Iterator[R]:
-    families: defaultdict[tuple[str, str], list[R]] = defaultdict(list)
-    for row in rows:
-        families[row.stack_id, family_of(row)].append(row)
-    for versions in families.values():
-        newest = newest_of(versions)
-        if newest is not None:
-            yield newest
+def _newest(swarm: ClusterView, table: str) -> Iterator[Any]:
+    """Yield the configs or secrets that are the newest version of their name."""
+    for row in swarm.sources(table):
+        if newest_of(swarm.by(table, "family", (row.stack_id, family_of(row)))) is row:
+            yield row
 
 
 def _metadata(swarm: ClusterView, row: Config | Secret) -> dict[str, Any]:

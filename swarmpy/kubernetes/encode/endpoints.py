@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from swarmpy.core.model.labels import first_label, label_strings
+from swarmpy.core.model.labels import first_label
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.model.task import is_being_stopped, is_live, is_ready, is_running, is_serving
@@ -119,24 +119,18 @@ def _slice_endpoint(backend: _Backend) -> Object:
 
 
 def _selections(swarm: ClusterView) -> Iterator[_Selection]:
-    by_label: defaultdict[str, list[Task]] = defaultdict(list)
-    for task in swarm.rows("tasks"):
-        for label in label_strings(task):
-            by_label[label].append(task)
-    balancers = swarm.rows("load_balancers")
-    for balancer in balancers:
+    for balancer in swarm.sources("load_balancers"):
         if balancer.spec.selector:
-            candidates = by_label[first_label(balancer.spec.selector)]
+            candidates = swarm.by("tasks", "label", first_label(balancer.spec.selector))
             tasks = [task for task in candidates if _selects(swarm, balancer, task)]
             yield _selection(swarm, balancer, balancer.spec, tasks)
-    named = {row.spec.name for row in balancers}
-    for service in swarm.rows("services"):  # as in services.py
+    for service in swarm.sources("services"):  # as in services.py
         ports = [
             BalancedPort(name=port.name, protocol=port.protocol, port=port.target)
             for port in service.ports
             if port.mode != PUBLISH_MODE_ROUTED
         ]
-        if ports and service.spec.name not in named:
+        if ports and not swarm.by("load_balancers", "name", service.spec.name):
             spec = LoadBalancerSpec(ports=ports)
             yield _selection(swarm, service, spec, swarm.tasks_of(service.id))
 

@@ -15,11 +15,9 @@ _KINDS = {"node": "Node", "cron job": "CronJob", "volume": "PersistentVolume"}
 
 
 def events(swarm: ClusterView) -> Iterator[Object]:
-    tasks = {task.id: task for task in swarm.rows("tasks")}
-    stored = {row.id: row for row in swarm.rows(TABLE)}
-    for event in sorted(swarm.rows("events"), key=lambda event: event.created_at_ms):
+    for event in sorted(swarm.sources("events"), key=lambda event: event.created_at_ms):
         namespace, involved = DEFAULT_NAMESPACE, _recorded_object(event)
-        task = tasks.get(event.object_id)
+        task = swarm.find("tasks", event.object_id)
         service = swarm.service(task.service_id if task is not None else event.object_id)
         if service is not None:
             namespace = swarm.namespace(service.stack_id)
@@ -33,7 +31,7 @@ def events(swarm: ClusterView) -> Iterator[Object]:
             involved["uid"] = event.object_id if is_pod else swarm.uid(service)
             if kind_of(service) == "Pod" and swarm.stored_workload(service):
                 involved["uid"] = swarm.uid(service)
-        elif (row := stored.get(event.object_id)) is not None:
+        elif (row := swarm.find(TABLE, event.object_id)) is not None:
             namespace, involved = row.namespace or namespace, {"kind": row.kind, "name": row.name}
         yield _event(event, namespace, involved)
 

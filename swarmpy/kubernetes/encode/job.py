@@ -89,12 +89,12 @@ def _owner(swarm: ClusterView, service: Service) -> dict[str, Any] | None:
 
 
 def cron_jobs(swarm: ClusterView) -> Iterator[Object]:
-    return (_cron_job(swarm, cron_job) for cron_job in swarm.rows("cron_jobs"))
+    return (_cron_job(swarm, cron_job) for cron_job in swarm.sources("cron_jobs"))
 
 
 def _cron_job(swarm: ClusterView, cron_job: CronJob) -> Object:
     namespace = swarm.namespace(cron_job.stack_id)
-    runs = [run for run in swarm.rows("services") if run.cron_job_id == cron_job.id]
+    runs = swarm.by("services", "cron_job_id", cron_job.id)
     pod_template = swarm.build_template(
         Service(stack_id=cron_job.stack_id, spec=cron_job.spec.job), cron_job.spec.job.task
     )

@@ -14,6 +14,12 @@ from swarmpy.pb.objects_pb2 import KubernetesObject
 
 Cell = Callable[[Object, float], str]
 """(object, current time in seconds since the Unix epoch) -> cell text."""
+Name = tuple[str, str]
+"""An object's namespace, which is empty at cluster scope, and its name."""
+
+
+def name_of_view(view: Object) -> Name:
+    return view["metadata"].get("namespace", ""), view["metadata"]["name"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,10 +94,15 @@ class ResourceType:
     def entries(self, swarm: ClusterView) -> Iterator[Entry]:
         """Yield the stored objects, and the views that do not belong to one of them."""
         rows = swarm.stored(self.group, self.name, tombstones=True)
-        views: dict[tuple[str, str], Object] = {}
-        for view in self.views(swarm):
-            metadata = view["metadata"]
-            key = metadata.get("namespace", ""), metadata["name"]
+        return self.combine(swarm, self.views(swarm), rows)
+
+    def combine(
+        self, swarm: ClusterView, computed: Iterable[Object], rows: Mapping[Name, KubernetesObject]
+    ) -> Iterator[Entry]:
+        """Like `entries`, for some views and the stored objects or tombstones with their names."""
+        views: dict[Name, Object] = {}
+        for view in computed:
+            metadata, key = view["metadata"], name_of_view(view)
             row, pod_uid = rows.get(key), swarm.deleted_pod_uid(metadata["uid"])
             if swarm.is_leftover(metadata["uid"]):
                 continue

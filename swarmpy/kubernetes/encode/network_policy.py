@@ -29,7 +29,7 @@ _OPERATORS = {
 
 
 def network_policies(swarm: ClusterView) -> Iterator[Object]:
-    for policy in swarm.rows("network_policies"):
+    for policy in swarm.sources("network_policies"):
         spec = policy.spec
         name, namespace = swarm.name(spec.name, policy.stack_id), swarm.namespace(policy.stack_id)
         limits = (("Ingress", spec.limits_ingress), ("Egress", spec.limits_egress))

@@ -46,7 +46,7 @@ UNREPORTED_FIELDS = (
 
 
 def nodes(swarm: ClusterView) -> Iterator[Object]:
-    return (_node(swarm, node) for node in swarm.rows("nodes"))
+    return (_node(swarm, node) for node in swarm.sources("nodes"))
 
 
 def _node(swarm: ClusterView, node: Node) -> Object:

@@ -119,7 +119,7 @@ def _conditions(task: Task) -> list[dict[str, Any]]:
 
 
 def pods(swarm: ClusterView) -> Iterator[Object]:
-    return pods_of(swarm, swarm.rows("tasks"))
+    return pods_of(swarm, swarm.sources("tasks"))
 
 
 def pods_of(swarm: ClusterView, tasks: Iterable[Task]) -> Iterator[Object]:

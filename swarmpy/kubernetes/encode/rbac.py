@@ -18,7 +18,7 @@ API_VERSION = f"{ACCESS}/v1"
 
 
 def service_accounts(swarm: ClusterView) -> Iterator[Object]:
-    for row in swarm.rows("accounts"):
+    for row in swarm.sources("accounts"):
         yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": _metadata(swarm, row)}
 
 

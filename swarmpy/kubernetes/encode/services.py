@@ -18,12 +18,10 @@ HEADLESS = "None"
 
 
 def services(swarm: ClusterView) -> Iterator[Object]:
-    balancers = swarm.rows("load_balancers")
-    yield from (_from_load_balancer(swarm, row) for row in balancers)
-    named = {row.spec.name for row in balancers}
-    for row in swarm.rows("services"):
+    yield from (_from_load_balancer(swarm, row) for row in swarm.sources("load_balancers"))
+    for row in swarm.sources("services"):
         published = [port for port in row.ports if port.mode != PUBLISH_MODE_ROUTED]
-        if published and row.spec.name not in named:
+        if published and not swarm.by("load_balancers", "name", row.spec.name):
             yield _from_swarm_service(swarm, row, published)
 
 

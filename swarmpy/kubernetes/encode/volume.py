@@ -29,7 +29,7 @@ def _volume_name(volume: Volume) -> str:
 
 
 def claims(swarm: ClusterView) -> Iterator[Object]:
-    for volume in swarm.rows("volumes"):
+    for volume in swarm.sources("volumes"):
         if not _is_template(volume):
             yield _claim(swarm, volume)
 
@@ -59,7 +59,7 @@ def _claim(swarm: ClusterView, volume: Volume) -> Object:
 
 
 def volumes(swarm: ClusterView) -> Iterator[Object]:
-    for volume in swarm.rows("volumes"):
+    for volume in swarm.sources("volumes"):
         if _volume_name(volume) and not _is_template(volume):
             yield _volume(swarm, volume)
 

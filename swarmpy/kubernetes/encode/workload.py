@@ -8,7 +8,6 @@ the ControllerRevisions of DaemonSets and StatefulSets.
 from __future__ import annotations
 
 import json
-from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -51,7 +50,7 @@ class ReplicaCounts:
 
 def services_of(swarm: ClusterView, kind: str) -> Iterator[Service]:
     """Yield the services that are of this kind."""
-    return (service for service in swarm.rows("services") if kind_of(service) == kind)
+    return (service for service in swarm.sources("services") if kind_of(service) == kind)
 
 
 def workload(swarm: ClusterView, service: Service, spec: Object, status: Object) -> Object:
@@ -277,12 +276,10 @@ def _template_revisions(
     swarm: ClusterView, kind: str
 ) -> Iterator[tuple[Service, PodTemplate, Revision]]:
     """Yield the newest revision of each distinct pod template of the services of a kind."""
-    revisions: defaultdict[str, list[Revision]] = defaultdict(list)
-    for revision in swarm.rows("revisions"):
-        revisions[revision.service_id].append(revision)
     for service in services_of(swarm, kind):
         newest: dict[str, tuple[PodTemplate, Revision]] = {}
-        for revision in sorted(revisions[service.id], key=lambda entry: entry.number):
+        revisions = swarm.by("revisions", "service_id", service.id)
+        for revision in sorted(revisions, key=lambda entry: entry.number):
             pod_template = swarm.build_template(service, revision.spec.task)
             newest[pod_template.hash] = pod_template, revision
         for pod_template, revision in () if swarm.is_leftover(service.id) else newest.values():

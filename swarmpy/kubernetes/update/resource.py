@@ -130,9 +130,8 @@ async def fetch_kinds(client: Client) -> list[ResourceType]:
 def find_entry(picture: Picture, resource: ResourcePath) -> Entry:
     """Return the object that a path names. Raises NotFound, Ambiguous."""
     kind = resource.kind
-    entries = {
-        entry.object["metadata"]["uid"]: entry for entry in kind.entries(ClusterView(picture))
-    }
+    swarm = ClusterView(picture, resource.namespace if kind.has_namespace else None)
+    entries = {entry.object["metadata"]["uid"]: entry for entry in kind.entries(swarm)}
     objects = resource.selection().filter(kind, (entry.object for entry in entries.values()))
     [found] = find_by_name(kind, objects, [resource.uid or resource.name])
     return entries[found["metadata"]["uid"]]
