@@ -14,7 +14,7 @@ from swarmpy.kubernetes.machinery.immutable import check_update
 from swarmpy.kubernetes.machinery.schema import Resource, custom_resources
 from swarmpy.kubernetes.machinery.validation import validate
 from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet
-from swarmpy.pb.objects_pb2 import KubernetesObject
+from swarmpy.pb.objects_pb2 import KubernetesObject, Service
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
 
@@ -77,6 +77,9 @@ class Backend:
 
     def dependents(self, row: KubernetesObject, objects: ObjectSet) -> Iterable[KubernetesObject]:
         return controllers.dependents(row, objects)
+
+    def is_from_manifest(self, service: Service) -> bool:
+        return migration.is_pod(service.spec)
 
     def unmigrated(self, view: View, namespace: str) -> Iterable[Object]:
         return migration.unmigrated(view, namespace)

@@ -103,9 +103,9 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
         if table == "volumes":  # a stack's volumes outlive the revisions that defined them
             return not (is_deployed or is_retained(row) or row.spec.scope == VOLUME_SCOPE_SLOT)
         if table == "services":
-            return not row.cron_job_id and _is_pod(row.spec)
+            return not row.cron_job_id and is_pod(row.spec)
         if table == "cron_jobs":
-            return _is_pod(row.spec.job)
+            return is_pod(row.spec.job)
         is_downward_api = table == "configs" and row.spec.template  # it belongs to a workload
         return not (is_downward_api or getattr(row, "made_from", ""))
 
@@ -116,7 +116,7 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
     ]
 
 
-def _is_pod(spec: ServiceSpec) -> bool:
+def is_pod(spec: ServiceSpec) -> bool:
     """Return whether a service came from a Kubernetes manifest, which attaches a shared network."""
     return any(attachment.network in SHARED_NETWORKS for attachment in spec.task.networks)
 

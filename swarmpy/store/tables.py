@@ -112,7 +112,7 @@ SCHEMAS: tuple[Schema, ...] = (
             "depends_on": lambda service: {wait.service for wait in service.spec.depends_on},
             "cron_job_id": lambda service: (service.cron_job_id,) if service.cron_job_id else (),
             "file": lambda service: files_of((service.spec, service.previous_spec)),
-            "network": lambda service: networks_of((service.spec,)),
+            "network": lambda service: networks_of((service.spec, service.previous_spec)),
             "prioritized": lambda service: ("yes",) if service.spec.task.priority else (),
             "published": lambda service: {
                 str(port.published) for port in (*service.ports, *service.spec.endpoint.ports)

@@ -5,22 +5,33 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
 
 import pytest
 
 from swarmpy.kubernetes.backend import Backend
+from swarmpy.manager.api.objects import Objects
 from swarmpy.manager.api.service_changes import init_service
 from swarmpy.manager.api.services import Services
+from swarmpy.manager.api.stacks import Stacks
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.kubernetes.write import KubernetesObjects
 from swarmpy.manager.leader import LeaderState
-from swarmpy.pb.control_pb2 import CreateServiceRequest, RemoveServiceRequest, ScaleServiceRequest
+from swarmpy.pb.control_pb2 import (
+    ApplyObjectsRequest,
+    CreateServiceRequest,
+    DeployStackRequest,
+    RemoveServiceRequest,
+    ScaleServiceRequest,
+    WriteKubernetesObjectsRequest,
+)
 from swarmpy.pb.objects_pb2 import Network, Service
-from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec
+from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 from swarmpy.testing import builders
-from tests.manager.one_manager import leader_context, put
+from tests.manager.kubernetes import swarm as kubernetes
+from tests.manager.one_manager import LEADER, leader_context, put
 from tests.manager.stopped_clock import StoppedClock
 from tests.operation_count import assert_same_cost, counting_lines
 
@@ -80,6 +91,7 @@ async def leader_with(count: int, make: Callable[[str], ServiceSpec]) -> AsyncIt
         networks=[Network(id="n1", spec=NetworkSpec(name="net", subnet="10.64.0.0/16"))],
         services=[init_service(Service(id=f"id{n}", spec=make(f"s{n}"))) for n in range(count)],
     )
+    await kubernetes.upgrade(ctx.store, LEADER, *(f"w{number}" for number in range(3)))
     async with asyncio.TaskGroup() as group:
         running = group.create_task(LeaderState(ctx).run())
         leader = Leader(ctx, clock)
@@ -148,3 +160,51 @@ async def test_creating_a_network() -> None:
         assert leader.ctx.store.view.networks.get(spec.name).subnet
 
     assert_same_cost(*await costs(attached, change))
+
+
+async def test_deploying_and_changing_a_stack() -> None:
+    async def change(leader: Leader, number: int) -> None:
+        name = f"shop{number}"
+        for content in (b"first", b"first", b"second"):
+            web, config = plain(f"{name}_web"), ConfigSpec(name=f"{name}_page", data=content)
+            web.task.networks.add(network=f"{name}_default")
+            web.task.containers[0].configs.add(name=config.name, target="/page")
+            network = NetworkSpec(name=f"{name}_default")
+            spec = StackSpec(name=name, services=[web], configs=[config], networks=[network])
+            await Stacks(leader.ctx).deploy_stack(DeployStackRequest(spec=spec))
+            await leader.settle()
+        [service] = leader.ctx.store.view.services.by("name", f"{name}_web")
+        assert service.spec_version == 2
+
+    assert_same_cost(*await costs(attached, change))
+
+
+async def apply_natively(leader: Leader, names: list[str]) -> None:
+    specs = [plain(f"a_{name}") for name in names]
+    request = ApplyObjectsRequest(stacks=[StackSpec(name="a", services=specs)])
+    await Objects(leader.ctx).apply_objects(request)
+
+
+async def apply_with_kubernetes(leader: Leader, names: list[str]) -> None:
+    objects = [kubernetes.deployment(name) for name in names]
+    for name in names:
+        spec = {"selector": {"app": name}, "ports": [{"port": 80}]}
+        objects.append(kubernetes.new("v1", "Service", name, spec=spec))
+    request = WriteKubernetesObjectsRequest(writes=map(kubernetes.put, objects))
+    await KubernetesObjects(leader.ctx).write_kubernetes_objects(request)
+
+
+@pytest.mark.parametrize("apply", [apply_natively, apply_with_kubernetes])
+async def test_adding_a_service_to_a_large_stack(
+    apply: Callable[[Leader, list[str]], Awaitable[None]],
+) -> None:
+    found = []
+    for count in SIZES:
+        async with leader_with(0, plain) as leader:
+            for names in ([f"app{number}" for number in range(count)], ["first"], ["second"]):
+                with counting_lines() if names == ["second"] else nullcontext(Counter()) as lines:
+                    await apply(leader, names)
+                    await leader.settle()
+            assert len(leader.ctx.store.view.services) == count + 2
+            found.append(lines)
+    assert_same_cost(*found)

@@ -19,7 +19,7 @@ def with_digests(
 ) -> StackPlan:
     """Return the plan with an update for each of its services whose digests change.
 
-    `services` holds at least the stack's; `tasks_of` returns the tasks of a service id.
+    `services` holds at least those in the manifest; `tasks_of` returns the tasks of a service id.
     """
     if not resolved:
         return planned

@@ -59,8 +59,10 @@ def prune_all(_kind: str, _name: str) -> bool:
 class CurrentState:
     """The current cluster state, across all stacks.
 
-    It must hold all services, cron jobs, networks and tasks. Of the configs and secrets it needs at
-    least the stack's own, and every version of those that the manifest refers to.
+    It must hold all cron jobs, networks and tasks. Of the configs and secrets it needs at least the
+    stack's own, and every version of those that the manifest refers to. Of the other objects it
+    needs those that the manifest names or depends on, those to prune, and those that use a network
+    or file that may be removed.
     """
 
     services: Sequence[Service] = ()
@@ -78,7 +80,7 @@ class CurrentState:
     tasks: Iterable[Task] = ()
     revisions: Iterable[Revision] = ()
     objects: Mapping[str, Sequence[StackObject]] = field(default_factory=dict)
-    """All load balancers, routes, network policies and RBAC objects, by table."""
+    """Load balancers, routes, network policies and RBAC objects, by table."""
     retained_file_ids: Collection[str] = ()
     """Ids of the configs and secrets that the stack's earlier revisions use."""
 
@@ -222,12 +224,12 @@ def _unused_files(
     """Return deletions for the obsolete files that no spec, revision or live task still uses."""
     gone = {obj.id for obj in removed}
     past = [obj.spec for obj in current.revisions if obj.service_id not in gone]
-    used = files_of([*specs, *past]).union(
-        files_of_tasks(removed, current.tasks), current.retained_file_ids
-    )
+    used = files_of([*specs, *past]).union(current.retained_file_ids)
+    unused = [(table, obj) for table, obj in obsolete if used.isdisjoint((obj.id, family_of(obj)))]
+    used = frozenset(files_of_tasks(removed, current.tasks) if unused else ())
     return tuple(
         DeleteRow(table, obj.id)
-        for table, obj in obsolete
+        for table, obj in unused
         if used.isdisjoint((obj.id, family_of(obj)))
     )
 

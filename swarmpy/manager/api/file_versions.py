@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import TypeVar
 
 from swarmpy.core.model.file_versions import (
@@ -17,10 +18,10 @@ from swarmpy.core.model.file_versions import (
 from swarmpy.core.model.references import NameIndex, file_references, resolve_references
 from swarmpy.core.model.service import is_job
 from swarmpy.errors import AlreadyExists, InUse, NotFound
-from swarmpy.manager.api.lookup import relevant_files
 from swarmpy.manager.api.service_changes import set_spec
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries.service_revisions import record_revision
+from swarmpy.manager.queries.stack_state import relevant_files
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, ServiceSpec
 from swarmpy.store.table import Table
@@ -91,6 +92,7 @@ def update_followers(
     Raises:
         InvalidInput: a workload references a key that the new version does not have.
     """
+    by_file = partial(tx.view.services.by, "file")
     for row in created:
         if version_number(row) == 1:  # a first version has no followers yet
             continue
@@ -98,8 +100,12 @@ def update_followers(
         table: Table[Config] | Table[Secret] = getattr(tx.view, f"{kind}s")
         before = {version.id for version in table.by("family", family_of(row))}
         reason = f"{kind} {family_of(row)} is at version {version_number(row)}"
-        for stored in tx.view.services:
-            service = tx.services.find(stored.id)  # a deployment may have changed it already
+        users = [
+            *(user for key in sorted({*before, family_of(row)}) for user in by_file(key)),
+            *(new for old, new in tx.services.written() if old is not None),
+        ]
+        for service_id in dict.fromkeys(user.id for user in users):
+            service = tx.services.find(service_id)  # a deployment may have changed it already
             if service is None or service.removing or is_job(service):
                 continue
             spec = _with_new_version(tx.view, service.spec, kind, before, row)

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from typing import TypeVar
+from collections.abc import Iterable
 
-from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to, revision_of
-from swarmpy.core.model.references import file_references, task_spec
+from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to
+from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.attachments import is_attachment
@@ -14,9 +13,6 @@ from swarmpy.core.stack.objects import KINDS
 from swarmpy.errors import Ambiguous, Conflict, InUse, NotFound
 from swarmpy.manager.auth.admission import CALLER, NAME_LABEL
 from swarmpy.pb.objects_pb2 import Config, CronJob, Network, Node, Secret, Service, Task
-from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.pb.types_pb2 import FileReference
-from swarmpy.store.table import Table
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -80,38 +76,6 @@ def _reject_if_used(kind: str, name: str, users: list[Service | CronJob]) -> Non
     if users:
         names = ", ".join(sorted(user.spec.name for user in users))
         raise InUse(f"{kind} {name!r} is used by {names}", remedy="update or remove these first")
-
-
-R = TypeVar("R", Config, Secret)
-
-
-def relevant_files(
-    table: Table[R], names: Iterable[str], services: Iterable[ServiceSpec], stack_id: str = ""
-) -> list[R]:
-    """Return the configs or secrets that matter for some specs; a swarm may hold many more.
-
-    These are the stack's own, all versions of those in `names`, and those that `services`
-    reference.
-    """
-    references: list[FileReference] = [
-        file for service in services for file in file_references(service.task)
-    ]
-    rows: dict[str, R] = {}
-    if stack_id:
-        rows.update((row.id, row) for row in table.by("stack_id", stack_id))
-    named = {*names, *_names(references)}
-    families = named | {revision_of(name)[0] for name in named if "." in name}
-    for family in table.among("family", families):
-        rows.update((row.id, row) for row in table.by("family", family))
-    for file in references:
-        row = table.find(file.id)
-        if row is not None:
-            rows[row.id] = row
-    return list(rows.values())
-
-
-def _names(references: Iterable[FileReference]) -> Iterator[str]:
-    return (file.name for file in references if file.name)
 
 
 def find_node(view: View, reference: str) -> Node:

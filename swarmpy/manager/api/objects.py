@@ -18,6 +18,7 @@ from swarmpy.manager.api.stacks import NAME_LABEL, StackChanges
 from swarmpy.manager.api.volumes import find_volume, mark_volume_removing, users_of
 from swarmpy.manager.auth.service_accounts import account_named
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.queries.stack_state import Pruning
 from swarmpy.pb.control_pb2 import (
     APPLY_MODE_CREATE,
     APPLY_MODE_REPLACE,
@@ -87,7 +88,7 @@ def _remove_from(changes: StackChanges, stack_id: str, removing: set[tuple[str, 
     def should_remove(kind: str, name: str) -> bool:
         return (kind, name) in removing or (kind == "route" and is_further_part(name, routes))
 
-    planned = changes.apply(spec, stack_id, should_remove)
+    planned = changes.apply(spec, stack_id, Pruning(should_remove, {kind for kind, _ in removing}))
     removed = {
         (change.kind, change.name) for change in planned.changes if change.action == "removed"
     }
@@ -225,19 +226,17 @@ def apply_request(
         validate_network(network)
         changes.ensure_network(network)
 
-    def is_dropped(kind: str, name: str) -> bool:
-        return (kind, name) in dropped
-
+    pruning = Pruning(lambda kind, name: (kind, name) in dropped, {kind for kind, _ in dropped})
     validate_roles(request.roles, request.role_bindings)
     cluster_wide = StackSpec(roles=request.roles, role_bindings=request.role_bindings)
     applied: list[StackChange] = []
     if cluster_wide.ByteSize() or "" in dropped_from:
-        applied += changes.apply(cluster_wide, "", is_dropped).changes
+        applied += changes.apply(cluster_wide, "", pruning).changes
     for spec in request.stacks:
         applied += _apply_stack(changes, spec, request, dropped)
     planned = {"", *(changes.ensure_stack(spec.name).id for spec in request.stacks)}
     for stack_id in sorted(set(dropped_from) - planned):
-        changes.apply(StackSpec(), stack_id, is_dropped)
+        changes.apply(StackSpec(), stack_id, pruning)
     return applied
 
 
@@ -253,22 +252,22 @@ def _apply_stack(
         yield _set_labels(changes.tx, stack, given)
     spec = StackSpec()
     spec.CopyFrom(given)
-    rows = {row.spec.name: row for row in changes.tx.view.services.by("stack_id", stack.id)}
+    policies = [item for item in request.care if item.stack == given.name]
+    rows = _services_of(changes.tx.view, stack.id, None if policies else spec.services)
     keep_service_policies(spec, rows, request.unsized)
     for service, defined in zip(spec.services, given.services, strict=True):
         for field, noun in FIELDS.items():
             if not defined.HasField(field) and (noun, getattr(service, field).name) in dropped:
                 service.ClearField(field)
-    embedded_changes = apply_service_policies(
-        spec, rows, [item for item in request.care if item.stack == given.name]
-    )
+    embedded_changes = apply_service_policies(spec, rows, policies)
     validate_stack(spec)
     routes = {route.name for route in given.routes}
 
     def should_remove(kind: str, name: str) -> bool:
         return (kind, name) in dropped or (kind == "route" and is_further_part(name, routes))
 
-    planned = changes.apply(spec, stack.id, should_remove)
+    kinds = {kind for kind, _ in dropped} | ({"route"} if routes else set())
+    planned = changes.apply(spec, stack.id, Pruning(should_remove, kinds))
     implicit_services = {item.name for item in spec.services} - {
         item.name for item in given.services
     }
@@ -276,6 +275,17 @@ def _apply_stack(
         if change.kind != "service" or change.name not in implicit_services:
             yield change
     yield from embedded_changes
+
+
+def _services_of(
+    view: View, stack_id: str, only: Iterable[ServiceSpec] | None
+) -> dict[str, Service]:
+    """Return a stack's services by name: all, or only those with the names of these specs."""
+    if only is None:
+        rows = view.services.by("stack_id", stack_id)
+    else:
+        rows = [row for spec in only for row in view.services.by("name", spec.name)]
+    return {row.spec.name: row for row in rows if row.stack_id == stack_id}
 
 
 def _set_labels(tx: Transaction, stack: Stack, spec: StackSpec) -> StackChange:

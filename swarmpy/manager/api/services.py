@@ -27,7 +27,7 @@ from swarmpy.core.stack.volumes import reject_invalid_slot_mounts
 from swarmpy.core.validation.errors import REPLICAS_MAX
 from swarmpy.core.validation.stack import validate_service, validate_service_update
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, WrongState
-from swarmpy.manager.api.lookup import prune_stack, reject_stale, relevant_files
+from swarmpy.manager.api.lookup import prune_stack, reject_stale
 from swarmpy.manager.api.service_changes import (
     init_service,
     reject_taken_ports,
@@ -40,6 +40,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.kubernetes.derived import Part, owners_of
 from swarmpy.manager.queries.service_revisions import record_revision
+from swarmpy.manager.queries.stack_state import relevant_files
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     GetServiceRequest,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -11,13 +11,12 @@ from swarmpy.core.container.images import NO_DIGESTS, validate_digests
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.images import with_digests
-from swarmpy.core.stack.objects import KINDS, ObjectPlan
-from swarmpy.core.stack.plan import CurrentState, PrunePredicate, StackPlan, plan, prune_all
+from swarmpy.core.stack.objects import ObjectPlan
+from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import Clash, InUse, NotFound
 from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.file_versions import update_followers
-from swarmpy.manager.api.lookup import relevant_files
 from swarmpy.manager.api.service_changes import (
     init_service,
     reject_taken_ports,
@@ -32,7 +31,7 @@ from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.route_status import validate_route_certificates
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_revisions import record_revision
-from swarmpy.manager.queries.stack_revisions import referenced_file_ids
+from swarmpy.manager.queries.stack_state import PRUNE_ALL, Pruning, current_state
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -96,7 +95,7 @@ class StackChanges:
         self,
         spec: StackSpec,
         stack_id: str,
-        should_remove: PrunePredicate = prune_all,
+        pruning: Pruning = PRUNE_ALL,
         digests: Mapping[str, str] = NO_DIGESTS,
     ) -> StackPlan:
         """Write the changes that make the stack match `spec`, and return the plan. Raises as
@@ -105,10 +104,13 @@ class StackChanges:
         `digests` maps images to the digests that the services are to run.
         """
         validate_route_certificates(self.tx.view, spec, self.ctx.clock.now())
-        planned = self._plan(spec, stack_id, should_remove)
+        planned = self._plan(spec, stack_id, pruning)
         _check_ports(self.tx.view, planned)
         tasks_of = partial(self.tx.view.tasks.by, "service_id")
-        planned = with_digests(planned, self.tx.view.services, tasks_of, digests)
+        stored = (
+            row for one in spec.services for row in self.tx.view.services.by("name", one.name)
+        )
+        planned = with_digests(planned, stored, tasks_of, digests)
         _write(self.ctx, self.tx, planned, stack_id, self.reason, digests)
         update_followers(self.ctx, self.tx, [*planned.create_configs, *planned.create_secrets])
         return planned
@@ -118,16 +120,16 @@ class StackChanges:
 
         If other stacks use any of its objects, this raises before anything is stopped.
         """
-        planned = self._plan(StackSpec(name=stack.name), stack.id, prune_all)
+        planned = self._plan(StackSpec(name=stack.name), stack.id, PRUNE_ALL)
         with self.tx.stacks.edit(stack.id) as edited:
             edited.removing = True
         _mark_removing(self.tx, planned)
         if volumes:
             remove_stack_volumes(self.tx, stack.id)
 
-    def _plan(self, spec: StackSpec, stack_id: str, should_remove: PrunePredicate) -> StackPlan:
-        current = _current_state(self.tx.view, spec, stack_id, self.created_networks)
-        return plan(spec, stack_id, current, self.ctx.ids.new_id, should_remove)
+    def _plan(self, spec: StackSpec, stack_id: str, pruning: Pruning) -> StackPlan:
+        current = current_state(self.tx.view, spec, stack_id, pruning, self.created_networks)
+        return plan(spec, stack_id, current, self.ctx.ids.new_id, pruning.accepts)
 
 
 def _with_deployed_content(view: View, spec: StackSpec, kept: Sequence[ObjectName]) -> StackSpec:
@@ -164,29 +166,6 @@ def _mark_removing(tx: Transaction, planned: StackPlan) -> None:
     for cron_job_id in planned.remove_cron_jobs:
         with tx.cron_jobs.edit(cron_job_id) as cron_job:
             cron_job.removing = True
-
-
-def _current_state(
-    view: View, spec: StackSpec, stack_id: str, created: Sequence[Network] = ()
-) -> CurrentState:
-    """Return the current cluster state that planning this stack needs."""
-    configs = [config.name for config in spec.configs]
-    secrets = [secret.name for secret in spec.secrets]
-    specs = [*spec.services, *(cron_job.job for cron_job in spec.cron_jobs)]
-    return CurrentState(
-        services=list(view.services),
-        cron_jobs=list(view.cron_jobs),
-        networks=[*view.networks, *created],
-        nodes=list(view.nodes),
-        volumes=[row for row in view.volumes if not row.removing],
-        stacks=view.stacks,
-        configs=relevant_files(view.configs, configs, specs, stack_id),
-        secrets=relevant_files(view.secrets, secrets, specs, stack_id),
-        tasks=view.tasks,
-        revisions=view.revisions,
-        objects={table: list(view.table(table)) for table in KINDS},
-        retained_file_ids=referenced_file_ids(view, stack_id),
-    )
 
 
 def _write(

@@ -61,6 +61,9 @@ PASS_INTERVAL_S = 0.04
 """Time between a controller's passes while commits keep arriving. Higher: larger transactions and
 less CPU per object, but a busy swarm reacts later.
 """
+PASS_INTERVAL_PER_COMMIT_S = 0.02
+MAX_PASS_INTERVAL_S = 0.12
+"""The interval grows with the commits of the last pass, which it does above 50 commits a second."""
 PASS_BURST = 50
 """Passes that may follow each other without a pause, so that single changes are never delayed."""
 MAX_KEYS_PER_PASS = 200
@@ -91,6 +94,7 @@ class Controller(ABC):
         self._requeue_at: dict[str, int] = {}
         self._pass_tokens = float(PASS_BURST)
         self._last_pass_s = clock.monotonic()
+        self._pass_interval_s = PASS_INTERVAL_S
 
     @abstractmethod
     def keys(self, view: View) -> Iterable[str]:
@@ -120,7 +124,7 @@ class Controller(ABC):
                 if not self._has_work:
                     await self._wait(watch)
                     if len(watch):
-                        await self._pace()
+                        await self._pace(watch)
                 self._collect(watch)
                 if self._has_work:
                     await self._reconcile_due()
@@ -140,14 +144,17 @@ class Controller(ABC):
         if delay_ms > 0:
             await wait_for_either(watch.ready(), self._clock.sleep(delay_ms / 1000))
 
-    async def _pace(self) -> None:
+    async def _pace(self, watch: Watch) -> None:
         """Limit the rate of passes with a token bucket, so that each handles many commits."""
         now_s = self._clock.monotonic()
-        earned = max(0.0, now_s - self._last_pass_s) / PASS_INTERVAL_S
+        earned = max(0.0, now_s - self._last_pass_s) / self._pass_interval_s
         self._pass_tokens = min(self._pass_tokens + earned, PASS_BURST) - 1
         self._last_pass_s = now_s
         if self._pass_tokens < 0:
-            await self._clock.sleep(-self._pass_tokens * PASS_INTERVAL_S)
+            await self._clock.sleep(-self._pass_tokens * self._pass_interval_s)
+            self._pass_tokens, self._last_pass_s = 0.0, self._clock.monotonic()
+        interval_s = max(PASS_INTERVAL_S, len(watch) * PASS_INTERVAL_PER_COMMIT_S)
+        self._pass_interval_s = min(interval_s, MAX_PASS_INTERVAL_S)
 
     def _collect(self, watch: Watch) -> None:
         now_ms = self._now_ms()

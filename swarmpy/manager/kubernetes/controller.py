@@ -155,7 +155,8 @@ class KubernetesController:
         stack = view.stacks.find(native.stack_id)
         namespace = "" if stack is None else stack.name
         yield from (row for row in rows.by("waiting", "yes") if row.namespace == namespace)
-        if not owners and not is_removed:
+        may_migrate = change.table != "services" or self._backend.is_from_manifest(native)
+        if may_migrate and not owners and not is_removed:
             self._to_migrate.add(namespace)
         if not owners and change.table == "services":
             yield from (row for row in rows.by("namespace", namespace) if row.kind in POLICIES)

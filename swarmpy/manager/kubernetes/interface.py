@@ -14,7 +14,7 @@ from swarmpy.core.model.kubernetes_index import index_terms, kind_term
 from swarmpy.core.model.kubernetes_object import Object, key_of, object_key
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
-from swarmpy.pb.objects_pb2 import KubernetesObject
+from swarmpy.pb.objects_pb2 import KubernetesObject, Service
 from swarmpy.store.view import View
 
 
@@ -120,6 +120,10 @@ class KubernetesBackend(Protocol):
 
     def dependents(self, row: KubernetesObject, objects: ObjectSet) -> Iterable[KubernetesObject]:
         """Return the objects whose derivation may depend on this state of `row`."""
+
+    def is_from_manifest(self, service: Service) -> bool:
+        """Return whether a service may have been made from a Kubernetes manifest."""
+        ...
 
     def unmigrated(self, view: View, namespace: str) -> Iterable[Object]:
         """Return the objects that ApplyObjects created in a namespace and that have no row yet."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.manager.api.lookup import relevant_files
+from swarmpy.manager.queries.stack_state import relevant_files
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import FileReference

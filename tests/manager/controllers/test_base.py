@@ -14,6 +14,7 @@ from swarmpy.errors import Conflict, NotLeader, OutcomeUnknown, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.base import (
     MAX_KEYS_PER_PASS,
+    MAX_PASS_INTERVAL_S,
     MAX_STALE_REQUEUES,
     PASS_BURST,
     PASS_INTERVAL_S,
@@ -273,6 +274,11 @@ async def test_a_stream_of_commits_is_handled_in_few_passes() -> None:
             await settle()
         assert harness.reconciled() == []
         await harness.clock.advance(PASS_INTERVAL_S)
+        assert harness.reconciled() == ["a"]
+        await harness.touch("a")
+        await harness.clock.advance(PASS_INTERVAL_S)
+        assert harness.reconciled() == [], "a pass of many commits lengthens the interval"
+        await harness.clock.advance(MAX_PASS_INTERVAL_S)
         assert harness.reconciled() == ["a"]
 
 
