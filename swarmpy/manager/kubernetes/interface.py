@@ -123,7 +123,6 @@ class KubernetesBackend(Protocol):
 
     def is_from_manifest(self, service: Service) -> bool:
         """Return whether a service may have been made from a Kubernetes manifest."""
-        ...
 
     def unmigrated(self, view: View, namespace: str) -> Iterable[Object]:
         """Return the objects that ApplyObjects created in a namespace and that have no row yet."""
