@@ -47,9 +47,14 @@ let clockOffsetMs = 0;
 /** The server's time, which may differ from the browser's. */
 export const nowMs = () => Date.now() + clockOffsetMs;
 
+/** The session's second secret. Unlike its cookie, no other port of this host can obtain it. */
+const csrfToken = () => localStorage.getItem("csrf") ?? "";
+export const setCsrfToken = (token: string) => localStorage.setItem("csrf", token);
+
 export function socketUrl(path: string): string {
   const url = new URL(path, location.href);
   url.protocol = url.protocol.replace("http", "ws");
+  if (csrfToken()) url.searchParams.set("csrf", csrfToken());
   return url.href;
 }
 
@@ -137,7 +142,7 @@ export async function post<T>(path: string, body: Params = {}): Promise<Live<T>>
   try {
     const response = await fetch(path, {
       method: "POST",
-      headers: { "Content-Type": "application/json" },
+      headers: { "Content-Type": "application/json", "X-CSRF-Token": csrfToken() },
       body: JSON.stringify(body),
     });
     if (response.status === 401) requireLogin();

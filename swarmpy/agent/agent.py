@@ -57,6 +57,7 @@ from swarmpy.interfaces import (
     Transport,
 )
 from swarmpy.interfaces.images import ImageStore
+from swarmpy.interfaces.ingress import DashboardRelay
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
@@ -120,6 +121,8 @@ class Agent:
     """None if the runtime has no containers that could use it. `run` closes it."""
     ingress: Ingress | None = None
     """None disables HTTP ingress. `run` starts and closes it as routes are added and removed."""
+    dashboard_relay: DashboardRelay | None = None
+    """If None, this node responds with 503 for the dashboard's ingress host."""
     cluster_domain: str = DOMAIN
     path_prober: PathProber | None = None
     """If None, network diagnostics test only gossip connectivity to other nodes."""
@@ -189,7 +192,8 @@ class Agent:
             host=self.private_address or self.address,
             images=self._create_images(),
         )
-        dns, http = self._create_dns_sync(dependencies), HttpRoutes(self.ingress, self.node_id)
+        dns = self._create_dns_sync(dependencies)
+        http = HttpRoutes(self.ingress, self.node_id, self.dashboard_relay)
         task_ports = TaskPortRoutes(
             self.overlay,
             dependencies.networks,

@@ -64,6 +64,7 @@ COMMANDS = {
     "events": "List events.",
     "audit": "Search the audit log.",
     "ui": "Open the web dashboard.",
+    "dashboard": "Serve the web dashboard to a team.",
     "doctor": "Check this host for problems and suggest fixes.",
     "swarm": "Manage the swarm with the command names of docker swarm.",
     "kubectl": "Run a kubectl-compatible command.",

@@ -25,7 +25,7 @@ from swarmpy.pb.control_pb2 import (
     WatchBatch,
     WatchRequest,
 )
-from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest, LogOptions
+from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest, LogOptions, TerminalSize
 from swarmpy.pb.objects_pb2 import (
     Account,
     Config,
@@ -211,13 +211,14 @@ class StreamCalls(Calls):
         ref: str,
         argv: Sequence[str],
         *,
-        stdin: bytes | AsyncIterable[bytes] | None = None,
+        stdin: bytes | AsyncIterable[bytes | TerminalSize] | None = None,
         tty: bool = False,
         container: str = "",
     ) -> AsyncGenerator[ExecOutput, None]:
         """Run `argv` in a task and yield its output. The last item carries the exit code.
 
-        `container` selects a container of a pod; the default is the first.
+        `container` selects a container of a pod; the default is the first. With `tty`, a
+        `TerminalSize` in `stdin` resizes the terminal.
         """
         start = ExecRequest(
             task_id=ref, argv=argv, tty=tty, stdin=stdin is not None, container=container
@@ -226,8 +227,8 @@ class StreamCalls(Calls):
         async def frames() -> AsyncIterator[ExecClientFrame]:
             yield ExecClientFrame(start=start)
             if stdin is not None:
-                async for chunk in _chunks(stdin):
-                    yield ExecClientFrame(input=ExecInput(stdin=chunk))
+                async for item in _inputs(stdin):
+                    yield ExecClientFrame(input=item)
                 yield ExecClientFrame(input=ExecInput(end=True))
 
         async with aclosing(self._connection.converse(lambda c: c.Exec, frames)) as outputs:
@@ -257,13 +258,13 @@ class StreamCalls(Calls):
                 yield frame
 
 
-async def _chunks(stdin: bytes | AsyncIterable[bytes]) -> AsyncIterator[bytes]:
+async def _inputs(stdin: bytes | AsyncIterable[bytes | TerminalSize]) -> AsyncIterator[ExecInput]:
     if isinstance(stdin, bytes):
         for start in range(0, len(stdin), STDIN_BYTES):
-            yield stdin[start : start + STDIN_BYTES]
+            yield ExecInput(stdin=stdin[start : start + STDIN_BYTES])
     else:
-        async for chunk in stdin:
-            yield chunk
+        async for item in stdin:
+            yield ExecInput(size=item) if isinstance(item, TerminalSize) else ExecInput(stdin=item)
 
 
 def _to_changes(batch: WatchBatch) -> Changes:

@@ -89,8 +89,13 @@ async def _run(options: DevSwarm, report: Callable[[str], None]) -> None:
             await _deploy(options, client, report)
             report(f"total     {time.monotonic() - started_at:.1f} s")
         if not options.once:
-            report("Press Ctrl-C to stop and remove the swarm")
-            await asyncio.Event().wait()
+            from swarmpy.daemon.dashboard.local import serve_local  # noqa: PLC0415  slow to load
+
+            def ready(url: str) -> None:
+                report(f"dashboard {url}")
+                report("Press Ctrl-C to stop and remove the swarm")
+
+            await serve_local(client, ready)
 
 
 def _interrupt() -> None:

@@ -14,6 +14,7 @@ import structlog
 from swarmpy.agent.agent import Agent
 from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
+from swarmpy.daemon.dashboard.relay import TlsDashboardRelay
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.heap import trim_heap
@@ -185,6 +186,7 @@ class Node:
             dns_server=dns_server,
             api_relay=None if dns_server is None else TcpApiRelay(host.allow_api_relay),
             ingress=ingress,
+            dashboard_relay=TlsDashboardRelay(lambda: self._identity, self._known.hosts),
             cluster_domain=settings.cluster_domain,
             path_prober=host,
             connectivity_prober=ContainerProber(),

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
-from starlette.routing import BaseRoute, Mount, Route, WebSocketRoute
+from starlette.routing import Mount, Route, WebSocketRoute
 from starlette.staticfiles import StaticFiles
 from starlette.websockets import WebSocket
 
@@ -18,7 +19,8 @@ from swarmpy import errors
 from swarmpy.dashboard.auth import CLOSE_UNAUTHENTICATED, Authenticator, Unauthenticated
 from swarmpy.dashboard.live import CLOSE_RECONNECT, LiveConnection
 from swarmpy.dashboard.pages import ACTIONS, VIEWS
-from swarmpy.dashboard.views import Params, error_model
+from swarmpy.dashboard.terminal import serve_terminal
+from swarmpy.dashboard.views import Params, Stream, View, error_model
 from swarmpy.interfaces.clock import Clock
 
 STATIC = Path(__file__).with_name("static")
@@ -34,9 +36,10 @@ STATUS_OF: Sequence[tuple[type[errors.SwarmPyError], int]] = (
 
 
 def create_app(
-    authenticator: Authenticator, clock: Clock, *, routes: Sequence[BaseRoute] = ()
+    authenticator: Authenticator, clock: Clock, *, views: Mapping[str, View | Stream] | None = None
 ) -> Starlette:
-    """Return the app, with any further `routes`. All its URLs are relative to its mount point."""
+    """Return the app, with any further `views`. All its URLs are relative to its mount point."""
+    all_views = {**VIEWS, **(views or {})}
 
     async def live(socket: WebSocket) -> None:
         await socket.accept()
@@ -47,7 +50,7 @@ def create_app(
         except errors.SwarmPyError:
             await socket.close(CLOSE_RECONNECT)
         else:
-            await LiveConnection(socket, session, VIEWS, clock).serve()
+            await LiveConnection(socket, session, all_views, clock).serve()
 
     async def act(request: Request) -> Response:
         try:
@@ -63,7 +66,7 @@ def create_app(
         routes=[
             WebSocketRoute("/api/live", live),
             Route("/api/actions/{name}", act, methods=["POST"]),
-            *routes,
+            WebSocketRoute("/api/terminal", partial(serve_terminal, authenticator=authenticator)),
             Mount("/", _Assets(directory=STATIC, html=True)),
         ]
     )
@@ -74,13 +77,13 @@ def error_response(error: errors.SwarmPyError) -> Response:
     return JSONResponse({"error": error_model(error)}, status)
 
 
-async def read_params(request: Request) -> Params:
+async def read_params(request: Request, max_bytes: int = BODY_MAX_BYTES) -> Params:
     """Return the JSON object in a request's body. Raises InvalidInput."""
     body = bytearray()
     async for chunk in request.stream():
         body += chunk
-        if len(body) > BODY_MAX_BYTES:
-            raise errors.InvalidInput(f"the request is larger than {BODY_MAX_BYTES >> 20} MiB")
+        if len(body) > max_bytes:
+            raise errors.InvalidInput(f"the request is larger than {max_bytes >> 10} KiB")
     try:
         values = json.loads(body)
     except (ValueError, RecursionError):

@@ -79,7 +79,7 @@ class TcpApiRelay:
             self._clients[client] = peer[0]
             if (connected := await self._connect()) is not None:
                 responses, manager = connected
-                await asyncio.gather(_copy(reader, manager), _copy(responses, client))
+                await asyncio.gather(copy_stream(reader, manager), copy_stream(responses, client))
         finally:
             self._clients.pop(client, None)
             client.close()
@@ -95,7 +95,7 @@ class TcpApiRelay:
         return None
 
 
-async def _copy(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
+async def copy_stream(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
     """Copy until either side ends. Closing the target then ends the opposite direction too."""
     try:
         with suppress(OSError):

@@ -34,3 +34,13 @@ class Ingress(Protocol):
 
     async def close(self) -> None:
         """Stop accepting requests, and give those in flight up to 10 s to finish."""
+
+
+class DashboardRelay(Protocol):
+    """Relays the router's plain connections for the dashboard to a manager, over mutual TLS."""
+
+    async def listen(self, manager_port: int) -> tuple[str, int]:
+        """Return the loopback address and port to connect to. Raises OSError."""
+
+    def close(self) -> None:
+        """Stop listening and end all connections. `listen` may be called again."""

@@ -4181,6 +4181,7 @@ class RouteSummary(_message.Message):
     ROUTE_FIELD_NUMBER: _builtins.int
     TASKS_READY_FIELD_NUMBER: _builtins.int
     TROUBLES_FIELD_NUMBER: _builtins.int
+    CERTIFICATES_FIELD_NUMBER: _builtins.int
     tasks_ready: _builtins.int
     """number of ready backends"""
     @_builtins.property
@@ -4189,20 +4190,48 @@ class RouteSummary(_message.Message):
     def troubles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """problems that keep requests from reaching the backends"""
 
+    @_builtins.property
+    def certificates(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteCertificate]:
+        """those that have been issued"""
+
     def __init__(
         self,
         *,
         route: _objects_pb2.Route | None = ...,
         tasks_ready: _builtins.int = ...,
         troubles: _abc.Iterable[_builtins.str] | None = ...,
+        certificates: _abc.Iterable[Global___RouteCertificate] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["route", b"route"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["route", b"route", "tasks_ready", b"tasks_ready", "troubles", b"troubles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "route", b"route", "tasks_ready", b"tasks_ready", "troubles", b"troubles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RouteSummary: _TypeAlias = RouteSummary  # noqa: Y015
+
+@_typing.final
+class RouteCertificate(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """a host, or the name of a secret"""
+    expires_at_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        expires_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at_ms", b"expires_at_ms", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouteCertificate: _TypeAlias = RouteCertificate  # noqa: Y015
 
 @_typing.final
 class GetIngressRequest(_message.Message):

@@ -1,11 +1,87 @@
+// The login page and the logout button of the dashboard that the managers serve.
+import { LogOut } from "lucide";
+import { useEffect, useState } from "preact/hooks";
+import { toast } from "../components/Actions";
+import { ErrorNotice, Icon } from "../components/basics";
+import { type ApiError, connect, connection, post, requireLogin, setCsrfToken } from "../live";
+import { useQuery, useRoute } from "../router";
+
 export function Login() {
+  const { path } = useRoute();
+  const [code, setCode] = useQuery("code");
+  const [token, setToken] = useState("");
+  const [error, setError] = useState<ApiError>();
+  const [busy, setBusy] = useState(false);
+
+  async function logIn(credential: { token: string } | { code: string }) {
+    setBusy(true);
+    const { data, error } = await post<{ csrf_token: string }>("auth/login", credential);
+    setBusy(false);
+    setError(error);
+    if (!data) return;
+    setCsrfToken(data.csrf_token);
+    connection.set({ state: "connecting" });
+    connect();
+    if (path[0] === "login") location.replace("#/");
+  }
+
+  useEffect(() => {
+    document.title = "Log in · SwarmPy";
+    if (!code) return;
+    setCode(""); // removes it from the address bar and the history
+    logIn({ code });
+  }, [code]);
+
   return (
-    <main>
-      <h1>Log in</h1>
+    <main class="login">
+      <form
+        class="card column"
+        onSubmit={(event) => {
+          event.preventDefault();
+          if (!busy) logIn({ token });
+        }}
+      >
+        <img src="icon.svg" alt="" width="44" height="44" />
+        <h1>Log in to SwarmPy</h1>
+        {error && <ErrorNotice error={error} />}
+        <label class="field">
+          Account token
+          <input
+            type="password"
+            autocomplete="off"
+            required
+            value={token}
+            onInput={(event) => setToken(event.currentTarget.value)}
+          />
+        </label>
+        <button type="submit" class="primary" aria-busy={busy}>
+          Log in
+        </button>
+        <dl class="help">
+          <dt>Create a token for an account:</dt>
+          <dd>
+            <code>swarmpy kubectl create token NAME</code>
+          </dd>
+          <dt>Or get a link that logs you in once:</dt>
+          <dd>
+            <code>swarmpy dashboard login</code>
+          </dd>
+        </dl>
+      </form>
     </main>
   );
 }
 
 export function Logout() {
-  return null;
+  async function logOut() {
+    const { error } = await post("auth/logout");
+    if (error) return toast(`You are still logged in: ${error.message}`, "bad");
+    setCsrfToken("");
+    requireLogin();
+  }
+  return (
+    <button type="button" class="ghost" aria-label="Log out" title="Log out" onClick={logOut}>
+      <Icon of={LogOut} />
+    </button>
+  );
 }

@@ -1,6 +1,27 @@
 // The registry of pages, in the order of the navigation.
-import { Activity, Box, Boxes, type IconNode, Layers, LayoutDashboard, Server } from "lucide";
+import {
+  Activity,
+  Box,
+  Boxes,
+  CalendarClock,
+  FileText,
+  HardDrive,
+  type IconNode,
+  KeyRound,
+  Layers,
+  LayoutDashboard,
+  Network,
+  Route,
+  ScrollText,
+  Server,
+  ShipWheel,
+} from "lucide";
 import type { ComponentType } from "preact";
+import { Audit } from "../resources/Audit";
+import { CronJob, CronJobs } from "../resources/CronJobs";
+import { Config, Configs, Secrets } from "../resources/Files";
+import { KindObject, Kinds } from "../resources/Kinds";
+import { Networks, Routes, Volumes } from "../resources/Lists";
 import { Events } from "./Events";
 import { NodePage, Nodes } from "./Nodes";
 import { Overview } from "./Overview";
@@ -60,5 +81,55 @@ export const PAGES: PageEntry[] = [
     list: Nodes,
     detail: NodePage,
   },
+  {
+    path: "cronjobs",
+    label: "Cron jobs",
+    icon: CalendarClock,
+    group: "Workloads",
+    list: CronJobs,
+    detail: CronJob,
+  },
+  { path: "routes", label: "Routes", icon: Route, group: "Cluster", list: Routes },
+  {
+    path: "networks",
+    label: "Networks",
+    icon: Network,
+    group: "Cluster",
+    needs: "admin",
+    list: Networks,
+  },
+  { path: "volumes", label: "Volumes", icon: HardDrive, group: "Cluster", list: Volumes },
   { path: "events", label: "Events", icon: Activity, group: "Cluster", list: Events },
+  {
+    path: "configs",
+    label: "Configs",
+    icon: FileText,
+    group: "Configuration",
+    list: Configs,
+    detail: Config,
+  },
+  {
+    path: "secrets",
+    label: "Secrets",
+    icon: KeyRound,
+    group: "Configuration",
+    needs: "secrets",
+    list: Secrets,
+  },
+  {
+    path: "audit",
+    label: "Audit log",
+    icon: ScrollText,
+    group: "Advanced",
+    needs: "admin",
+    list: Audit,
+  },
+  {
+    path: "kubernetes",
+    label: "Kubernetes",
+    icon: ShipWheel,
+    group: "Advanced",
+    list: Kinds,
+    detail: KindObject,
+  },
 ];

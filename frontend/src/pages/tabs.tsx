@@ -1,5 +1,8 @@
 // Further tabs of the service, task and node pages, such as logs and graphs.
 import type { Tab } from "../components/Tabs";
+import { Graphs } from "../observe/Graphs";
+import { ServiceLogs, TaskLogs } from "../observe/Logs";
+import { ServiceTerminal, TaskTerminal } from "../observe/Terminal";
 
 export interface ServiceRef {
   id: string;
@@ -23,6 +26,31 @@ export interface NodeRef {
   name: string;
 }
 
-export const serviceTabs = (_service: ServiceRef): Tab[] => [];
-export const taskTabs = (_task: TaskRef): Tab[] => [];
-export const nodeTabs = (_node: NodeRef): Tab[] => [];
+function tabsOf(
+  can: ServiceRef["can"],
+  render: Record<"logs" | "graphs" | "terminal", Tab["render"]>,
+) {
+  return [
+    can.logs && { id: "logs", label: "Logs", render: render.logs },
+    { id: "graphs", label: "Graphs", render: render.graphs },
+    can.exec && { id: "terminal", label: "Terminal", render: render.terminal },
+  ].filter((tab) => tab !== false);
+}
+
+export const serviceTabs = ({ id, containers, can }: ServiceRef): Tab[] =>
+  tabsOf(can, {
+    logs: () => <ServiceLogs id={id} containers={containers} />,
+    graphs: () => <Graphs service={id} />,
+    terminal: () => <ServiceTerminal id={id} containers={containers} />,
+  });
+
+export const taskTabs = ({ id, containers, can, running, started }: TaskRef): Tab[] =>
+  tabsOf(can, {
+    logs: () => <TaskLogs id={id} containers={containers} started={started} />,
+    graphs: () => <Graphs task={id} />,
+    terminal: () => <TaskTerminal id={id} containers={containers} running={running} />,
+  });
+
+export const nodeTabs = ({ id }: NodeRef): Tab[] => [
+  { id: "graphs", label: "Graphs", render: () => <Graphs node={id} /> },
+];

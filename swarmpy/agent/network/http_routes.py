@@ -7,10 +7,12 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 import structlog
 
+from swarmpy.core.cluster.dashboard import ROUTE_ID as DASHBOARD
 from swarmpy.core.model.protocol import TCP
 from swarmpy.core.routes.table import IngressTable, TableBuilder
 from swarmpy.core.routes.takeover import host_ports, mesh_ports
 from swarmpy.interfaces import Ingress
+from swarmpy.interfaces.ingress import DashboardRelay
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.http_pb2 import IngressReport, ServerCertificate
 from swarmpy.pb.objects_pb2 import Route, Task
@@ -26,9 +28,12 @@ Closed = Mapping[tuple[str, int], str]
 class HttpRoutes:
     """Runs the router while routes exist. Routes stay in effect without managers."""
 
-    def __init__(self, ingress: Ingress | None, node_id: str) -> None:
+    def __init__(
+        self, ingress: Ingress | None, node_id: str, dashboard: DashboardRelay | None = None
+    ) -> None:
         """If `ingress` is None, the node receives no routes and this object does nothing."""
         self._ingress = ingress
+        self._dashboard = dashboard
         self._tables = TableBuilder(node_id)
         self.routes: dict[str, Route] = {}
         """The worker updates this and `certificates`; `set_services` is called afterwards."""
@@ -101,11 +106,14 @@ class HttpRoutes:
                     self._index = index
                     self._index_changed.notify_all()
         finally:
+            if self._dashboard is not None:
+                self._dashboard.close()
             if self._installed is not None:
                 await self._ingress.close()
 
     async def _install(self, ingress: Ingress) -> Closed:
         """Install the current table and return the ports that could not be opened."""
+        dashboard = await self._dashboard_endpoints()
         ports = set(ingress.port_numbers)
         taken = ports & (mesh_ports(self._services) | self._host_ports) if self.routes else ports
         if self._installed is not None and taken != self._taken:
@@ -115,7 +123,8 @@ class HttpRoutes:
         self._taken = taken
         if taken == ports:
             return {}
-        table = self._tables.build(self.routes, self._services, self.certificates.values())
+        services = [*self._services, *dashboard] if dashboard else self._services
+        table = self._tables.build(self.routes, services, self.certificates.values())
         if self._installed is None:
             await ingress.start(taken)
             self._installed = IngressTable()
@@ -127,6 +136,25 @@ class HttpRoutes:
             (TCP, int(address.rpartition(":")[2])): f"for HTTP: {reason}"
             for address, reason in closed.items()
         }
+
+    async def _dashboard_endpoints(self) -> list[ServiceEndpoints]:
+        """Run the relay while the dashboard has a route, and return it as that route's backend."""
+        if self._dashboard is None:
+            return []
+        if (route := self.routes.get(DASHBOARD)) is None:
+            self._dashboard.close()
+            return []
+        target = route.spec.backends[0].port
+        try:
+            host, port = await self._dashboard.listen(target)
+        except OSError as error:
+            log.warning("dashboard_relay_not_opened", error=str(error))
+            return []
+        endpoints = ServiceEndpoints(id=DASHBOARD, name=DASHBOARD)
+        frontend = endpoints.frontends.add()
+        frontend.port.target = target
+        frontend.backends.add(task_id=DASHBOARD, host=host, port=port)
+        return [endpoints]
 
     def _set_closed(self, closed: Closed) -> None:
         if closed != self.closed:

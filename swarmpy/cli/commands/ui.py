@@ -8,17 +8,11 @@ import webbrowser
 from typing import Annotated
 
 import typer
-from starlette.applications import Starlette
-from starlette.routing import Mount
-from starlette.types import ASGIApp
 
 from swarmpy.cli.lazy import command_app
-from swarmpy.cli.local.api_proxy import kubernetes_app, serve_local_api
+from swarmpy.cli.local.api_proxy import serve_local_api
 from swarmpy.cli.output.table import write_lines
-from swarmpy.client.client import Client
-from swarmpy.daemon.clock import SystemClock
-from swarmpy.dashboard.app import create_app
-from swarmpy.dashboard.auth import LocalAuthenticator
+from swarmpy.daemon.dashboard.apps import local_app
 
 app = command_app()
 
@@ -49,10 +43,4 @@ def ui(
         if browser and not DISPLAY_VARIABLES.isdisjoint(os.environ):
             webbrowser.open(address)
 
-    def app_of(client: Client) -> ASGIApp:
-        dashboard = create_app(LocalAuthenticator(client), SystemClock())
-        return Starlette(
-            routes=[Mount(f"/{secret}/ui", dashboard), Mount(f"/{secret}", kubernetes_app(client))]
-        )
-
-    serve_local_api(port, ready, app_of)
+    serve_local_api(port, ready, lambda client: local_app(client, secret))

@@ -11,6 +11,7 @@ from starlette.types import ASGIApp
 
 from swarmpy import Client
 from swarmpy.daemon.clock import SystemClock
+from swarmpy.daemon.dashboard.apps import with_dashboard
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.apiserver.server import ApiServer
 
@@ -40,7 +41,7 @@ def serve_local_api(
 
 
 def kubernetes_app(client: Client) -> ASGIApp:
-    return ApiServer(client, SystemClock().now).app()
+    return with_dashboard(ApiServer(client, SystemClock().now).app(), client)
 
 
 async def _serve(

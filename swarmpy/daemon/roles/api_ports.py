@@ -1,4 +1,4 @@
-"""Serves the Kubernetes and Docker APIs on a manager's TLS ports, for remote clients.
+"""Serves the Kubernetes API, the Docker API and the dashboard on a manager's TLS ports.
 
 An API server is imported on its first connection, because many managers never get one. It runs on
 its own event loop, so that large list requests do not block the manager.
@@ -6,9 +6,10 @@ its own event loop, so that large list requests do not block the manager.
 
 from __future__ import annotations
 
+import random
 import socket
 import ssl
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -17,15 +18,19 @@ import structlog
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.client.dialing import dial_local
+from swarmpy.core.cluster.dashboard import port_of
 from swarmpy.core.network.kubernetes_service import HOST_NAMES, pod_network, service_address
 from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.listeners import wait_for_connection
 from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
+from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.auth.credential_check import FOR_CREDENTIAL, authenticate_token
 from swarmpy.manager.forwarding import FOR_ACCOUNT
+from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.pb.audit_pb2 import AuditEntry
+from swarmpy.pb.dashboard_pb2 import DashboardSettings
 from swarmpy.rpc.peer import PeerCertificate
 from swarmpy.security.certificates import Authority
 from swarmpy.security.names import NODES_DOMAIN
@@ -36,12 +41,15 @@ from swarmpy.store.view import View
 from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
+    from starlette.types import ASGIApp, Receive, Scope, Send
+
     from swarmpy.httpapi.accounts import Accounts
 
 log = structlog.get_logger()
 
 PROTOCOL = "http/1.1"
 DAY_S = 86400
+PORT_RETRY_S = 10.0
 
 
 class ApiPorts:
@@ -65,7 +73,7 @@ class ApiPorts:
         async def start(listener: socket.socket, tls: ssl.SSLContext, thread: LoopThread) -> None:
             from swarmpy.kubernetes.apiserver.tls_auth import serve  # noqa: PLC0415
 
-            await serve(listener, tls, self._accounts(thread))
+            await serve(listener, tls, self._accounts(thread), _with_dashboard)
 
         await self._serve("kubernetes", self._settings.kubernetes_port, start)
 
@@ -77,12 +85,48 @@ class ApiPorts:
 
         await self._serve("docker", self._settings.docker_port, start)
 
+    async def serve_dashboard(self) -> None:
+        """Serve the dashboard while the cluster settings enable it."""
+        while True:
+            await self._follow_dashboard(cluster_settings(self._store.view).dashboard)
+
+    async def _follow_dashboard(self, wanted: DashboardSettings) -> None:
+        """Serve with these settings until they change."""
+        hostname = self._settings.hostname or socket.gethostname()
+        names = [name.lower() for name in ("localhost", hostname, *wanted.allowed_hosts)]
+
+        async def start(listener: socket.socket, tls: ssl.SSLContext, thread: LoopThread) -> None:
+            from swarmpy.daemon.dashboard.hosted import serve  # noqa: PLC0415
+            from swarmpy.dashboard.auth.sessions import LocalManager  # noqa: PLC0415
+
+            ids = IdSource(random.SystemRandom())
+            manager = LocalManager(
+                self._store, thread, self._client_of, self._clock, ids, self._audit
+            )
+            await serve(listener, tls, wanted, names, manager)
+
+        async def keep_serving() -> None:
+            while True:
+                hosts = [name for name in names if name.isascii()]
+                await self._serve("dashboard", port_of(wanted), start, hosts)
+                await self._clock.sleep(PORT_RETRY_S)
+
+        async with TaskGroup() as group:
+            serving = group.create_task(keep_serving()) if wanted.enabled else None
+            await self._store.until(
+                lambda view: cluster_settings(view).dashboard != wanted, ("clusters",)
+            )
+            if serving is not None:
+                serving.cancel()
+
     async def _serve(
         self,
         name: str,
         port: int,
         start: Callable[[socket.socket, ssl.SSLContext, LoopThread], Coroutine[Any, Any, None]],
+        hosts: Sequence[str] = (),
     ) -> None:
+        """`hosts` replace the names of the `kubernetes` service in the certificate."""
         host = self._settings.listen_address
         if not port:
             return
@@ -96,7 +140,7 @@ class ApiPorts:
             listener.setblocking(False)
             await wait_for_connection(listener)
             thread = LoopThread(name)
-            certificates = _ServerCertificates(self._settings, self._identity, self._clock)
+            certificates = _ServerCertificates(self._settings, self._identity, self._clock, hosts)
             certificates.update(self._store.view)
             async with thread.running(), TaskGroup() as group:
                 group.create_task(certificates.follow(self._store))
@@ -121,6 +165,20 @@ class ApiPorts:
         return Client(Connection([local_address], dial_local, metadata=metadata))
 
 
+def _with_dashboard(api: ASGIApp, client: Client) -> ASGIApp:
+    """Serve /ui/ on the Kubernetes API port, to clients that it has authenticated."""
+    combined: list[ASGIApp] = []
+
+    async def dispatch(scope: Scope, receive: Receive, send: Send) -> None:
+        if not combined and scope["path"].startswith("/ui/"):
+            from swarmpy.daemon.dashboard.apps import with_dashboard  # noqa: PLC0415
+
+            combined.append(with_dashboard(api, client, lambda _host: True))
+        await (combined[0] if combined else api)(scope, receive, send)
+
+    return dispatch
+
+
 class _Credentials(NamedTuple):
     certificate_pem: bytes
     key_pem: bytes
@@ -135,15 +193,16 @@ class _ServerCertificates:
     """
 
     def __init__(
-        self, settings: Settings, identity: Callable[[], NodeIdentity], clock: Clock
+        self,
+        settings: Settings,
+        identity: Callable[[], NodeIdentity],
+        clock: Clock,
+        hosts: Sequence[str] = (),
     ) -> None:
         self._identity = identity
         self._clock = clock
-        self._hosts = (
-            *HOST_NAMES,
-            f"{HOST_NAMES[-1]}.{settings.cluster_domain.strip('.')}",
-            settings.advertise_address,
-        )
+        service = (*HOST_NAMES, f"{HOST_NAMES[-1]}.{settings.cluster_domain.strip('.')}")
+        self._hosts = (*(hosts or service), settings.advertise_address)
         self._source: tuple[bytes, bytes, tuple[str, ...]] | None = None
         """The CA's certificate and key, and the hosts. Replaced as a whole: a thread reads it."""
         self._sign = lru_cache(maxsize=1)(self._sign_for_day)

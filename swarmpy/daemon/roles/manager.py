@@ -232,6 +232,7 @@ class ManagerRole:
             )
             group.create_task(ports.serve_kubernetes(), name="kubernetes")
             group.create_task(ports.serve_docker(self._docker_api), name="docker")
+            group.create_task(ports.serve_dashboard(), name="dashboard")
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:

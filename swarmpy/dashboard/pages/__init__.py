@@ -4,7 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarmpy.dashboard.pages import editor, nodes, overview, services, stacks, tasks
+from swarmpy.dashboard.pages import (
+    audit,
+    cron_jobs,
+    editor,
+    graphs,
+    logs,
+    nodes,
+    overview,
+    resources,
+    services,
+    stacks,
+    tasks,
+)
 from swarmpy.dashboard.views import Action, Stream, View
 
 VIEWS: Mapping[str, View | Stream] = {
@@ -14,10 +26,16 @@ VIEWS: Mapping[str, View | Stream] = {
     **services.VIEWS,
     **tasks.VIEWS,
     **nodes.VIEWS,
+    **audit.VIEWS,
+    **cron_jobs.VIEWS,
+    **graphs.VIEWS,
+    **logs.VIEWS,
+    **resources.VIEWS,
 }
 ACTIONS: Mapping[str, Action] = {
     **stacks.ACTIONS,
     **editor.ACTIONS,
     **services.ACTIONS,
     **nodes.ACTIONS,
+    **cron_jobs.ACTIONS,
 }

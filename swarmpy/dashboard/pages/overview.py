@@ -9,6 +9,7 @@ from swarmpy.core.model.events import event_matches
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.nodes import LIST_NODES
 from swarmpy.dashboard.views import Json, View, ViewContext, paged
+from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, HealthProblem
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Revision
 
@@ -20,7 +21,16 @@ async def access(ctx: ViewContext) -> Json:
     return {
         "admin": await ctx.permissions.is_admin(),
         "nodes": await ctx.permissions.allows(LIST_NODES),
+        "secrets": await _may_list_secrets(ctx),
     }
+
+
+async def _may_list_secrets(ctx: ViewContext) -> bool:
+    for namespace in ("", "default", *(stack.name for stack in list(ctx.state.stacks.values()))):
+        question = AccessQuestion(verb="list", resource="secrets", namespace=namespace)
+        if await ctx.permissions.allows(question):
+            return True
+    return False
 
 
 async def health(ctx: ViewContext) -> Json:
@@ -121,7 +131,7 @@ async def events(ctx: ViewContext) -> Json:
 
 
 VIEWS = {
-    "access": View(access),
+    "access": View(access, ("stacks",)),
     "health": View(
         health, ("nodes", "services", "tasks", "routes"), 5, throttle_s=1, reads_state=False
     ),

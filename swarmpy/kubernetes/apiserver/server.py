@@ -55,6 +55,7 @@ from swarmpy.kubernetes.apiserver.table import ListResponse, partial_metadata, t
 from swarmpy.kubernetes.apiserver.token_request import create_token
 from swarmpy.kubernetes.apiserver.warning_headers import WarningHeaders
 from swarmpy.kubernetes.apiserver.watching import DEFAULT_TIMEOUT_S, Watch
+from swarmpy.kubernetes.browse import ui_document
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.config import write_only_warnings
 from swarmpy.kubernetes.encode.kind import ResourceType
@@ -62,7 +63,6 @@ from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.kubernetes.encode.selectors import check_selectors, find_by_name
 from swarmpy.kubernetes.machinery.openapi import OPENAPI_V2_CONTENT_TYPE
 from swarmpy.kubernetes.machinery.patch import PATCHES
-from swarmpy.kubernetes.ui import files as ui
 from swarmpy.kubernetes.update.conversion import from_current
 from swarmpy.kubernetes.update.delete import TABLES, may_be_evicted
 from swarmpy.kubernetes.update.prepare import has_writable_status
@@ -135,8 +135,8 @@ class ApiServer:
     ) -> Response | None:
         """Serve the UI, discovery, metrics and reviews. Return None for any other path."""
         path = _path(request)
-        if path.startswith(ui.ROOT):
-            return ui.serve_file(path)
+        if path.startswith("/ui/"):
+            return JSONResponse(ui_document(path))
         found = discovery.discovery_document(path, kinds)
         if found is not None:
             return JSONResponse(found)

@@ -4,21 +4,31 @@ from __future__ import annotations
 
 import socket
 import ssl
+from collections.abc import Callable
 
 from starlette.responses import JSONResponse, Response
+from starlette.types import ASGIApp
 
+from swarmpy.client.client import Client
 from swarmpy.httpapi.accounts import Accounts, AuthenticatingApp
 from swarmpy.httpapi.server import ClientCertificateProtocol, serve_http
 from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.kubernetes.apiserver.status import failure
 
 
-async def serve(listener: socket.socket, context: ssl.SSLContext, accounts: Accounts) -> None:
-    """Serve until cancelled."""
+async def serve(
+    listener: socket.socket,
+    context: ssl.SSLContext,
+    accounts: Accounts,
+    wrap: Callable[[ASGIApp, Client], ASGIApp] = lambda api, _client: api,
+) -> None:
+    """Serve until cancelled. `wrap` may add routes to the API of each credential."""
     app = AuthenticatingApp(
         "kubernetes",
         accounts,
-        lambda client, _credential: ApiServer(client, accounts.now_s).app(hosts=["*"]),
+        lambda client, _credential: wrap(
+            ApiServer(client, accounts.now_s).app(hosts=["*"]), client
+        ),
         _unauthorized,
     )
     try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from swarmpy.core.cluster.dashboard import dashboard_route, dashboard_urls, port_of
+from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.errors import Clash, InvalidInput, PermissionDenied, WrongState
 from swarmpy.manager.auth.admission import CALLER
@@ -30,11 +31,14 @@ from swarmpy.store.view import View
 
 REVOKED_MAX: Final = 4096
 """With more unexpired revocations, the signing key is replaced, which ends all sessions."""
+LINKS_PER_S, LINKS_BURST = 0.5, 60
+"""For each user, so that none can fill the list of revocations."""
 
 
 class Dashboard:
     def __init__(self, ctx: ManagerContext) -> None:
         self._ctx = ctx
+        self._links = RateLimit(LINKS_PER_S, LINKS_BURST)
 
     async def create_dashboard_link(self, request: CreateDashboardLinkRequest) -> DashboardLink:
         """Sign a link. Its code is in the URL fragment, which browsers do not send to servers."""
@@ -56,6 +60,8 @@ class Dashboard:
                 "a login link cannot be created for an impersonated user",
                 remedy="swarmpy dashboard login --account NAMESPACE:NAME",
             )
+        if self._links.wait_s(link.user, ctx.clock.monotonic()):
+            raise WrongState(f"too many login links for {link.user}", remedy="wait a minute")
         nodes = list(view.nodes) if settings.host else ctx.managers()
         return DashboardLink(
             urls=[f"{url}#/login?code={link.text}" for url in dashboard_urls(settings, nodes)],

@@ -17,6 +17,7 @@ from swarmpy.errors import AlreadyExists
 from swarmpy.manager.api.lookup import prune_stack, reject_if_network_used
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.certificates import server_certificates
+from swarmpy.manager.health.certificates import certificate_states
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.route_status import problems_of_route
 from swarmpy.pb.control_pb2 import (
@@ -102,6 +103,9 @@ class Routes:
                     tasks_ready=len(tasks),
                     troubles=problems_of_route(view, route, self._ctx.clock.now()),
                 )
+        for state in certificate_states(view):
+            for route_id in {user.id for user in state.routes} & found.keys():
+                found[route_id].certificates.add(name=state.name, expires_at_ms=state.expires_at_ms)
         return list(found.values())
 
 

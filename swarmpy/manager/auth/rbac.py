@@ -251,6 +251,13 @@ def _for_resolve_images(view: View, request: ResolveImagesRequest) -> Iterable[A
             )
 
 
+def _for_run_cron_job(view: View, request: Any) -> Iterator[AccessQuestion]:
+    """The same permissions as for `kubectl create job --from=cronjob/NAME`."""
+    read = permission_for(view, "get", "cronjobs", view.cron_jobs.resolve(request.cron_job))
+    yield read
+    yield AccessQuestion(verb="create", resource="jobs", namespace=read.namespace)
+
+
 def _for_metric_history(view: View, request: Any) -> Iterable[AccessQuestion]:
     if request.service:
         return _on_service("get")(view, request)
@@ -291,6 +298,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
         _on_service("patch"),
     ),
     "RemoveService": _on_service("delete"),
+    "RunCronJob": _for_run_cron_job,
     "RemoveCronJob": _on_object("delete", "cron_jobs", "cron_job"),
     "RemoveConfig": _on_versions("delete", "configs", "config"),
     "RemoveSecret": _on_versions("delete", "secrets", "secret"),

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
-from contextlib import AbstractAsyncContextManager, aclosing
+from contextlib import AbstractAsyncContextManager, aclosing, suppress
+from functools import partial
 from typing import Any
 
 import structlog
 
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused, WrongState
 from swarmpy.interfaces import Clock
-from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput
+from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, TerminalSize
 from swarmpy.runtime.docker.client import CHUNK_BYTES, Engine, Stream, open_stream
 from swarmpy.runtime.docker.logs import FrameParser
 from swarmpy.task_group import TaskGroup
@@ -39,6 +40,8 @@ async def run_exec(
         TaskRefused: the command could not be run, for example because it does not exist.
     """
     failure = b""
+    if tty and stdin is not None:
+        stdin = _resizing(engine, exec_id, stdin)
     body = {"Detach": False, "Tty": tty}
     opened = open_stream(engine.url, f"/exec/{exec_id}/start", _exec_error, body)
     async with aclosing(relay_stream(opened, stdin, tty=tty)) as outputs:
@@ -53,6 +56,21 @@ async def run_exec(
     if failure:
         yield ExecOutput(stdout=failure)
     yield ExecOutput(exited=True, exit_code=code)
+
+
+async def _resizing(
+    engine: Engine, exec_id: str, stdin: AsyncIterator[ExecInput]
+) -> AsyncIterator[ExecInput]:
+    """Pass the input on, and apply the terminal sizes in it."""
+
+    def resize(size: TerminalSize, client: Any) -> None:
+        client.exec_resize(exec_id, height=size.rows, width=size.columns)
+
+    async for item in stdin:
+        if item.HasField("size"):
+            with suppress(EngineUnavailable):  # the command has already ended
+                await engine.call("resize a terminal", partial(resize, item.size))
+        yield item
 
 
 def exec_body(argv: Sequence[str], *, stdin: bool, tty: bool) -> dict[str, Any]:

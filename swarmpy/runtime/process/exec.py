@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
+import termios
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
@@ -15,6 +17,9 @@ from swarmpy.task_group import TaskGroup
 
 CHUNK_BYTES = 32 << 10
 OUTPUT_QUEUE_SIZE = 64
+IN_TERMINAL = ("/bin/sh", "-c", 'exec "$@" <>"$0" >&0 2>&0')
+"""A session leader that opens a terminal makes it its controlling terminal."""
+END_OF_INPUT = b"\x04"
 
 
 async def run(
@@ -49,6 +54,80 @@ async def run(
         yield ExecOutput(exited=True, exit_code=code if code >= 0 else 128 - code)
     finally:
         await _kill(process)
+
+
+async def run_in_terminal(
+    launch: Launch, argv: Sequence[str], stdin: AsyncIterator[ExecInput]
+) -> AsyncGenerator[ExecOutput, None]:
+    """Like `run`, with a pseudo-terminal. Closing it at the end hangs up what is left."""
+    terminal, process = await _start_in_terminal(launch, argv)
+    try:
+        async with TaskGroup() as group:
+            feeding = group.create_task(_feed_terminal(terminal, stdin))
+            try:
+                while data := await _read_terminal(terminal):
+                    yield ExecOutput(stdout=data)
+            except GeneratorExit:  # the task group would wrap it in an exception group
+                return
+            finally:
+                feeding.cancel()
+        code = await process.wait()
+        yield ExecOutput(exited=True, exit_code=code if code >= 0 else 128 - code)
+    finally:
+        os.close(terminal)
+        await _kill(process)
+
+
+async def _start_in_terminal(launch: Launch, argv: Sequence[str]) -> tuple[int, Process]:
+    """Return the primary side of a new terminal, and the process on its secondary side."""
+    primary, secondary = os.openpty()
+    with contextlib.ExitStack() as on_failure:
+        on_failure.callback(os.close, primary)
+        try:
+            os.set_blocking(primary, False)
+            if launch.uid is not None:
+                os.fchown(secondary, launch.uid, -1)
+            wrapped = [*IN_TERMINAL, os.ttyname(secondary), *argv]
+            process = await _start(launch, wrapped, secondary, secondary)
+        except OSError as error:
+            raise TaskRefused(f"cannot run the command: {argv[0]}: {error.strerror}") from error
+        finally:
+            os.close(secondary)
+        on_failure.pop_all()
+    return primary, process
+
+
+async def _read_terminal(terminal: int) -> bytes:
+    """Return b"" once every process has closed the terminal."""
+    while True:
+        await _until_ready(terminal, writing=False)
+        try:
+            return os.read(terminal, CHUNK_BYTES)
+        except BlockingIOError:
+            continue
+        except OSError:
+            return b""
+
+
+async def _feed_terminal(terminal: int, stdin: AsyncIterator[ExecInput]) -> None:
+    with contextlib.suppress(OSError, OverflowError, termios.error):
+        async for item in stdin:
+            if item.HasField("size"):
+                termios.tcsetwinsize(terminal, (item.size.rows, item.size.columns))
+            data = item.stdin + (END_OF_INPUT if item.end else b"")
+            while data:
+                await _until_ready(terminal, writing=True)
+                with contextlib.suppress(BlockingIOError):
+                    data = data[os.write(terminal, data) :]
+
+
+async def _until_ready(descriptor: int, *, writing: bool) -> None:
+    loop, ready = asyncio.get_running_loop(), asyncio.Event()
+    (loop.add_writer if writing else loop.add_reader)(descriptor, ready.set)
+    try:
+        await ready.wait()
+    finally:
+        (loop.remove_writer if writing else loop.remove_reader)(descriptor)
 
 
 async def passes(launch: Launch, schedule: Schedule) -> bool:

@@ -428,9 +428,8 @@ class ProcessRuntime:
     ) -> AsyncGenerator[ExecOutput, None]:
         """Run `argv` in the task's working directory and environment.
 
-        `tty` is ignored, because this runtime allocates no terminals.
+        It gets a terminal only if it has both `tty` and `stdin`.
         """
-        del tty
         if not argv:
             raise TaskRefused(
                 "the process runtime does not support attach; read the task's logs instead"
@@ -439,7 +438,11 @@ class ProcessRuntime:
         if directory is None or not self._container(directory).running:
             raise WrongState(f"task {task_id} is not running")
         launch = directory.launch()
-        async with contextlib.aclosing(process_exec.run(launch, argv, stdin)) as outputs:
+        if tty and stdin is not None:
+            outputs = process_exec.run_in_terminal(launch, argv, stdin)
+        else:
+            outputs = process_exec.run(launch, argv, stdin)
+        async with contextlib.aclosing(outputs):
             async for output in outputs:
                 yield output
 

@@ -14,7 +14,6 @@ from typing import Any
 import kubernetes as typed_in_parts
 import pytest
 
-from tests.e2e.browser import open_page
 from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
@@ -205,25 +204,3 @@ def test_the_api_authenticates_and_authorizes_clients(swarm: LocalSwarm, tmp_pat
     assert refused.endswith("401"), refused
     swarm.must("kubectl", "delete", "namespace", "shop")
     assert "no longer exists" in run_as_reader("get", "pods")[1]
-
-
-def test_the_web_ui_shows_objects_and_pod_logs(swarm: LocalSwarm, tmp_path: Path) -> None:
-    script = "trap exit TERM; echo good morning; sleep 600 & wait"
-    command_args = ("--command", "--", "sh", "-c", script)
-    swarm.must("kubectl", "run", "speaker", "--image=swarmpy/hello:1", *command_args)
-    with (
-        serving(swarm, "ui", "--port=0", "--no-browser") as address,
-        open_page(address, tmp_path) as page,
-    ):
-        until(lambda: page.contains_text("speaker"), 20, "the pod is in the table")
-        page.click("speaker")
-        until(lambda: page.contains_text("good morning"), 20, "its log is shown")
-        page.click("Object")
-        until(lambda: page.contains_text("image: swarmpy/hello:1"), 20, "its spec is shown")
-        swarm.must("kubectl", "delete", "pod", "speaker", "--now")
-        page.evaluate("document.getElementById('close').click()")
-        until(lambda: not page.contains_text("speaker"), 30, "the table is updated")
-        page.click("Nodes")
-        until(lambda: page.contains_text("control-plane"), 20, "nodes")
-        page.click("Services")
-        until(lambda: page.contains_text("CLUSTER-IP"), 20, "services")

@@ -1,0 +1,166 @@
+// Configs and secrets. The server never has a secret's value, so no page can show one.
+import { Search } from "lucide";
+import { useState } from "preact/hooks";
+import { Card, Empty, Facts, Icon, Loaded, Page, Time } from "../components/basics";
+import { Pager, Table } from "../components/Table";
+import { bytes, count } from "../format";
+import { useView } from "../live";
+import type { PageProps } from "../pages";
+import { href, useQuery } from "../router";
+import {
+  CREATED,
+  labelList,
+  NONE,
+  type Resource,
+  STACK,
+  stackLink,
+  USED_BY,
+  type Used,
+  UsedBy,
+} from "./cells";
+
+interface File extends Resource, Used {
+  family: string;
+  version: number;
+  keys: string[];
+  bytes: number;
+  labels: Record<string, string>;
+  entries?: { key: string; bytes: number; text: string | null; truncated: boolean }[];
+}
+interface Files {
+  rows: File[];
+  total: number;
+}
+
+const PAGE_SIZE = 50;
+
+export const Configs = () => (
+  <Page title="Configs">
+    <FileTable view="configs" label="Configs" />
+  </Page>
+);
+
+export const Secrets = () => (
+  <Page title="Secrets" subtitle="The dashboard never reads the values of secrets">
+    <FileTable view="secrets" label="Secrets" />
+  </Page>
+);
+
+/** It searches in the browser, because every new subscription to secrets is audited. */
+function FileTable({ view, label }: { view: string; label: string }) {
+  const files = useView<Files>(view);
+  const [search, setSearch] = useQuery("search");
+  const [wanted, setOffset] = useState(0);
+  const matching = (files.data?.rows ?? []).filter((row) =>
+    [row.name, ...row.keys].join(" ").toLowerCase().includes(search.toLowerCase()),
+  );
+  const offset = wanted < matching.length ? wanted : 0;
+  const rows = matching.slice(offset, offset + PAGE_SIZE);
+  return (
+    <div class="card">
+      <div class="toolbar">
+        <label class="search">
+          <Icon of={Search} />
+          <input
+            type="search"
+            aria-label={`Search ${view}`}
+            placeholder={`Search ${view}`}
+            value={search}
+            onInput={(event) => setSearch(event.currentTarget.value)}
+          />
+        </label>
+        {files.data && files.data.total > files.data.rows.length && (
+          <span class="muted">
+            Only the first {count(files.data.rows.length)} of {count(files.data.total)} are listed.
+          </span>
+        )}
+        <Pager
+          page={{ rows, offset, total: matching.length, limit: PAGE_SIZE }}
+          onChange={setOffset}
+        />
+      </div>
+      <Loaded view={files}>
+        {() => (
+          <Table<File>
+            label={label}
+            rows={rows}
+            empty={search ? "Nothing matches." : undefined}
+            columns={[
+              {
+                title: "Name",
+                cell: (row) =>
+                  view === "configs" ? (
+                    <a class="wrap" href={href(["configs", row.name])}>
+                      {row.family}
+                    </a>
+                  ) : (
+                    <strong class="wrap">{row.family}</strong>
+                  ),
+              },
+              { title: "Version", cell: (row) => row.version },
+              STACK,
+              {
+                title: "Keys",
+                cell: (row) => (row.keys.length ? <code>{row.keys.join(", ")}</code> : NONE),
+                optional: true,
+              },
+              { title: "Size", cell: (row) => bytes(row.bytes), optional: true },
+              USED_BY,
+              CREATED,
+            ]}
+          />
+        )}
+      </Loaded>
+    </div>
+  );
+}
+
+export function Config({ id }: PageProps) {
+  const view = useView<Files>("configs", { name: id });
+  return (
+    <Page title={view.data?.rows[0]?.family ?? id} crumbs={[["Configs", "#/configs"]]}>
+      <Loaded view={view}>
+        {({ rows: [config] }) =>
+          config ? (
+            <>
+              <Card>
+                <Facts
+                  items={[
+                    ["Version", config.version],
+                    ["Stack", stackLink(config.stack)],
+                    ["Created", <Time key="time" ms={config.created_at_ms} />],
+                    ["Used by", <UsedBy key="users" row={config} limit={20} />],
+                    ["Labels", labelList(config.labels)],
+                  ]}
+                />
+              </Card>
+              {config.entries?.map((entry) => (
+                <Card
+                  key={entry.key}
+                  title={entry.key || "Content"}
+                  aside={
+                    <span class="muted small">
+                      {bytes(entry.bytes)}
+                      {entry.truncated && ", of which the beginning is shown"}
+                    </span>
+                  }
+                  flush
+                >
+                  {entry.text ? (
+                    <pre class="document" tabIndex={0}>
+                      {entry.text}
+                    </pre>
+                  ) : (
+                    <Empty>{entry.bytes ? "Binary data." : "Empty."}</Empty>
+                  )}
+                </Card>
+              ))}
+            </>
+          ) : (
+            <Empty>This config does not exist, or you may not read it.</Empty>
+          )
+        }
+      </Loaded>
+    </Page>
+  );
+}

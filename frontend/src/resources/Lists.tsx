@@ -1,0 +1,176 @@
+// The lists of volumes, networks and routes.
+import { Badge, Page, Time } from "../components/basics";
+import { PagedTable } from "../components/Table";
+import { capitalize, count } from "../format";
+import { nowMs } from "../live";
+import { href } from "../router";
+import { CREATED, NAME, NONE, type Resource, STACK, USED_BY, type Used } from "./cells";
+
+interface Volume extends Resource, Used {
+  scope: string;
+  driver: string;
+  nodes: string[];
+  removing: boolean;
+}
+
+const SCOPES: Record<string, string> = {
+  node: "One per node",
+  pinned: "Pinned to a node",
+  slot: "One per replica",
+};
+
+export function Volumes() {
+  return (
+    <Page title="Volumes">
+      <PagedTable<Volume>
+        view="volumes"
+        label="Volumes"
+        columns={[
+          {
+            title: "Name",
+            cell: (row) => (
+              <div class="row">
+                {NAME.cell(row)}
+                {row.removing && <Badge tone="warn">Removing</Badge>}
+              </div>
+            ),
+          },
+          STACK,
+          { title: "Scope", cell: (row) => SCOPES[row.scope] ?? row.scope, optional: true },
+          { title: "Driver", cell: (row) => row.driver, optional: true },
+          {
+            title: "Data on",
+            cell: ({ nodes }) =>
+              nodes.length > 3 ? `${count(nodes.length)} nodes` : nodes.join(", ") || NONE,
+          },
+          USED_BY,
+          CREATED,
+        ]}
+      />
+    </Page>
+  );
+}
+
+interface Network extends Resource, Used {
+  driver: string;
+  subnets: string[];
+  options: string[];
+}
+
+export function Networks() {
+  return (
+    <Page title="Networks">
+      <PagedTable<Network>
+        view="networks"
+        label="Networks"
+        columns={[
+          NAME,
+          STACK,
+          { title: "Driver", cell: (row) => row.driver, optional: true },
+          {
+            title: "Subnet",
+            cell: (row) => (row.subnets.length ? <code>{row.subnets.join(" ")}</code> : NONE),
+          },
+          {
+            title: "Options",
+            cell: (row) => (
+              <div class="row">
+                {row.options.map((option) => (
+                  <Badge key={option}>{capitalize(option)}</Badge>
+                ))}
+              </div>
+            ),
+            optional: true,
+          },
+          USED_BY,
+          CREATED,
+        ]}
+      />
+    </Page>
+  );
+}
+
+interface Route extends Resource {
+  matches: string[];
+  backends: { service: string; port: string; linked: boolean }[];
+  filters: string[];
+  tls: "" | "acme" | "cluster" | "secret";
+  tls_secret: string;
+  /** The number of ready tasks; null if the user may not know it. */
+  ready: number | null;
+  problems: string[];
+  certificates: { name: string; expires_at_ms: number; expiring: boolean }[];
+}
+
+export function Routes() {
+  return (
+    <Page title="Routes" subtitle="HTTP routes of the ingress, and their certificates">
+      <PagedTable<Route>
+        view="routes"
+        label="Routes"
+        columns={[
+          {
+            title: "Host and path",
+            cell: (row) => (
+              <>
+                {row.matches.map((match) => (
+                  <div key={match} class="wrap">
+                    <strong>{match}</strong>
+                  </div>
+                ))}
+                <div class="cell-note">{[row.name, ...row.filters].join(" · ")}</div>
+              </>
+            ),
+          },
+          {
+            title: "Backend",
+            cell: (row) =>
+              row.backends.map(({ service, port, linked }) => (
+                <div key={`${service}:${port}`}>
+                  {linked ? <a href={href(["services", service])}>{service}</a> : service}
+                  <div class="cell-note">Port {port}</div>
+                </div>
+              )),
+            optional: true,
+          },
+          { title: "Status", cell: (row) => <RouteStatus route={row} /> },
+          { title: "Certificate", cell: (row) => <Certificates route={row} /> },
+        ]}
+      />
+    </Page>
+  );
+}
+
+function RouteStatus({ route: { ready, problems, backends } }: { route: Route }) {
+  if (ready === null) return NONE;
+  const tone = problems.length ? "bad" : ready || !backends.length ? "ok" : "warn";
+  return (
+    <>
+      <Badge tone={tone}>{backends.length ? `${ready} ready` : "No backend"}</Badge>
+      {problems.map((problem) => (
+        <div key={problem} class="cell-note bad">
+          {capitalize(problem)}
+        </div>
+      ))}
+    </>
+  );
+}
+
+function Certificates({ route }: { route: Route }) {
+  if (!route.tls) return <span class="muted">None</span>;
+  const source = { acme: "ACME", cluster: "Cluster CA", secret: `Secret ${route.tls_secret}` };
+  return (
+    <>
+      {source[route.tls]}
+      {route.certificates.map(({ name, expires_at_ms, expiring }) => (
+        <div key={name} class={expiring ? "cell-note bad" : "cell-note"}>
+          {route.certificates.length > 1 && `${name}: `}
+          {expires_at_ms < nowMs() ? "Expired" : "Expires"} <Time ms={expires_at_ms} />
+        </div>
+      ))}
+      {route.ready !== null && !route.certificates.length && (
+        <div class="cell-note bad">Not issued yet</div>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,1 @@
+"""Assembles the dashboard for the managers, the ingress and the loopback interface."""

@@ -1,0 +1,65 @@
+"""Combines the dashboard with the Kubernetes package, which it may not import itself."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from starlette.applications import Starlette
+from starlette.responses import JSONResponse
+from starlette.routing import Mount, Router
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from swarmpy.client.client import Client
+from swarmpy.daemon.clock import SystemClock
+from swarmpy.dashboard.app import create_app
+from swarmpy.dashboard.auth import Authenticator, LocalAuthenticator
+from swarmpy.dashboard.auth.guard import LOOPBACK_HOSTS, Guard
+from swarmpy.dashboard.pages.kinds import Kind, kind_views
+from swarmpy.interfaces import Clock
+
+WEBSOCKET_MAX_BYTES = 1 << 20
+
+
+def dashboard_app(authenticator: Authenticator, clock: Clock) -> ASGIApp:
+    """Return the app with all its views. Wrap it in a `Guard`."""
+    return create_app(authenticator, clock, views=kind_views(_kinds))
+
+
+async def _kinds(client: Client) -> list[Kind]:
+    from swarmpy.kubernetes.browse import browsable_kinds  # noqa: PLC0415  slow to load
+
+    return [*await browsable_kinds(client)]
+
+
+def with_dashboard(
+    api: ASGIApp, client: Client, allows_host: Callable[[str], bool] = LOOPBACK_HOSTS.__contains__
+) -> ASGIApp:
+    """Return a Kubernetes API that also serves the dashboard below /ui/, with the same rights."""
+    app = Guard(dashboard_app(LocalAuthenticator(client), SystemClock()), allows_host)
+    mounted = Router([Mount("/ui", app)])
+
+    async def dispatch(scope: Scope, receive: Receive, send: Send) -> None:
+        path = scope["path"].removeprefix(scope.get("root_path", ""))
+        is_dashboard = f"{path}/".startswith("/ui/") and path != "/ui/kinds"
+        await (mounted if is_dashboard else api)(scope, receive, send)
+
+    return dispatch
+
+
+def local_app(client: Client, secret: str) -> ASGIApp:
+    """Return the app of `swarmpy ui`: /SECRET/ui/, and the Kubernetes API without Secrets."""
+    loaded: list[ASGIApp] = []
+
+    async def api(scope: Scope, receive: Receive, send: Send) -> None:
+        from swarmpy.kubernetes.apiserver.server import ApiServer  # noqa: PLC0415  slow to load
+        from swarmpy.kubernetes.apiserver.status import failure  # noqa: PLC0415
+
+        if "secrets" in scope["path"].split("/"):
+            refusal = failure(403, "Forbidden", "swarmpy ui does not serve Secrets; use kubectl")
+            await JSONResponse(refusal, 403)(scope, receive, send)
+            return
+        if not loaded:
+            loaded.append(ApiServer(client, SystemClock().now).app())
+        await loaded[0](scope, receive, send)
+
+    return Starlette(routes=[Mount(f"/{secret}", with_dashboard(api, client))])

@@ -1,0 +1,50 @@
+"""The audit trail of all managers, newest first."""
+
+from __future__ import annotations
+
+from swarmpy.core.model.enums import enum_value_name
+from swarmpy.dashboard.views import Json, View, ViewContext
+from swarmpy.errors import InvalidInput
+from swarmpy.pb.audit_pb2 import AuditEntry, AuditOutcome, AuditQuery
+
+PAGE_SIZE = 100
+REFRESH_S = 5.0
+
+
+async def audit(ctx: ViewContext) -> Json:
+    """The managers apply the filters, so they search the whole log."""
+    params = ctx.params
+    query = AuditQuery(
+        user=params.text("user", ""),
+        object=params.text("object", ""),
+        until_ms=params.number("until_ms", 0),
+        limit=PAGE_SIZE,
+    )
+    if outcome := params.text("outcome", ""):
+        value = AuditOutcome.DESCRIPTOR.values_by_name.get(f"AUDIT_OUTCOME_{outcome.upper()}")
+        if value is None:
+            raise InvalidInput(f"invalid outcome {outcome!r}")
+        query.outcome = value.number
+    found = await ctx.client.audit_entries(query)
+    return {
+        "rows": [_row(entry) for entry in reversed(found.entries)],
+        "has_older": found.truncated,
+        "warnings": list(found.warnings),
+    }
+
+
+def _row(entry: AuditEntry) -> Json:
+    return {
+        "at_ms": entry.at_ms,
+        "user": entry.user,
+        "impersonated": entry.impersonated_user,
+        "verb": f"{entry.verb} (dry run)" if entry.dry_run else entry.verb,
+        "objects": list(entry.objects),
+        "outcome": enum_value_name(AuditOutcome.DESCRIPTOR, entry.outcome),
+        "error": entry.error,
+        "source": entry.source,
+        "api": entry.api,
+    }
+
+
+VIEWS = {"audit": View(audit, refresh_s=REFRESH_S)}

@@ -1,0 +1,139 @@
+"""The log stream of a service or task, and the tasks that logs and terminals can choose from."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from swarmpy.core.model.events import task_name, termination_reason
+from swarmpy.core.model.task import is_running, is_terminated
+from swarmpy.dashboard.following import newest
+from swarmpy.dashboard.views import Json, Stream, View, ViewContext
+from swarmpy.errors import NotFound
+from swarmpy.pb.dispatcher_pb2 import LogLine
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
+
+TAIL_LINES = 1000
+"""For each task. A service with many tasks gets fewer from each."""
+TAIL_MIN_LINES = 20
+BATCH_MAX_LINES = 2000
+BATCH_PAUSE_S = 0.2
+LINE_MAX_BYTES = 8192
+CHOICES_MAX = 200
+
+
+async def logs(ctx: ViewContext) -> AsyncGenerator[Json, None]:
+    """Yield batches of lines. Of a flood, each batch has only the newest ones."""
+    target = ctx.params.text("target")
+    tail = max(
+        TAIL_MIN_LINES, min(TAIL_LINES, 5 * TAIL_LINES // (ctx.params.number("tasks", 1) or 1))
+    )
+    runs: dict[str, range] | None = None
+    if ctx.params.flag("previous"):
+        task = await ctx.client.task(target)
+        if not (runs := _previous_runs(task) or None):
+            if not task.previous.task_id:
+                raise NotFound(f"task {task_name(task)} has no previous run")
+            target = task.previous.task_id
+    lines: deque[LogLine] = deque(maxlen=BATCH_MAX_LINES)
+    warnings: list[str] = []
+    received = 0
+
+    async def read() -> AsyncGenerator[None, None]:
+        nonlocal received
+        container = ctx.params.text("container", "")
+        responses = ctx.client.logs(
+            target,
+            follow=runs is None,
+            tail=tail if runs is None else -1,
+            since_ms=min(run.start for run in runs.values()) if runs else 0,
+            container=container,
+        )
+        async with aclosing(responses):
+            async for response in responses:
+                found = [
+                    line
+                    for line in response.lines
+                    if runs is None or line.at_ms in runs.get(line.container, ())
+                ]
+                lines.extend(found)
+                warnings.extend(response.warnings)
+                received += len(found)
+                yield
+
+    async with aclosing(newest(read())) as arrivals:
+        async for _ in arrivals:
+            batch = {
+                "lines": [_line(line) for line in lines],
+                "skipped": received - len(lines),
+                "warnings": warnings[-10:],
+            }
+            lines.clear()
+            warnings.clear()
+            received = 0
+            yield batch
+            await ctx.clock.sleep(BATCH_PAUSE_S)
+
+
+def _previous_runs(task: Task) -> dict[str, range]:
+    """Return the times of the previous run of each container that was restarted in its pod."""
+    return {
+        status.name: range(
+            status.previous_log_start_ms, status.log_start_ms or status.started_at_ms
+        )
+        for status in task.status.containers
+        if status.restarts
+    }
+
+
+async def previous_run(ctx: ViewContext) -> Json:
+    task = ctx.state.task(ctx.params.text("task"))
+    return {"exists": bool(_previous_runs(task)) or task.previous.task_id in ctx.state.tasks}
+
+
+def _line(line: LogLine) -> list[object]:
+    text = line.data[:LINE_MAX_BYTES].decode(errors="replace")
+    if len(line.data) > LINE_MAX_BYTES:
+        text += f" … ({len(line.data) - LINE_MAX_BYTES} more bytes)"
+    return [line.at_ms, line.task_id, line.container, line.stderr, text]
+
+
+async def task_choices(ctx: ViewContext) -> Json:
+    """Return a service's tasks that have started: the current ones by slot, then the newest."""
+    state = ctx.state
+    tasks = [
+        task
+        for task in state.tasks_of(state.service(ctx.params.text("service")))
+        if task.status.state >= TASK_STATE_STARTING
+    ]
+    current = sorted(
+        (task for task in tasks if task.status.state <= TASK_STATE_RUNNING),
+        key=lambda task: (task.slot, task.node_id),
+    )
+    ended = sorted(filter(is_terminated, tasks), key=lambda task: -task.status.at_ms)
+
+    def choice(task: Task) -> Json:
+        node = state.hostname(task.node_id)
+        return {
+            "id": task.id,
+            "name": task_name(task, {task.node_id: node}),
+            "node": node,
+            "running": is_running(task),
+            "outcome": termination_reason(task) if is_terminated(task) else "",
+            "at_ms": task.status.at_ms,
+        }
+
+    return {
+        "current": [choice(task) for task in current[:CHOICES_MAX]],
+        "ended": [choice(task) for task in ended[:CHOICES_MAX]],
+        "total": len(tasks),
+    }
+
+
+VIEWS: dict[str, View | Stream] = {
+    "logs": Stream(logs),
+    "previous_run": View(previous_run, ("tasks",), throttle_s=1.0),
+    "task_choices": View(task_choices, ("tasks", "services", "nodes"), throttle_s=1.0),
+}

@@ -1,0 +1,393 @@
+"""Login, logs, graphs, the terminal and the resource lists, in Chromium against a real swarm."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import threading
+from collections.abc import Iterator
+from http.client import HTTPConnection
+
+import pytest
+from playwright.sync_api import Browser, Page, expect
+
+from swarmpy import SyncClient
+from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
+from tests.e2e.cluster import until
+from tests.e2e.dashboard.accounts import create_accounts
+from tests.e2e.dashboard.driver import check_page, go, open_tab
+from tests.e2e.local_swarm import LocalSwarm, local_swarm
+
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
+
+SECRET = "s3cret-canary"
+SECRET_BASE64 = "czNjcmV0LWNhbmFyeQ=="
+MARKUP = "<img src=x onerror=alert(1)>"
+SHOP = r"""
+services:
+  web:
+    image: swarmpy/hello:1
+    deploy: {replicas: 2}
+    x-swarmpy: {ingress: {host: shop.example, tls: {from: cluster, redirect: false}}}
+  worker:
+    image: swarmpy/hello:1
+    stop_grace_period: 0s
+    secrets: [token]
+    configs: [page]
+    volumes: ["data:/data"]
+    command:
+      - sh
+      - -c
+      - |
+        printf '\033[32mINFO\033[0m  listening on \033[1m:8080\033[0m\n'
+        printf '\033[33mWARN\033[0m  \033[2mcache is cold\033[0m\n'
+        printf '\033[1;31mERROR\033[0m payment failed: \033[38;5;208mtimeout\033[0m\n'
+        printf '\033]0;title\007\033[2J\033[38;2;255;0;255m24-bit\033[0m \033[44m blue \033[m\n'
+        echo '<img src=x onerror=alert(1)>'
+        echo "started as $$(hostname)"
+        while true; do
+          [ -e /tmp/say ] && cat /tmp/say && rm /tmp/say
+          [ -e /tmp/crash ] && exit 7
+          sleep 0.2
+        done
+  report:
+    image: swarmpy/hello:1
+    command: [echo, report is ready]
+    x-cron: {schedule: "30 3 1 1 *", time_zone: Europe/Berlin}
+    deploy: {labels: {note: "<img src=x onerror=alert(1)>"}}
+volumes: {data: {}}
+secrets: {token: {environment: TOKEN}}
+configs: {page: {content: "<img src=x onerror=alert(1)>\nlisten 80;\n"}}
+"""
+BLOG = f"""
+apiVersion: v1
+kind: Secret
+metadata: {{name: password}}
+stringData: {{password: {SECRET}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {{name: speaker}}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers:
+    - name: first
+      image: swarmpy/hello:1
+      command: [sh, -c, "echo good morning; sleep 600"]
+    - name: second
+      image: swarmpy/hello:2
+      command: [sh, -c, "echo run $RANDOM; until rm /tmp/crash; do sleep 0.2; done 2>&-; echo bye"]
+"""
+
+
+@contextlib.contextmanager
+def traffic(address: str) -> Iterator[None]:
+    stopped = threading.Event()
+
+    def send() -> None:
+        while not stopped.wait(0.2):
+            with contextlib.suppress(OSError), contextlib.closing(HTTPConnection(address)) as http:
+                http.request("GET", "/", headers={"Host": "shop.example"})
+                http.getresponse().read()
+
+    sender = threading.Thread(target=send)
+    sender.start()
+    try:
+        yield
+    finally:
+        stopped.set()
+        sender.join()
+
+
+@pytest.fixture(scope="module")
+def swarm() -> Iterator[LocalSwarm]:
+    with local_swarm(workers=0) as swarm:
+        swarm.must("dashboard", "enable")
+        swarm.swarmpy(
+            1, "stack", "deploy", "-c", "-", "shop", stdin=SHOP, environment={"TOKEN": SECRET}
+        )
+        with traffic(swarm.address(1)):
+            swarm.must("apply", "-f", "-", stdin=BLOG)
+            create_accounts(swarm, "shop")
+            yield swarm
+
+
+@pytest.fixture(scope="module")
+def client(swarm: LocalSwarm) -> Iterator[SyncClient]:
+    with SyncClient.connect(swarm.host(1)) as client:
+        yield client
+
+
+@contextlib.contextmanager
+def logged_in(browser: Browser, client: SyncClient, role: str = "") -> Iterator[Page]:
+    """Log in by link. Fail if the server ever sends a secret's value, or markup is rendered."""
+    token = client.create_account_token("team", role).token if role else ""
+    frames: list[object] = []
+
+    def record(frame: object) -> None:
+        frames.append(frame)
+
+    with open_tab(browser, "about:blank", ignore_https_errors=True) as page:
+        page.on("websocket", lambda live: live.on("framereceived", record))
+        page.on("dialog", lambda _: frames.append("rendered markup"))
+        page.goto(client.create_dashboard_link(token=token).urls[0])
+        expect(page.get_by_role("button", name="Log out")).to_be_visible()
+        assert "code=" not in page.url
+        yield page
+        expect(page.locator("img[src=x]")).to_have_count(0)
+    assert frames
+    for text in (SECRET, SECRET_BASE64, "rendered markup"):
+        assert not any(text in str(frame) for frame in frames)
+
+
+@pytest.fixture
+def page(browser: Browser, client: SyncClient) -> Iterator[Page]:
+    with logged_in(browser, client) as page:
+        yield page
+
+
+def run_in(client: SyncClient, task: str, script: str, container: str = "") -> None:
+    assert list(client.exec(task, ["sh", "-c", script], container=container))[-1].exit_code == 0
+
+
+def task_of(client: SyncClient, service: str) -> str:
+    return client.tasks(service=service)[0].id
+
+
+def test_login_by_token_and_logout(browser, swarm, client) -> None:
+    link = swarm.must("dashboard", "login").strip()
+    with open_tab(browser, link.partition("#")[0] + "#/volumes", ignore_https_errors=True) as page:
+        field = page.get_by_label("Account token")
+        field.fill("wrong")
+        field.press("Enter")
+        expect(page.get_by_role("alert")).to_contain_text("not issued by this swarm")
+        check_page(page, "login")
+        field.fill(client.create_account_token("team", "edit").token)
+        field.press("Enter")
+        expect(page.get_by_role("row", name="shop_data")).to_be_visible()
+        page.reload()
+        expect(page.locator(".user")).to_have_text("team:edit")
+        assert page.evaluate("document.cookie") == ""
+        page.get_by_role("button", name="Log out").click()
+        expect(field).to_be_visible()
+
+        page.goto(link)
+        page.get_by_role("button", name="Log out").click()
+        expect(field).to_be_visible()
+        page.goto(link)
+        expect(page.get_by_role("alert")).to_contain_text("already used")
+
+
+def test_logs_have_colours_and_can_be_followed_and_searched(page, client) -> None:
+    go(page, "services/shop_worker?tab=logs")
+    log = page.get_by_role("log")
+    expect(log).to_contain_text(MARKUP)
+    expect(log.locator(".text", has_text="24-bit")).to_have_text("24-bit  blue ")
+    assert not re.search(r"\x1b|\[\d+m|title", log.inner_text())
+    colours = {
+        text: log.get_by_text(text, exact=True).evaluate("span => getComputedStyle(span).color")
+        for text in ("INFO", "WARN", "ERROR", "timeout", "24-bit", MARKUP)
+    }
+    assert len(set(colours.values())) == len(colours)
+    expect(log.get_by_text("ERROR", exact=True)).to_have_css("font-weight", "700")
+    check_page(page, "logs")
+
+    task = task_of(client, "shop_worker")
+    page.get_by_label("Search logs").fill("error payment")
+    expect(log.locator(".line")).to_have_count(1)
+    expect(log.locator("mark")).to_have_text(["ERROR", " payment"])
+    page.get_by_label("Search logs").fill("")
+    for start in (1, 1801, 3601):
+        run_in(client, task, f"seq {start} {start + 1799} >/tmp/new")
+        run_in(client, task, "mv /tmp/new /tmp/say")
+        expect(log.locator(".text").last).to_have_text(str(start + 1799))
+    expect(log.locator(".line")).to_have_count(5000)
+    expect(log.locator(".line").last).to_be_in_viewport()
+
+
+def test_the_previous_run_of_a_task_and_of_a_container_in_a_pod(page, client) -> None:
+    old = task_of(client, "shop_worker")
+    run_in(
+        client, old, "echo last words >/tmp/new; mv /tmp/new /tmp/say; sleep 1; touch /tmp/crash"
+    )
+    until(lambda: [t for t in client.tasks(service="shop_worker") if t.id != old], 60, "replaced")
+    replacements = [task.id for task in client.tasks(service="shop_worker") if task.id != old]
+    go(page, f"tasks/{replacements[0]}?tab=logs&run=current")
+    log = page.get_by_role("log")
+    expect(log).to_contain_text("started as")
+    expect(log).not_to_contain_text("last words")
+    page.get_by_label("Previous run").check()
+    expect(log).to_contain_text("last words")
+
+    [pod] = [task.id for task in client.tasks() if task.name.endswith("speaker")]
+    run_in(client, pod, "touch /tmp/crash", "second")
+    go(page, f"tasks/{pod}?tab=logs")
+    page.get_by_label("Container").select_option("second")
+    expect(log.locator(".text")).to_have_text([re.compile("run"), "bye", re.compile("run")])
+    page.get_by_label("Previous run").check()
+    expect(log.locator(".text")).to_have_text([re.compile("run"), "bye"])
+
+
+def test_the_terminal_runs_a_shell_in_the_chosen_container_and_resizes(page, client) -> None:
+    [pod] = [task.id for task in client.tasks() if task.name.endswith("speaker")]
+    go(page, f"tasks/{pod}?tab=terminal")
+    page.get_by_label("Container").select_option("second")
+    page.get_by_role("button", name="Connect").click()
+    screen = page.locator(".xterm-rows")
+    expect(screen).to_contain_text("#")
+    page.keyboard.type(r"ls /; printf 'version \033[38;2;0;255;0m=%s=\033[0m\n' $VERSION" + "\n")
+    expect(screen.get_by_text("=2=", exact=True)).to_have_css("color", "rgb(0, 255, 0)")
+    expect(screen).to_have_css("font-size", "13px")  # from a style sheet that xterm.js generates
+    check_page(page, "terminal")
+
+    def reported_rows() -> int:
+        rows = screen.locator("> div").count()
+        page.keyboard.type("clear; echo rows=$(stty size)\n")
+        expect(screen).to_contain_text(re.compile(rf"rows={rows} \d+"))
+        return rows
+
+    before = reported_rows()
+    page.set_viewport_size({"width": 1000, "height": 1100})
+    expect(screen.locator("> div")).not_to_have_count(before)
+    assert reported_rows() > before
+    page.keyboard.press("Shift+Tab")
+    expect(page.get_by_role("button", name="Disconnect")).to_be_focused()
+    page.locator(".xterm").click()
+    page.keyboard.type("exit 3\n")
+    expect(page.get_by_text("Exited with code 3")).to_be_visible()
+
+    page.get_by_label("Command").fill("sh -i")
+    page.get_by_role("button", name="Connect").click()
+    expect(screen).to_contain_text("#")
+    page.keyboard.type("echo $$ >/tmp/pid; echo wri''tten\n")
+    expect(screen).to_contain_text("written")
+    page.get_by_role("button", name="Disconnect").click()
+    run_in(client, pod, "while kill -0 $(cat /tmp/pid); do sleep 0.2; done", "second")
+
+
+def test_lists_of_cron_jobs_volumes_networks_routes_configs_and_secrets(page) -> None:
+    go(page, "cronjobs")
+    page.get_by_role("row", name="shop_report").get_by_role("button", name="Run now").click()
+    page.get_by_role("dialog").get_by_role("button", name="Run now").click()
+    expect(page.get_by_role("row", name="shop_report")).to_contain_text("Succeeded")
+    page.get_by_role("button", name="Dismiss").evaluate_all("all => all.forEach(b => b.click())")
+    check_page(page, "cronjobs")
+    page.get_by_role("link", name="shop_report").click()
+    expect(page.get_by_role("row", name="Succeeded")).to_contain_text("Manual")
+    expect(page.get_by_text(f"note={MARKUP}")).to_be_visible()
+    check_page(page, "cronjob")
+    page.get_by_role("link", name="Logs").click()
+    expect(page.get_by_role("log")).to_contain_text("report is ready")
+
+    for route, name, text in (
+        ("volumes", "shop_data", "shop_worker"),
+        ("networks", "shop_default", re.compile(r"10\.\d+\.\d+\.0/\d+.*shop_web")),
+        ("routes", "shop.example/", re.compile(r"2 ready.*Cluster CA.*Expires in \d+ days")),
+        ("secrets", "shop_token", re.compile(f"{len(SECRET)} B.*shop_worker")),
+        ("configs", "shop_page", "shop_worker"),
+    ):
+        go(page, route)
+        expect(page.get_by_role("row", name=name)).to_contain_text(text)
+        check_page(page, route)
+    page.get_by_role("link", name="shop_page").click()
+    expect(page.locator("pre")).to_contain_text(MARKUP)
+    check_page(page, "config")
+
+
+def test_a_view_account_is_offered_nothing_and_refused_everything(browser, client) -> None:
+    task = task_of(client, "shop_web")
+    with logged_in(browser, client, "view") as page:
+        go(page, "services/shop_web?tab=graphs")
+        expect(page.get_by_role("heading", name="Memory")).to_be_visible()
+        tabs = page.get_by_role("navigation", name="Sections")
+        expect(tabs.get_by_role("link", name="Logs")).to_be_visible()
+        expect(tabs.get_by_role("link", name="Terminal")).to_have_count(0)
+        expect(page.locator(".page-head button")).to_have_count(0)
+        go(page, "cronjobs/shop_report")
+        expect(page.get_by_text("Europe/Berlin")).to_be_visible()
+        expect(page.locator(".page-head button")).to_have_count(0)
+        for name in ("Secrets", "Audit log"):
+            expect(page.get_by_role("link", name=name)).to_have_count(0)
+        for route, text in (
+            ("secrets", "No secrets."),
+            ("audit", "may not"),
+            ("kubernetes/pods/default/speaker", "may not"),
+            ("kubernetes", "1 total"),
+        ):
+            go(page, route + "?search=worker" * (route == "kubernetes"))
+            expect(page.get_by_role("main")).to_contain_text(text)
+
+        post = """([name, body]) => fetch(`api/actions/${name}`, {
+            method: "POST", body: JSON.stringify(body),
+            headers: {"Content-Type": "application/json", "X-CSRF-Token": localStorage.csrf},
+        }).then(response => response.status)"""
+        assert page.evaluate(post, ["scale_service", {"id": "shop_web", "replicas": 0}]) == 403
+        assert page.evaluate(post, ["run_cron_job", {"cron_job": "shop_report"}]) == 403
+        terminal = """task => new Promise(resolve => {
+            const url = `wss://${location.host}/api/terminal?task=${task}&csrf=${localStorage.csrf}`;
+            new WebSocket(url).onmessage = event => resolve(JSON.parse(event.data));
+        })"""
+        assert page.evaluate(terminal, task)["error"]["kind"] == "PermissionDenied"
+    query = AuditQuery(user="team:view", outcome=AUDIT_OUTCOME_DENIED)
+    assert {"scale", "run", "exec"} <= {entry.verb for entry in client.audit_entries(query).entries}
+    assert client.service("shop_web").spec.replicated.replicas == 2
+
+
+def test_an_edit_account_may_run_a_cron_job_and_the_audit_log_shows_it(
+    browser, client, page
+) -> None:
+    with logged_in(browser, client, "edit") as editor:
+        go(editor, "cronjobs/shop_report")
+        editor.get_by_role("button", name="Run now").click()
+        editor.get_by_role("dialog").get_by_role("button", name="Run now").click()
+        expect(editor.get_by_text("Started run")).to_be_visible()
+    go(page, "audit")
+    expect(page.get_by_role("row", name="team:edit run")).to_contain_text("cron-job/shop_report")
+    check_page(page, "audit")
+    page.get_by_label("Filter by user").fill("team:edit")
+    expect(page.get_by_role("row", name="system:admin")).to_have_count(0)
+    page.get_by_label("Outcome").select_option("failed")
+    expect(page.get_by_text("No audit entries.")).to_be_visible()
+
+
+def test_graphs_have_data_from_before_the_page_was_opened(page, client) -> None:
+    def history():
+        return [s for s in client.metric_history(service="shop_web").series if s.latency_p95_s]
+
+    until(history, 120, "the leader has sampled requests")
+    [series] = history()
+    assert 0 < max(value for value in series.requests_per_s if value >= 0) <= 5
+    go(page, "services/shop_web?tab=graphs")
+    expect(page.locator(".chart canvas")).to_have_count(5)
+    for title, unit in (("CPU", "%"), ("Memory", "iB"), ("Requests", "/s"), ("Latency", "s")):
+        label = re.compile(rf"{title}, peak [\d.]+ ?\w?{unit}")
+        expect(page.get_by_role("img", name=label)).to_be_visible()
+    check_page(page, "graphs")
+    for route in (f"tasks/{task_of(client, 'shop_web')}", f"nodes/{client.nodes().nodes[0].id}"):
+        go(page, f"{route}?tab=graphs")
+        expect(page.locator(".chart canvas")).to_have_count(2)
+
+
+def test_the_web_ui_shows_objects_and_pod_logs(page, swarm) -> None:
+    go(page, "kubernetes")
+    expect(page.get_by_role("row", name="speaker")).to_contain_text("Running")
+    check_page(page, "kubernetes")
+    page.get_by_role("link", name="speaker").click()
+    expect(page.locator("pre")).to_contain_text("image: swarmpy/hello:1")
+    check_page(page, "kubernetes-object")
+    page.get_by_role("link", name="Logs").click()
+    expect(page.get_by_role("log")).to_contain_text("good morning")
+    go(page, "kubernetes/secrets/default/password")
+    expect(page.locator("pre")).to_contain_text("password: (hidden)")
+
+    go(page, "kubernetes")
+    kinds = page.get_by_role("navigation", name="Kinds").get_by_role("link")
+    expect(kinds.first).to_be_visible()
+    for kind in kinds.all():
+        kind.click()
+        expect(page.get_by_label(f"Search {kind.inner_text().lower()}")).to_be_visible()
+        expect(page.locator(".pager")).to_be_visible()
+    kinds.first.click()
+    expect(page.get_by_role("row", name="speaker")).to_be_visible()
+    swarm.must("kubectl", "delete", "pod", "speaker", "--now")
+    expect(page.get_by_role("row", name="speaker")).to_have_count(0)
