@@ -54,8 +54,7 @@ class ImageCalls(ServiceCalls):
 
         With `only_changed`, an image that the deployed stack already runs keeps its digest.
         """
-        from swarmpy.core.container.images import common_digests, resolvable_images  # noqa: PLC0415
-        from swarmpy.core.container.pushed_images import unpinned_images  # noqa: PLC0415
+        from swarmpy.core.container.images import common_digests, resolvable_images, unpinned_images  # noqa: PLC0415
 
         images = {image for service in spec.services for image in resolvable_images(service)}
         request = ResolveImagesRequest(
@@ -126,5 +125,5 @@ class ImageCalls(ServiceCalls):
             NotFound: the namespace has no such image.
             InUse: a service, a revision or a cron job refers to it, and `force` is not set.
         """
-        request = RemovePushedImageRequest(namespace=namespace, image=image, force=force)
+        request = RemovePushedImageRequest(namespace=namespace, name=image, force=force)
         return list((await self._connection.write(lambda c: c.RemovePushedImage, request)).images)

@@ -445,10 +445,10 @@ class RemovePushedImageRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAMESPACE_FIELD_NUMBER: _builtins.int
-    IMAGE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
-    image: _builtins.str
+    name: _builtins.str
     """a name, which stands for all its versions, or a prefix of a content id"""
     force: _builtins.bool
     """remove it even if it is used"""
@@ -456,12 +456,12 @@ class RemovePushedImageRequest(_message.Message):
         self,
         *,
         namespace: _builtins.str = ...,
-        image: _builtins.str = ...,
+        name: _builtins.str = ...,
         force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "image", b"image", "namespace", b"namespace"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "name", b"name", "namespace", b"namespace"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

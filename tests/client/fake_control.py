@@ -33,6 +33,7 @@ from swarmpy.rpc.grpc_transport import serve_local
 from tests.client.fake_cluster import FakeCluster
 from tests.client.fake_cron_jobs import FakeCronJobs
 from tests.client.fake_dependencies import FakeDependencies
+from tests.client.fake_images import FakeImages
 from tests.client.fake_load_balancers import FakeLoadBalancers
 from tests.client.fake_objects import FakeObjects
 from tests.client.fake_registries import FakeRegistries
@@ -46,6 +47,7 @@ class FakeControl(
     FakeCluster,
     FakeCronJobs,
     FakeDependencies,
+    FakeImages,
     FakeObjects,
     FakeRegistries,
     FakeStorage,

@@ -20,11 +20,16 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN, NODE_ROLE_MANAGER
 from tests.client.fake_control import FakeControl
 from tests.client.specs import nightly, web
+from tests.images import SampleImage, install_docker
 
 
 async def test_every_rpc_of_the_control_api_can_be_called(
-    client: Client, control: FakeControl
+    client: Client, control: FakeControl, tmp_path, monkeypatch
 ) -> None:
+    install_docker(tmp_path, monkeypatch, SampleImage(b"layer"))
+    assert (await client.push_image("app:1")).image.name == "app:1"
+    assert len((await client.pushed_images()).images) == 1
+    assert len(await client.remove_pushed_image("app:1")) == 1
     await client.cluster()
     await client.update_cluster(autolock=True, unlock_key="SWMKEY-1-mine")
     assert await client.unlock_key() == "SWMKEY-1-mine"

@@ -7,12 +7,11 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.system import format_size
 from swarmpy.cli.flags.base import ListFlags, with_flags
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.push_progress import push_with_progress
-from swarmpy.cli.output.table import Columns
+from swarmpy.cli.output.table import Columns, format_size
 from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.node import is_ready
 from swarmpy.errors import PermissionDenied

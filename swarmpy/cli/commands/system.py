@@ -87,8 +87,9 @@ def prune(
 ) -> None:
     """Remove unused images and the containers of terminated tasks.
 
-    Only images that SwarmPy pulled are removed, and none that a service, a cron job or a revision
-    needs. Volumes are never removed. Exits with 1 if a node could not be pruned completely.
+    Only images that SwarmPy pulled and replaced versions of pushed images are removed, and none
+    that a service, a cron job or a revision needs. Volumes are never removed. Exits with 1 if a
+    node could not be pruned completely.
     """
     if not force and not dry_run:
         _confirm(nodes or (), keep_containers=keep_containers)

@@ -9,9 +9,9 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.system import format_size
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import escape_controls
+from swarmpy.cli.output.table import format_size
 from swarmpy.core.model.volumes import is_bound
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.volume_move_pb2 import (

@@ -9,7 +9,7 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import parse_choice
 from swarmpy.cli.output import render
-from swarmpy.core.container.pushed_images import bind_pushed_images
+from swarmpy.core.container.images import bind_pushed_images
 from swarmpy.pb.control_pb2 import ResolveImagesResponse
 from swarmpy.pb.specs_pb2 import StackSpec
 

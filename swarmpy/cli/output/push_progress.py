@@ -6,8 +6,8 @@ import sys
 import time
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.system import format_size
 from swarmpy.cli.output import render
+from swarmpy.cli.output.table import format_size
 from swarmpy.pb.images_pb2 import PushedImage
 
 BAR_WIDTH = 30

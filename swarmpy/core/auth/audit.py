@@ -88,7 +88,7 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
     if isinstance(request, PushImageRequest):
         names = iter([f"image/{request.start.namespace}_{request.start.name}"])
     if isinstance(request, RemovePushedImageRequest):
-        names = iter([f"image/{request.namespace}_{request.image}"])
+        names = iter([f"image/{request.namespace}_{request.name}"])
     entry.objects.extend(map(printable, islice(names, OBJECTS_MAX)))
     if omitted := sum(1 for _ in names):
         entry.objects.append(f"and {omitted} more")

@@ -15,8 +15,9 @@ from dataclasses import dataclass, field
 from swarmpy.core.model.pod import PAUSE_IMAGE, all_containers
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.errors import InvalidInput
+from swarmpy.pb.images_pb2 import ResolvedPushedImage
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_ROLLING_BACK, ImagePins, Service, Task
-from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
 
 
@@ -266,6 +267,31 @@ def common_digests(services: Iterable[Service]) -> dict[str, str]:
             found.setdefault(image, set()).add(digests.get(image, ""))
     single = {image: min(digests) for image, digests in found.items() if len(digests) == 1}
     return {image: digest for image, digest in single.items() if digest}
+
+
+def unpinned_images(spec: StackSpec) -> set[str]:
+    """Return the images of a stack that get no pins: those of cron jobs or never pulled."""
+    return {container.image for container in _unpinned_containers(spec)}
+
+
+def _unpinned_containers(spec: StackSpec) -> list[ContainerSpec]:
+    found = [one for cron in spec.cron_jobs for one in all_containers(cron.job.task)]
+    for service in spec.services:
+        if not service.no_resolve_image:
+            containers = all_containers(service.task)
+            found += (one for one in containers if one.pull_policy == PULL_POLICY_NEVER)
+    return [container for container in found if is_tagged_name(container.image)]
+
+
+def bind_pushed_images(spec: StackSpec, pushed: Mapping[str, ResolvedPushedImage]) -> None:
+    """Restrict a stack's tasks to the platforms of their images, and pin `unpinned_images`."""
+    for task in [item.task for item in spec.services] + [item.job.task for item in spec.cron_jobs]:
+        for name in images_of(task):
+            if name in pushed and pushed[name].platforms and not task.placement.platforms:
+                task.placement.platforms.extend(pushed[name].platforms)
+    for container in _unpinned_containers(spec):
+        if container.image in pushed:
+            container.image += f"@{pushed[container.image].content_id}"
 
 
 def is_latest(image: str) -> bool:

@@ -14,17 +14,17 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from swarmpy.core.container.cleanup import Workloads, image_key, task_specs
 from swarmpy.core.container.images import canonical_repository, images_of, is_tagged_name
 from swarmpy.core.model.node import is_drained, is_ready
-from swarmpy.core.model.pod import PAUSE_IMAGE, all_containers
+from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.core.validation.errors import NAME
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.images_pb2 import PushedImage, ResolvedPushedImage
+from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import Node
-from swarmpy.pb.specs_pb2 import ContainerSpec, StackSpec
-from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER, Platform
+from swarmpy.pb.types_pb2 import Platform
 
 FORMAT = 1
 """The format of PushedImage rows."""
@@ -63,8 +63,8 @@ def parse_config(data: bytes) -> ImageConfig:
             remedy="shorten its labels and environment, or use a registry",
         )
     try:
-        config = json.loads(data)
-        layers = tuple(config["rootfs"].get("diff_ids") or ())
+        config = _fields(json.loads(data.decode(), object_pairs_hook=tuple))
+        layers = tuple(_fields(config["rootfs"]).get("diff_ids") or ())
         parts = config["os"], config["architecture"]
         is_valid = all(map(_SHA256.fullmatch, layers)) and all(map(_PLATFORM_PART.fullmatch, parts))
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
@@ -81,6 +81,17 @@ def parse_config(data: bytes) -> ImageConfig:
         )
     platform = Platform(os=parts[0], architecture=parts[1])
     return ImageConfig(f"sha256:{hashlib.sha256(data).hexdigest()}", platform, layers)
+
+
+def _fields(pairs: Any) -> dict[str, Any]:
+    """Return a JSON object as the engine reads it: Go ignores the case of keys.
+
+    Repeated keys are refused. Otherwise the engine could see other layers than the verified ones.
+    """
+    fields = {key.casefold(): value for key, value in pairs}
+    if not isinstance(pairs, tuple) or len(fields) != len(pairs):
+        raise ValueError("expected an object without repeated keys")
+    return fields
 
 
 def validate_name(namespace: str, name: str) -> None:
@@ -152,31 +163,6 @@ def used_ids(images: Sequence[PushedImage], workloads: Workloads) -> set[str]:
     }
     found = (find_pushed(images, name, {name: digest}) for name, digest in references)
     return {image.id for image in found if image is not None}
-
-
-def unpinned_images(spec: StackSpec) -> set[str]:
-    """Return the images of a stack that get no pins: those of cron jobs or never pulled."""
-    return {container.image for container in _unpinned_containers(spec)}
-
-
-def _unpinned_containers(spec: StackSpec) -> list[ContainerSpec]:
-    found = [one for cron in spec.cron_jobs for one in all_containers(cron.job.task)]
-    for service in spec.services:
-        if not service.no_resolve_image:
-            containers = all_containers(service.task)
-            found += (one for one in containers if one.pull_policy == PULL_POLICY_NEVER)
-    return [container for container in found if is_tagged_name(container.image)]
-
-
-def bind_pushed_images(spec: StackSpec, pushed: Mapping[str, ResolvedPushedImage]) -> None:
-    """Restrict a stack's tasks to the platforms of their images, and pin `unpinned_images`."""
-    for task in [item.task for item in spec.services] + [item.job.task for item in spec.cron_jobs]:
-        for name in images_of(task):
-            if name in pushed and pushed[name].platforms and not task.placement.platforms:
-                task.placement.platforms.extend(pushed[name].platforms)
-    for container in _unpinned_containers(spec):
-        if container.image in pushed:
-            container.image += f"@{pushed[container.image].content_id}"
 
 
 # --- nodes

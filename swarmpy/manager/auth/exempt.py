@@ -26,6 +26,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "lenient",
     },
     "Checked for the call as a whole, in manager/auth/rbac.py: the objects that it acts on.": {
+        "PushImageStart": "namespace",
+        "RemovePushedImageRequest": "namespace",
         "ApplyObjectsRequest": "stacks declared networks care unsized",
         "DeleteObjectsRequest": "objects",
         "ObjectName": "kind name",
@@ -52,6 +54,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Checked for the call as a whole: it needs `create` on the account's token subresource.": {
         "CreateAccountTokenRequest": "namespace account audiences ttl_s dry_run",
+    },
+    "A random name that only a client with access to the node's engine can have created.": {
+        "ImageOffer": "engine_tag",
     },
     "A signed credential, which the handler verifies.": {
         "CreateDashboardLinkRequest": "token",
@@ -104,6 +109,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "HostOptions": "runtime cpus",
     },
     "Selects or names only within the object's own namespace.": {
+        "ImageOffer": "config",
+        "PushImageStart": "name",
+        "RemovePushedImageRequest": "name",
         "ServiceCare": "service tasks",
         "NetworkPolicySpec": "tasks",
         "LabelSelector": "labels requirements",
@@ -141,6 +149,11 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "AccountSpec": "labels",
     },
     "Names nothing: a plain value, or a message whose own fields are listed.": {
+        "ImageOffer": "layer_sizes",
+        "LayerChunk": "data last",
+        "PushImageRequest": "start chunk",
+        "PushImageStart": "offer built",
+        "RemovePushedImageRequest": "force",
         "ApplyObjectsRequest": "mode reason dry_run",
         "AutoscaleConfig": (
             "min_replicas max_replicas cpu_ratio memory_ratio tolerance scale_down_window_s "

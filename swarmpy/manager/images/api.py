@@ -185,7 +185,7 @@ class PushedImages:
                 image.id for image in found
             ):
                 raise InUse(
-                    f"image {request.image} is used by a service, a revision or a cron job "
+                    f"image {request.name} is used by a service, a revision or a cron job "
                     f"in namespace {request.namespace!r}",
                     remedy="remove those first, or add --force; their new tasks may then not start",
                 )
@@ -261,8 +261,8 @@ def _push_error(image: PushedImage, node: Node, error: SwarmPyError) -> SwarmPyE
 
 
 def _select(images: list[PushedImage], request: RemovePushedImageRequest) -> list[PushedImage]:
-    found = [image for image in images if image_key(image.name) == image_key(request.image)]
-    if not found and (match := _ID_PREFIX.fullmatch(request.image)):
+    found = [image for image in images if image_key(image.name) == image_key(request.name)]
+    if not found and (match := _ID_PREFIX.fullmatch(request.name)):
         found = [image for image in images if image.content_id.startswith(f"sha256:{match[1]}")]
         if len({image.content_id for image in found}) > 1:
             raise Ambiguous(
@@ -270,7 +270,7 @@ def _select(images: list[PushedImage], request: RemovePushedImageRequest) -> lis
             )
     if not found:
         raise NotFound(
-            f"namespace {request.namespace!r} has no image {request.image!r}",
+            f"namespace {request.namespace!r} has no image {request.name!r}",
             remedy="swarmpy image ls",
         )
     return found

@@ -21,7 +21,7 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.command_line import CommandResult
 from tests.e2e.hosts import Host, run
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
 MB = 1_000_000
 COMPOSE = """
@@ -85,6 +85,13 @@ class Site:
     def layer_directory(self, host: Host) -> Path:
         return self.cluster.state_dir(host) / "agent" / "images"
 
+    def peak_memory_bytes(self) -> dict[int, int]:
+        pids = [pid for host in self.cluster.hosts for pid in self.cluster.node_pids(host)]
+        statuses = {pid: Path(f"/proc/{pid}/status").read_text() for pid in pids}
+        return {
+            pid: 1024 * int(text.split("VmHWM:")[1].split()[0]) for pid, text in statuses.items()
+        }
+
     def received_bytes(self) -> int:
         """Return what all hosts have received from the network, as their kernels count it."""
         links = (
@@ -142,7 +149,11 @@ def test_a_rebuild_sends_only_its_changed_layer_and_can_be_rolled_back(
     )
     assert site.images(stack) == []
 
+    peaks = site.peak_memory_bytes()
     assert sent_bytes(site.deploy("one", stack=stack)) > size_bytes
+    growth_bytes = max(peak - peaks[pid] for pid, peak in site.peak_memory_bytes().items())
+    print(f"first deploy: the peak memory of a daemon grew by {growth_bytes} B")
+    assert growth_bytes < 100 * MB
     assert site.versions(service) == ["one"] * 3
 
     before = site.received_bytes()

@@ -107,6 +107,28 @@ def test_an_image_that_is_built_is_pushed_and_pulled_back(
         _remove_image(image)
 
 
+def test_a_single_node_takes_a_built_image_from_the_engine_that_it_shares(
+    swarm: LocalSwarm, tmp_path: Path
+) -> None:
+    stack = tmp_path / "stack.yaml"
+    stack.write_text("services: {web: {build: ., stop_grace_period: 0s}}")
+
+    def deploy(value: str) -> str:
+        (tmp_path / "Dockerfile").write_text(f"FROM swarmpy/hello:1\nENV MADE={value}\n")
+        return swarm.must("stack", "deploy", "--detach", "-c", str(stack), "own")
+
+    deploy("first")
+    assert "unchanged service own_web" in deploy("first")
+    until(lambda: docker("ps", "-q", "--filter", "name=own_web"), 30, "the task runs")
+    assert "updated   service own_web" in deploy("second")
+    assert len(swarm.rows("image", "ls")) == 2
+    assert not list(swarm.nodes[0].state_dir.rglob("*.layer"))
+
+    swarm.must("stack", "rm", "own")
+    until(lambda: not docker("images", "-q", "swarmpy.invalid/*"), 60, "the images are removed")
+    docker("rmi", *docker("images", "--format", "{{.Repository}}:{{.Tag}}", "own-web"))
+
+
 def _remove_image(image: str) -> None:
     """Remove an image once no container uses it."""
     of_image = ("ps", "-aq", "--filter", f"ancestor={image}")

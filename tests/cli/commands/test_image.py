@@ -1,0 +1,107 @@
+"""`swarmpy image`, and the images that `stack deploy` pushes."""
+
+from __future__ import annotations
+
+import pytest
+
+from swarmpy.cli.output.push_progress import ProgressBar
+from swarmpy.errors import CannotBePlaced, WrongState
+from tests.images import SampleImage, install_docker
+
+IMAGE = SampleImage(b"layer")
+SHORT_ID = IMAGE.content_id[7:19]
+
+
+@pytest.fixture
+def docker_calls(tmp_path, monkeypatch):
+    return install_docker(tmp_path, monkeypatch, IMAGE)
+
+
+@pytest.fixture
+def deploy(run, tmp_path):
+    def deploy(service, *flags):
+        (tmp_path / "c.yaml").write_text(f"services: {{web: {service}}}")
+        return run("stack", "deploy", "--detach", "-c", str(tmp_path / "c.yaml"), "shop", *flags)
+
+    return deploy
+
+
+def deployed_images(control):
+    return [row.spec.task.containers[0].image for row in control.rows["services"].values()]
+
+
+def test_an_image_is_pushed_listed_and_removed(run, docker_calls):
+    pushed = run("image", "push", "app:1", "-n", "shop")
+    assert (pushed.exit_code, pushed.stdout) == (0, f"{IMAGE.content_id}\n")
+    assert "pushed app:1: sent 0B" in pushed.stderr
+    assert docker_calls.read_text().splitlines()[-1].startswith("rmi --no-prune swarmpy.invalid/")
+    row = run("image", "ls").stdout.splitlines()[1].split()
+    assert row[:4] == ["shop", "app:1", SHORT_ID, "linux/amd64"]
+    assert run("image", "rm", "app:1", "-n", "shop").stdout == "app:1\n"
+    assert run("image", "ls", "-q").stdout == ""
+
+
+@pytest.mark.parametrize(
+    ("arguments", "exit_code", "message"),
+    [
+        (["missing:1"], 1, "the local engine has no image missing:1"),
+        (["--", "--help"], 2, "invalid image name"),
+        ([f"app@{IMAGE.content_id}"], 2, "invalid image name"),
+        (["swarmpy.invalid/x:1"], 2, "is reserved"),
+        (["app:1", "-n", "../other"], 2, "invalid namespace"),
+    ],
+)
+def test_a_bad_push_is_refused(run, control, tmp_path, monkeypatch, arguments, exit_code, message):
+    install_docker(tmp_path, monkeypatch, None)
+    result = run("image", "push", *arguments)
+    assert result.exit_code == exit_code
+    assert message in result.stderr
+    assert control.pushed == []
+
+
+@pytest.mark.parametrize(
+    ("service", "flags", "pushed", "deployed"),
+    [
+        ("{build: .}", [], [f"shop-web:{SHORT_ID}"], [f"shop-web:{SHORT_ID}"]),
+        ("{build: ., image: 'app:1'}", [], ["app:1"], ["app:1"]),
+        ("{build: ., image: r.example/app}", [], [], ["r.example/app"]),
+        ("{build: .}", ["--no-build"], ["shop-web"], ["shop-web"]),
+        ("{build: .}", ["--dry-run"], [], []),
+        ("{image: 'app:1'}", [], [], ["app:1"]),
+    ],
+)
+def test_a_deployment_pushes_what_it_builds_unless_it_names_a_registry(
+    deploy, control, docker_calls, service, flags, pushed, deployed
+):
+    deploy(service, *flags)
+    assert [(row.namespace, row.name, row.built) for row in control.pushed] == [
+        ("shop", name, True) for name in pushed
+    ]
+    assert deployed_images(control) == deployed
+
+
+def test_no_build_deploys_without_a_local_image(deploy, control, tmp_path, monkeypatch):
+    install_docker(tmp_path, monkeypatch, None)
+    assert deploy("{build: ., image: 'app:1'}", "--no-build").exit_code == 0
+    assert deployed_images(control) == ["app:1"]
+
+
+def test_a_swarm_with_old_nodes_gets_the_local_image_and_a_warning(deploy, control, docker_calls):
+    control.push_error = WrongState("these nodes run an older version: old")
+    result = deploy("{build: .}")
+    assert result.exit_code == 0
+    assert "shop-web exists only on this host's engine: these nodes run" in result.stderr
+    assert deployed_images(control) == ["shop-web:0123456789ab"]
+
+
+def test_nothing_is_deployed_if_a_push_fails(deploy, control, docker_calls):
+    control.push_error = CannotBePlaced("image is for linux/arm64")
+    assert deploy("{build: .}").exit_code == 3
+    assert deployed_images(control) == []
+
+
+def test_the_progress_bar_redraws_one_line_on_a_terminal(capsys, monkeypatch):
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    monkeypatch.setenv("TERM", "xterm")
+    ProgressBar("pushing app").update(5_000_000, 10_000_000)
+    assert capsys.readouterr() == ("", f"\r\x1b[Kpushing app [{'=' * 15:30}] 5MB/10MB")

@@ -1,0 +1,100 @@
+"""Sample images, a fake image store, and a stand-in for the docker CLI that exports one image."""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+import hashlib
+import io
+import json
+import os
+import tarfile
+
+from swarmpy.errors import ImageMissing
+from swarmpy.image_archive import ImageArchive
+
+
+def digest(data):
+    return f"sha256:{hashlib.sha256(data).hexdigest()}"
+
+
+def tar(files):
+    out = io.BytesIO()
+    with tarfile.open(fileobj=out, mode="w") as archive:
+        for name, data in files.items():
+            entry = tarfile.TarInfo(name)
+            entry.size = len(data)
+            archive.addfile(entry, io.BytesIO(data))
+    return out.getvalue()
+
+
+class SampleImage:
+    """An image with one layer for each given file content."""
+
+    def __init__(self, *contents, architecture="amd64"):
+        self.layers = [tar({"file": content}) for content in contents]
+        self.digests = [digest(layer) for layer in self.layers]
+        rootfs = {"type": "layers", "diff_ids": self.digests}
+        config = {"os": "linux", "architecture": architecture, "config": {}, "rootfs": rootfs}
+        self.config = json.dumps(config).encode()
+        self.content_id = digest(self.config)
+
+    def archive(self, encode=lambda layer: layer):
+        """Return what `docker save` writes. `encode` gives each layer's form in it."""
+        files = {f"layer{number}": encode(layer) for number, layer in enumerate(self.layers)}
+        manifest = [{"Config": "config", "Layers": list(files)}]
+        return tar({**files, "config": self.config, "manifest.json": json.dumps(manifest).encode()})
+
+
+class FakeImageStore:
+    """Implements `ImageStore`."""
+
+    def __init__(self):
+        self.archives = {}
+
+    async def layers(self, reference):
+        if reference not in self.archives:
+            return None
+        return list(ImageArchive(io.BytesIO(self.archives[reference])).config.layers)
+
+    async def tag(self, reference, new_reference):
+        self.archives[new_reference] = self.archives[reference]
+
+    async def untag(self, reference):
+        self.archives.pop(reference, None)
+        return True
+
+    async def load(self, reference, archive):
+        data = await asyncio.to_thread(b"".join, archive)
+        opened = ImageArchive(io.BytesIO(data))
+        for layer in opened.config.layers:
+            if digest(gzip.decompress(b"".join(one for one, _ in opened.read(layer)))) != layer:
+                raise ImageMissing("the engine could not load it: wrong diff id")
+        self.archives[reference] = data
+
+    async def save(self, reference, path):
+        path.write_bytes(self.archives[reference])
+
+
+DOCKER = """#!/bin/sh
+here=$(dirname "$0")
+echo "$@" >>"$here/calls"
+case $1 in
+build) printf sha256:0123456789abcdef >"$3" ;;
+image) [ -e "$here/archive" ] && echo a-name || { echo "No such image: $4" >&2; exit 1; } ;;
+save) cat "$here/archive" ;;
+esac
+"""
+
+
+def install_docker(directory, monkeypatch, image, encode=lambda layer: layer):
+    """Make every name refer to `image`, or to nothing. Return the file that lists the calls."""
+    directory = directory / "bin"
+    if not directory.exists():
+        directory.mkdir()
+        (directory / "docker").write_text(DOCKER)
+        (directory / "docker").chmod(0o755)
+        monkeypatch.setenv("PATH", f"{directory}:{os.environ['PATH']}")
+    if image is not None:
+        (directory / "archive").write_bytes(image.archive(encode))
+    return directory / "calls"

@@ -1,0 +1,389 @@
+"""Pushed images from the SDK through two managers to three nodes with fake engines."""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+import random
+import shutil
+from contextlib import AsyncExitStack
+
+import grpc
+import pytest
+
+from swarmpy.agent.images import service
+from swarmpy.agent.images.lazy import PushedImages
+from swarmpy.client.client import Client
+from swarmpy.client.connection import Connection
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.container.images import bind_pushed_images
+from swarmpy.core.container.pushed_images import engine_reference
+from swarmpy.daemon.clock import SystemClock
+from swarmpy.errors import (
+    ImageMissing,
+    InUse,
+    InvalidInput,
+    NotFound,
+    PermissionDenied,
+    StorageCorrupt,
+    StorageFull,
+    Unavailable,
+    WrongState,
+)
+from swarmpy.image_archive import ZSTD_MAGIC
+from swarmpy.manager.dispatcher.assignments import assignments_for
+from swarmpy.manager.dispatcher.balancers import Balancers
+from swarmpy.manager.images import keeper
+from swarmpy.manager.images.queries import UPGRADE_NOTICE
+from swarmpy.manager.version_gate import require_can_manage
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.specs_pb2 import CronJobSpec, StackSpec
+from swarmpy.pb.types_pb2 import (
+    AVAILABILITY_DRAIN,
+    TASK_STATE_ASSIGNED,
+    TASK_STATE_RUNNING,
+    Platform,
+)
+from swarmpy.rpc import call_warnings
+from swarmpy.rpc.transfer_stream import in_background
+from swarmpy.testing import builders
+from tests.agent.test_transfers import Worker
+from tests.images import FakeImageStore, SampleImage, install_docker
+from tests.manager.one_manager import put
+from tests.manager.tenants import SETUP, manifest
+from tests.manager.two_managers import two_managers
+
+LARGE = random.Random(1).randbytes(3_000_000)
+ONE, TWO = SampleImage(LARGE, b"one"), SampleImage(LARGE, b"two")
+WORKERS = ("w1", "w2", "w3")
+
+
+class Swarm:
+    """`admin` and `ed`, who may edit namespace a, are clients of the leader."""
+
+    def __init__(self, managers, directory, monkeypatch):
+        self.managers, self.directory, self._monkeypatch = managers, directory, monkeypatch
+        self.store = managers.stores["m1"]
+        self.workers = {name: Worker(name, reachable=name != "w2") for name in WORKERS}
+        self.engines = {name: FakeImageStore() for name in WORKERS}
+        self.images = {
+            name: PushedImages(
+                name,
+                directory / name,
+                self.engines[name],
+                worker.transfers,
+                SystemClock(),
+                random.Random(1),
+            )
+            for name, worker in self.workers.items()
+        }
+
+    def client(self, *metadata):
+        addresses = [self.managers.addresses["m1"]]
+        return Client(Connection(addresses, grpc.aio.insecure_channel, metadata=metadata))
+
+    async def push(self, image, name="app:1", namespace="a", encode=lambda layer: layer, **options):
+        install_docker(self.directory, self._monkeypatch, image, encode)
+        client = options.pop("client", self.admin)
+        return await client.push_image(name, namespace=namespace, **options)
+
+    async def deploy(self, namespace="a", image="app:1"):
+        spec = StackSpec(name=namespace, services=[builders.service_spec(f"{namespace}_app")])
+        spec.accounts.add(name=f"{namespace}_ed")
+        spec.role_bindings.extend(row.spec for row in self.store.view.role_bindings)
+        spec.services[0].task.containers[0].image = image
+        resolved = await self.admin.resolve_stack_images(spec)
+        await self.admin.deploy(spec, image_digests=resolved.digests)
+
+    async def assign(self, node_id, namespace="a"):
+        """Give a node a task of the deployed service, and return it as the node gets it."""
+        row = self.store.view.services.resolve(f"{namespace}_app")
+        task = Task(id=f"t{len(self.store.view.tasks)}", service_id=row.id, node_id=node_id)
+        task.spec.CopyFrom(row.spec.task)
+        task.image_digests.update(row.image_pins.digests)
+        task.status.state, task.desired_state = TASK_STATE_ASSIGNED, TASK_STATE_RUNNING
+        await put(self.store, tasks=[task])
+        return assignments_for(node_id, self.store.view, Balancers())["tasks", task.id]
+
+    async def edit_node(self, node_id, change):
+        async with self.store.update() as tx:
+            with tx.nodes.edit(node_id) as node:
+                change(node)
+
+    def holders(self):
+        return sorted(list(self.store.view.pushed_images)[-1].node_ids)
+
+    def files(self, pattern):
+        return sorted(self.directory.glob(f"w?/v1/*/{pattern}"))
+
+
+async def until(condition):
+    async with asyncio.timeout(30):
+        while not condition():
+            await asyncio.sleep(0.01)
+
+
+@pytest.fixture
+async def swarm(tmp_path, monkeypatch):
+    monkeypatch.setattr(keeper, "SETTLE_S", 0.01)
+    monkeypatch.setattr(service, "RETRY_DELAYS_S", ())
+
+    def describe(node):
+        node.description.engine = "docker 28" if node.id in WORKERS else "process"
+        node.description.platform.CopyFrom(Platform(os="linux", architecture="amd64"))
+        node.description.ClearField("protocols")
+        node.description.protocols.extend(to_wire(SUPPORTED))
+
+    async with two_managers() as managers, AsyncExitStack() as stack:
+        swarm = Swarm(managers, tmp_path, monkeypatch)
+        await put(swarm.store, nodes=[builders.node("w2"), builders.node("w3")])
+        for worker in swarm.workers.values():
+            await stack.enter_async_context(in_background(worker.run(managers.addresses["m1"])))
+            await worker.connected.wait()
+        for node_id in ("m2", *WORKERS):
+            await swarm.edit_node(node_id, describe)
+        swarm.admin = await stack.enter_async_context(swarm.client())
+        await swarm.admin.apply_objects(manifest(SETUP))
+        [account] = swarm.store.view.accounts
+        swarm.ed = await stack.enter_async_context(swarm.client(("who", f"account:{account.id}")))
+        yield swarm
+
+
+@pytest.mark.parametrize("encode", [lambda layer: layer, gzip.compress], ids=["plain", "gzip"])
+async def test_only_missing_layers_travel_and_none_through_the_store(swarm, encode):
+    first, second = await swarm.push(ONE), await swarm.push(TWO, encode=encode)
+
+    assert min(first.sent_bytes, first.copied_bytes) > len(LARGE)
+    assert 0 < second.sent_bytes == second.copied_bytes < 1000
+    assert list(second.image.node_ids) == ["w1", "w2"]
+    assert (await swarm.push(TWO)).sent_bytes == 0
+    listed = (await swarm.admin.pushed_images()).images
+    assert [(row.content_id, row.superseded) for row in listed] == [
+        (TWO.content_id, False),
+        (ONE.content_id, True),
+    ]
+    assert sum(map(len, await swarm.store.snapshot())) < 100_000
+
+
+async def test_a_task_gets_the_pinned_content_after_the_tag_has_moved(swarm):
+    await swarm.push(ONE)
+    await swarm.deploy()
+    await swarm.push(TWO)
+
+    await swarm.images["w3"].provide(await swarm.assign("w3"), None)
+
+    assert list(swarm.engines["w3"].archives) == [engine_reference(f"a/{ONE.content_id}")]
+
+
+async def test_a_damaged_copy_is_skipped_and_replaced(swarm):
+    await swarm.push(ONE)
+    await swarm.deploy()
+    [damaged, _] = swarm.files(f"{ONE.digests[1][7:]}.layer")
+    damaged.write_bytes(gzip.compress(TWO.layers[1]))
+
+    for node_id in ("w1", "w3"):
+        await swarm.images[node_id].provide(await swarm.assign(node_id), None)
+        assert len(swarm.engines[node_id].archives) == 1
+    assert gzip.decompress(damaged.read_bytes()) == ONE.layers[1]
+
+
+async def test_a_task_is_rejected_if_no_copy_is_intact_or_its_node_has_another_platform(swarm):
+    await swarm.push(ONE)
+    await swarm.deploy()
+    task, arm = await swarm.assign("w3"), builders.node().description
+    arm.platform.architecture = "arm64"
+    for path in swarm.files(f"{ONE.digests[1][7:]}.layer"):
+        path.write_bytes(b"damaged")
+
+    with pytest.raises(ImageMissing, match="pushed for linux/amd64, and the node is linux/arm64"):
+        await swarm.images["w3"].provide(task, arm)
+    with pytest.raises(ImageMissing, match="no image app:1 on this node: no node could send it"):
+        await swarm.images["w3"].provide(task, None)
+    assert swarm.engines["w3"].archives == {}
+
+
+@pytest.mark.parametrize(
+    ("encode", "error", "message"),
+    [
+        (lambda layer: layer[:-1] + b"x", StorageCorrupt, "does not match its digest"),
+        (lambda layer: gzip.compress(layer)[:-4], StorageCorrupt, "does not match its digest"),
+        (lambda layer: ZSTD_MAGIC + layer, InvalidInput, "compressed with zstd"),
+    ],
+    ids=["changed", "truncated", "zstd"],
+)
+async def test_a_bad_layer_is_refused_and_the_name_keeps_its_content(swarm, encode, error, message):
+    await swarm.push(ONE)
+    with pytest.raises(error, match=message):
+        await swarm.push(TWO, encode=encode)
+    assert [(row.content_id, row.superseded) for row in swarm.store.view.pushed_images] == [
+        (ONE.content_id, False)
+    ]
+    await until(lambda: not swarm.files("*.tmp"))
+
+
+@pytest.mark.parametrize("cut", ["client", "node"])
+async def test_an_interrupted_push_records_nothing_and_can_be_resumed(swarm, cut):
+    image = SampleImage(LARGE, random.Random(2).randbytes(30_000_000))
+    async with swarm.client() as client:
+        pushing = asyncio.create_task(swarm.push(image, client=client))
+        await until(lambda: swarm.files("*.layer"))
+        if cut == "node":
+            swarm.workers["w1"].stop.set()
+            with pytest.raises(Unavailable, match="cannot push app:1 to node w1") as caught:
+                await pushing
+            assert "push again" in caught.value.remedy
+        else:
+            pushing.cancel()
+            await asyncio.wait([pushing])
+    await until(lambda: not swarm.files("*.tmp"))
+    assert not len(swarm.store.view.pushed_images)
+
+    result = await swarm.push(image)
+
+    assert len(result.image.node_ids) == 2
+    assert (result.sent_bytes < 31_000_000) == (cut == "client"), "w1 has the first layer"
+
+
+async def test_a_full_disk_is_skipped_and_reported(swarm, monkeypatch):
+    real, full = shutil.disk_usage, {"w1", "w2"}
+    monkeypatch.setattr(
+        shutil,
+        "disk_usage",
+        lambda path: real(path)._replace(free=0) if full & {*path.parts} else real(path),
+    )
+    result = await swarm.push(ONE)
+    assert list(result.image.node_ids) == ["w3"]
+    assert "app:1 has no second copy yet: node w1: not enough disk space" in result.warnings[0]
+
+    full.add("w3")
+    with pytest.raises(StorageFull, match="cannot push app:1 to node w3: not enough disk space"):
+        await swarm.push(TWO)
+    assert (await swarm.admin.resolve_images(["app:1"], namespace="a")).digests == {
+        "app:1": ONE.content_id
+    }
+
+
+@pytest.mark.parametrize("loss", ["down", "drained", "removed"])
+async def test_the_second_copy_is_restored(swarm, loss):
+    await swarm.push(ONE)
+    if loss == "drained":
+        await swarm.admin.update_node("w1", availability=AVAILABILITY_DRAIN)
+    elif loss == "down":
+        await swarm.edit_node("w1", lambda node: node.status.ClearField("state"))
+    else:
+        swarm.workers["w1"].stop.set()
+        await until(lambda: "w1" not in swarm.managers.managers["m1"].leader_state().sessions)
+        async with swarm.store.update() as tx:
+            tx.nodes.delete("w1")
+    expected = ["w2", "w3"] if loss == "removed" else list(WORKERS)
+    await until(lambda: swarm.holders() == expected)
+    assert (swarm.directory / f"w3/v1/a/{ONE.digests[0][7:]}.layer").exists()
+
+
+async def test_an_account_reaches_only_the_images_of_its_namespace(swarm):
+    await swarm.push(ONE, namespace="b")
+    for call in (
+        swarm.push(TWO, namespace="b", client=swarm.ed),
+        swarm.ed.pushed_images("b"),
+        swarm.ed.pushed_images(),
+        swarm.ed.remove_pushed_image("app:1", namespace="b"),
+    ):
+        with pytest.raises(PermissionDenied, match="images"):
+            await call
+    for name in ("app:1", f"app@{ONE.content_id}"):
+        await swarm.deploy("a", name)
+        assert not (await swarm.assign("w3")).pushed_images
+    with pytest.raises(PermissionDenied):
+        async with swarm.workers["w3"].transfers.open(
+            "w1", "image.fetch", f"b/{ONE.content_id}"
+        ) as stream:
+            await stream.receive()
+
+    assert (await swarm.push(TWO, client=swarm.ed)).sent_bytes > len(LARGE), "no layer is shared"
+    assert [row.content_id for row in (await swarm.ed.pushed_images("a")).images] == [
+        TWO.content_id
+    ]
+    assert not (await swarm.admin.pushed_images("b")).images[0].superseded
+
+
+async def test_a_prune_removes_replaced_images_that_no_revision_needs(swarm):
+    unused = SampleImage(LARGE, b"never deployed")
+    for image in (ONE, unused, TWO):
+        await swarm.push(image)
+        if image is not unused:
+            await swarm.deploy()
+    images, nodes = (
+        swarm.managers.managers["m1"].leader_state().images,
+        list(swarm.store.view.nodes),
+    )
+
+    planned = await images.prune(nodes, dry_run=True)
+    await images.prune(nodes[:-2], dry_run=False)
+    assert len(swarm.files("*.layer")) == 8, (
+        "neither a dry run nor a prune of one holder removes it"
+    )
+    pruned = await images.prune(nodes, dry_run=False)
+
+    assert planned == pruned
+    assert pruned["w1"].removed == [f"app:1 (a/{unused.content_id})"]
+    assert len(swarm.files("*.layer")) == 6
+    assert len((await swarm.admin.pushed_images()).used_ids) == 2
+
+
+async def test_a_used_image_is_removed_only_by_force_or_with_its_namespace(swarm):
+    await swarm.push(ONE)
+    await swarm.push(TWO, "other:1")
+    await swarm.deploy()
+    await swarm.images["w1"].provide(await swarm.assign("w1"), None)
+    with pytest.raises(InUse):
+        await swarm.admin.remove_pushed_image("app:1", namespace="a")
+    with pytest.raises(NotFound):
+        await swarm.admin.remove_pushed_image("app:1")
+
+    await swarm.admin.remove_pushed_image(ONE.content_id[7:19], namespace="a", force=True)
+    await until(lambda: len(swarm.files("*")) == 6 and not swarm.engines["w1"].archives)
+    async with swarm.store.update() as tx:
+        tx.stacks.delete(swarm.store.view.stacks.by("name", "a")[0].id)
+    await until(lambda: not swarm.files("*") and not len(swarm.store.view.pushed_images))
+
+
+async def test_a_mixed_swarm_runs_an_image_only_on_its_platform_and_cron_jobs_are_pinned(swarm):
+    await swarm.edit_node(
+        "w1", lambda node: setattr(node.description.platform, "architecture", "arm64")
+    )
+    result = await swarm.push(ONE)
+    assert result.warnings == ["image app:1 is for linux/amd64 and cannot run on w1"]
+    spec = StackSpec(name="a", cron_jobs=[CronJobSpec(job={"task": builders.task_spec("app:1")})])
+
+    bind_pushed_images(spec, (await swarm.admin.resolve_stack_images(spec)).pushed)
+
+    task = spec.cron_jobs[0].job.task
+    assert task.containers[0].image == f"app:1@{ONE.content_id}"
+    assert task.placement.platforms == [Platform(os="linux", architecture="amd64")]
+
+
+async def test_a_push_to_the_default_namespace_is_pointed_out_to_a_stack(swarm):
+    await swarm.push(ONE, namespace="default")
+    warnings = []
+    with call_warnings.handled_by(warnings.append):
+        await swarm.deploy()
+    assert "swarmpy image push app:1 --namespace a" in warnings[0]
+
+
+async def test_nodes_of_the_first_release_get_no_pushed_image(swarm):
+    await swarm.push(ONE)
+    await swarm.deploy()
+    await swarm.edit_node("w3", lambda node: node.description.ClearField("protocols"))
+
+    with pytest.raises(WrongState, match="older version or have never connected: w3"):
+        await swarm.push(TWO)
+    assert (await swarm.assign("w3")).spec.containers[0].image == UPGRADE_NOTICE
+    with pytest.raises(WrongState, match="stores pushed images"):
+        require_can_manage(swarm.store.view, "w3", [])
+
+
+async def test_nothing_is_stored_while_a_manager_runs_the_first_release(swarm):
+    await swarm.edit_node("m2", lambda node: node.description.ClearField("protocols"))
+    with pytest.raises(WrongState, match=r"cannot push an image: .* m2"):
+        await swarm.push(ONE)
+    assert not swarm.store.view.cluster.pushed_images_format
