@@ -110,8 +110,9 @@ class LiveConnection:
         """A watch does not retract objects that it has sent, so new rules need a new cache."""
         while True:
             with contextlib.suppress(SwarmPyError):
-                await self._permissions.is_admin()  # loads the cluster-wide rules
-                if await self._permissions.refresh():
+                await self._cache.until_loaded()
+                namespaces = [row.name for row in self._cache.state.stacks.values()]
+                if await self._permissions.refresh(namespaces):
                     await self._close(CLOSE_RECONNECT)
                     return
             await self._clock.sleep(RULES_REFRESH_S)

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING, Grant, allows
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule
+
+WATCHED_NAMESPACES_MAX = 20
+"""Users who see more have cluster-wide roles, and those rules are always read."""
 
 
 class Permissions:
@@ -28,9 +33,14 @@ class Permissions:
     async def is_admin(self) -> bool:
         return await self.allows(EVERYTHING)
 
-    async def refresh(self) -> bool:
-        """Read the rules again, and return whether they have changed."""
+    async def refresh(self, visible: Sequence[str]) -> bool:
+        """Read the rules again, and return whether any that were read before have changed.
+
+        `visible` are the namespaces whose objects the user has been sent.
+        """
+        if await self.is_admin() and self._is_unrestricted:
+            return False
         known = dict(self._rules)
-        current = {namespace: await self._client.access_rules(namespace) for namespace in known}
-        self._rules.update(current)
-        return current != known
+        for namespace in {*known, *visible[:WATCHED_NAMESPACES_MAX]}:
+            self._rules[namespace] = await self._client.access_rules(namespace)
+        return any(self._rules[namespace] != rules for namespace, rules in known.items())

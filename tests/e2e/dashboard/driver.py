@@ -18,7 +18,7 @@ from tests.e2e.command_line import SWARMPY
 from tests.e2e.paths import REPO_ROOT
 
 AXE = REPO_ROOT / "frontend/node_modules/axe-core/axe.min.js"
-TIMEOUT_MS = 60_000
+TIMEOUT_MS = 30_000
 DESKTOP, PHONE = {"width": 1360, "height": 860}, {"width": 390, "height": 800}
 LOOKS = {"light": ("light", DESKTOP), "dark": ("dark", DESKTOP), "phone": ("light", PHONE)}
 

@@ -136,7 +136,7 @@ def test_a_crash_loop_is_explained_within_two_clicks_and_rolled_back(page: Page,
     check_page(page, "service-failing")
     page.get_by_role("link", name="History").click()
     newest = page.locator(".history > li").first
-    expect(newest).to_contain_text(re.compile("New start command.*by admin.*exit 3"))
+    expect(newest).to_contain_text(re.compile("New start command.*by system:admin.*exit 3"))
 
     page.locator(".page-head").get_by_role("button", name="Roll back").click()
     assert client.service("shop_api").spec == spec, "nothing happens before the confirmation"

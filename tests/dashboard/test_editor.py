@@ -1,0 +1,121 @@
+"""The stack editor against real managers."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from swarmpy.daemon.clock import SystemClock
+from swarmpy.dashboard.auth import Session
+from swarmpy.dashboard.cache import SwarmState
+from swarmpy.dashboard.pages import editor
+from swarmpy.dashboard.permissions import Permissions
+from swarmpy.dashboard.views import Params, ViewContext
+from swarmpy.errors import Clash, InvalidInput, NotFound, PermissionDenied, WrongState
+from swarmpy.manifest.load import load_stack
+from swarmpy.pb.control_pb2 import DeployStackResponse
+from swarmpy.pb.specs_pb2 import StackSpec
+from tests.manager.tenants import tenants
+
+SHOP = """\
+# The shop.
+services:
+  web:
+    image: web:${TAG:-1}
+    secrets: [word]
+    configs: [text, binary]
+    deploy: {replicas: 1}
+secrets:
+  word: {environment: WORD}
+configs:
+  text: {file: text}
+  binary: {file: binary}
+"""
+
+
+async def deploy_file(client, directory, **variables: str) -> None:
+    (directory / "shop.yaml").write_text(SHOP)
+    (directory / "text").write_text("costs $5\n")
+    (directory / "binary").write_bytes(b"\xff\x00")
+    environment = {"WORD": "canary", **variables}
+    await client.deploy(
+        load_stack([directory / "shop.yaml"], name="shop", environment=environment).spec
+    )
+
+
+async def source_of(client, name: str = "shop") -> dict:
+    params = Params({"name": name})
+    ctx = ViewContext(Session(client, ""), SwarmState(), Permissions(client), SystemClock(), params)
+    [found] = [item async for item in editor.source(ctx)]
+    return found
+
+
+async def plan(client, text: str) -> dict:
+    return await editor.plan(client, Params({"name": "shop", "text": text}))
+
+
+async def deploy(client, text: str, planned: dict) -> None:
+    await editor.deploy(client, Params({"name": "shop", "text": text, **planned}))
+
+
+async def test_an_edit_keeps_the_content_of_secrets_and_configs(tmp_path) -> None:
+    async with tenants() as swarm:
+        await deploy_file(swarm.admin, tmp_path)
+        assert await source_of(swarm.admin) == {"text": SHOP, "exported": False, "missing": []}
+        text = SHOP.replace("replicas: 1", "replicas: 2")
+        planned = await plan(swarm.admin, text)
+        [change] = planned["changes"]
+        assert change["fields"] == [["replicated.replicas", "1", "2"]]
+        assert "canary" not in json.dumps(planned)
+        assert swarm.service("shop_web").spec.replicated.replicas == 1
+        await deploy(swarm.admin, text, planned)
+        assert swarm.service("shop_web").spec.replicated.replicas == 2
+        assert [row.spec.data for row in swarm.store.view.secrets.by("family", "shop_word")] == [
+            b"canary"
+        ]
+        with pytest.raises(Clash):
+            await deploy(swarm.admin, SHOP, planned)
+
+
+async def test_a_file_that_depended_on_variables_is_exported_without_changes(tmp_path) -> None:
+    async with tenants() as swarm:
+        await deploy_file(swarm.admin, tmp_path, TAG="7")
+        found = await source_of(swarm.admin)
+        assert found["exported"]
+        assert "web:7" in found["text"]
+        assert "costs $$5" in found["text"]
+        assert "canary" not in found["text"]
+        assert (await plan(swarm.admin, found["text"]))["changes"] == []
+
+
+async def test_what_cannot_be_edited_is_refused() -> None:
+    async with tenants() as swarm:
+        with pytest.raises(WrongState, match="not deployed from a Compose file"):
+            await source_of(swarm.admin, "b")
+        with pytest.raises(PermissionDenied):
+            await plan(swarm.ed, "not: [yaml")
+        with pytest.raises(InvalidInput, match="larger than 1 MiB"):
+            await plan(swarm.admin, "#" * (editor.TEXT_MAX_BYTES + 1))
+        for index in ("", "0", "-1", "9" * 20):
+            with pytest.raises(InvalidInput, match="index"):
+                await deploy(swarm.admin, "services: {a: {image: a}}", {"index": index})
+        [error] = (await plan(swarm.admin, "services:\n  a: [\n"))["errors"]
+        assert error["line"] == 3
+
+
+async def test_only_a_stacks_own_content_can_be_kept() -> None:
+    async with tenants() as swarm:
+        spec = StackSpec(name="shop", secrets=[{"name": "b_pw"}])
+        with pytest.raises(NotFound, match="has no secret 'b_pw'"):
+            await swarm.admin.deploy(spec, keep_content=[("secret", "b_pw")])
+
+
+async def test_a_leader_that_would_store_empty_secrets_gets_no_write() -> None:
+    class OldLeader:
+        async def read(self, _method, request) -> DeployStackResponse:
+            assert request.dry_run
+            return DeployStackResponse()
+
+    with pytest.raises(WrongState, match="older version"):
+        await editor.Client(OldLeader()).deploy(StackSpec(), keep_content=[("secret", "a")])

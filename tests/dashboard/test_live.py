@@ -1,0 +1,144 @@
+"""Live views and actions over a real WebSocket and HTTP, against real managers."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import socket
+import urllib.error
+import urllib.request
+from contextlib import asynccontextmanager
+
+import pytest
+from websockets.asyncio.client import connect
+from websockets.exceptions import ConnectionClosed
+
+from swarmpy.daemon.clock import SystemClock
+from swarmpy.dashboard import live
+from swarmpy.dashboard.app import create_app
+from swarmpy.dashboard.auth import LocalAuthenticator
+from swarmpy.httpapi.server import serve_http
+from swarmpy.task_group import TaskGroup
+from swarmpy.testing import builders
+from tests.manager.one_manager import put
+from tests.manager.tenants import stack, tenants
+
+
+class Tab:
+    def __init__(self, address: str, connection) -> None:
+        self.address, self.connection, self._id = address, connection, 0
+
+    async def open(self, view: str, **params) -> dict:
+        """Subscribe to a view in place of the last one, and return its first message."""
+        await self.connection.send(json.dumps({"id": self._id}))
+        self._id += 1
+        await self.connection.send(json.dumps({"id": self._id, "view": view, "params": params}))
+        return await self.next()
+
+    async def next(self) -> dict:
+        async with asyncio.timeout(30):
+            while (message := json.loads(await self.connection.recv())).get("id") != self._id:
+                pass
+        return message.get("data") or message["error"]
+
+    async def post(self, action: str, body: object) -> tuple[int, dict]:
+        def send() -> tuple[int, dict]:
+            url = f"http://{self.address}/api/actions/{action}"
+            try:
+                response = urllib.request.urlopen(url, json.dumps(body).encode(), timeout=30)
+            except urllib.error.HTTPError as error:
+                response = error
+            with response:
+                return response.status, json.load(response)
+
+        return await asyncio.to_thread(send)
+
+
+@asynccontextmanager
+async def open_tab(client):
+    app = create_app(LocalAuthenticator(client), SystemClock())
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        async with TaskGroup() as group:
+            server = group.create_task(serve_http(listener, app, ws="wsproto"))
+            async with connect(f"ws://{address}/api/live") as connection:
+                yield Tab(address, connection)
+            server.cancel()
+
+
+def names(page: dict) -> list[str]:
+    return [row["name"] for row in page["rows"]]
+
+
+def labels(service: dict) -> list[str]:
+    return [offer["label"] for offer in service["offers"]]
+
+
+async def test_a_view_is_sent_again_when_an_action_changes_it() -> None:
+    async with tenants() as swarm, open_tab(swarm.admin) as tab:
+        assert (await tab.open("service", id="b_web"))["wanted"] == 1
+        assert (await tab.post("scale_service", {"id": "b_web", "replicas": 3}))[0] == 200
+        assert (await tab.next())["wanted"] == 3
+
+
+async def test_lists_are_searched_and_paged_on_the_server() -> None:
+    async with tenants() as swarm, open_tab(swarm.admin) as tab:
+        service = swarm.service("b_web")
+        await put(
+            swarm.store, tasks=[builders.task(f"t{n}", of=service, slot=n) for n in range(1, 121)]
+        )
+        first = await tab.open("tasks")
+        assert (first["total"], names(first)) == (120, [f"b_web.{n}" for n in range(1, 51)])
+        past_the_end = await tab.open("tasks", offset=5000)
+        assert (past_the_end["offset"], len(past_the_end["rows"])) == (100, 20)
+        assert names(await tab.open("tasks", search="B_WEB.120")) == ["b_web.120"]
+
+
+async def test_an_account_sees_and_is_offered_only_what_it_may() -> None:
+    async with tenants() as swarm:
+        await swarm.admin.apply_objects(stack("a", services=[builders.service_spec("a_own")]))
+        async with open_tab(swarm.ed) as tab:
+            assert names(await tab.open("services")) == ["a_own"]
+            assert names(await tab.open("stacks")) == ["a"]
+            assert [row["stack"] for row in (await tab.open("activity"))["deploys"]] == ["a"]
+            assert labels(await tab.open("service", id="a_own")) == [
+                "Scale",
+                "Restart",
+                "Pause updates",
+            ]
+            assert not (await tab.open("stack", id="a"))["can_deploy"]
+            assert (await tab.open("service", id="b_web"))["kind"] == "NotFound"
+            assert (await tab.open("node_map"))["kind"] == "PermissionDenied"
+        await swarm.bind("view", "b")
+        async with open_tab(swarm.ed) as tab:
+            assert labels(await tab.open("service", id="b_web")) == []
+            assert (await tab.post("restart_service", {"id": "b_web"}))[0] == 403
+
+
+async def test_the_socket_closes_when_the_rules_change(monkeypatch) -> None:
+    monkeypatch.setattr(live, "RULES_REFRESH_S", 0.05)
+    async with tenants() as swarm, open_tab(swarm.ed) as tab:
+        await tab.open("stacks")
+        await tab.connection.recv()  # a heartbeat; the rules have been read several times since
+        await swarm.bind("view", "a")
+        async with asyncio.timeout(30):
+            await tab.connection.wait_closed()
+        assert tab.connection.close_code == live.CLOSE_RECONNECT
+
+
+async def test_bad_input_gets_an_error_and_changes_nothing() -> None:
+    async with tenants() as swarm, open_tab(swarm.admin) as tab:
+        before = swarm.service("b_web")
+        for replicas in (-1, 1.5, "2", True, None, 2**64):
+            assert (await tab.post("scale_service", {"id": "b_web", "replicas": replicas}))[
+                0
+            ] == 400
+        for body in ([], {}, {"id": ""}, {"id": "\ud800"}):
+            assert (await tab.post("restart_service", body))[0] == 400
+        assert (await tab.post("nothing", {}))[0] == 404
+        assert swarm.service("b_web") == before
+        assert (await tab.open("nothing"))["kind"] == "NotFound"
+        assert (await tab.open("tasks", offset="x"))["kind"] == "InvalidInput"
+        await tab.connection.send("[")
+        with pytest.raises(ConnectionClosed):
+            await tab.next()
