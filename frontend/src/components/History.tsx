@@ -69,7 +69,7 @@ function Entry({ revision }: { revision: Revision }) {
           </div>
           <div class="muted small">
             {reason && `${capitalize(reason)} · `}
-            {by && `by ${userName(by)} · `}
+            {by && `${reason ? "by" : "By"} ${userName(by)} · `}
             <Time ms={revision.at_ms} />
           </div>
         </div>

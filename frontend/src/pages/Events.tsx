@@ -18,13 +18,23 @@ export function EventSubject({ event }: { event: SwarmEvent }) {
 }
 
 const COLUMNS: Column<SwarmEvent>[] = [
-  { title: "Object", cell: (event) => <EventSubject event={event} /> },
+  { title: "Object", cell: (event) => <EventSubject event={event} />, optional: true },
   {
     title: "Event",
     cell: (event) => <Badge tone={event.tone}>{words(event.reason)}</Badge>,
     optional: true,
   },
-  { title: "Message", cell: (event) => <span class="wrap">{event.message}</span> },
+  {
+    title: "Message",
+    cell: (event) => (
+      <div class="wrap">
+        <div class="phone-only">
+          <EventSubject event={event} />
+        </div>
+        {event.message}
+      </div>
+    ),
+  },
   { title: "Time", cell: (event) => <Time ms={event.at_ms} /> },
 ];
 

@@ -101,7 +101,8 @@ export function Services() {
 function Problems({ service }: { service: ServiceDetail }) {
   const { failure, status, can } = service;
   const all = useView<Health>("health", { id: service.id }).data?.problems ?? [];
-  const problems = all.filter((problem) => !failure || problem.reason !== "TasksFailing");
+  const shownElsewhere = [failure && "TasksFailing", service.rollout?.total && "RolloutPaused"];
+  const problems = all.filter((problem) => !shownElsewhere.includes(problem.reason));
   return (
     <>
       {failure && (
@@ -124,7 +125,9 @@ function Problems({ service }: { service: ServiceDetail }) {
         </Notice>
       ))}
       {!failure && !problems.length && status[1] !== "info" && status[2] && (
-        <Notice tone={status[1]} title={capitalize(status[2])} />
+        <Notice tone={status[1]} title={capitalize(status[0])}>
+          {status[2]}
+        </Notice>
       )}
     </>
   );

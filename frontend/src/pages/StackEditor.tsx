@@ -109,6 +109,9 @@ function Editor({ source, stack }: { source: Source; stack: string }) {
     event.preventDefault();
     const result = await run<Plan>("plan_stack", {});
     if (result) setPlanned({ name, text, plan: result });
+    requestAnimationFrame(() =>
+      document.querySelector(".plan")?.scrollIntoView({ block: "nearest" }),
+    );
   }
   async function deploy(reason: string) {
     const params = { index: plan?.index, digests: plan?.digests, reason };
@@ -176,7 +179,7 @@ function Editor({ source, stack }: { source: Source; stack: string }) {
             />
           </div>
         </form>
-        <div class="column" aria-live="polite">
+        <div class="column plan" aria-live="polite">
           {error && <ErrorNotice error={error} />}
           {plan && <Messages tone="bad" noun="error" items={plan.errors} onJump={jumpTo} />}
           {!plan?.errors.length && (

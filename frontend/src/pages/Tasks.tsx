@@ -130,14 +130,14 @@ const VERDICT_COLUMNS: Column<Verdict>[] = [
 ];
 
 /** The scheduler's verdict on each node, for a task or a service. */
-export function Placement({ id }: { id: string }) {
+export function Placement({ id, brief }: { id: string; brief?: boolean }) {
   return (
     <Card flush>
       <Loaded view={useView<Explanation>("placement", { id })}>
         {({ summary, task }) => (
           <>
             <div class="card-body wrap">
-              <p>{summary}</p>
+              <p>{brief ? "The scheduler checked each node:" : summary}</p>
               {task?.nearest_miss && (
                 <p>
                   <strong>Nearest miss:</strong> {task.nearest_miss}
@@ -216,7 +216,7 @@ export function TaskPage({ id }: PageProps) {
         const placement = task.can_explain && {
           id: "placement",
           label: "Placement",
-          render: () => <Placement id={task.id} />,
+          render: () => <Placement id={task.id} brief={task.pending} />,
         };
         return (
           <Page
@@ -228,7 +228,8 @@ export function TaskPage({ id }: PageProps) {
             badge={<StatusBadge status={task.status} />}
           >
             {reason && (
-              <Notice tone={tone} title={capitalize(reason)}>
+              <Notice tone={tone} title={capitalize(label)}>
+                <p>{reason}</p>
                 {tone === "bad" && task.can.logs && outputId && <LastOutput id={outputId} />}
               </Notice>
             )}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from functools import partial
 
@@ -129,6 +130,17 @@ async def node(ctx: ViewContext) -> Json:
     }
 
 
+async def usage(ctx: ViewContext) -> Json:
+    """Return node ID -> the cores and bytes that its tasks used at the latest sample."""
+    history = await ctx.client.metric_history(nodes=True, latest_only=True)
+    latest = {
+        item.node_id: [*item.cpu_cores[-1:], *item.memory_bytes[-1:]] for item in history.series
+    }
+    return {
+        key: pair for key, pair in latest.items() if len(pair) == 2 and math.isfinite(sum(pair))
+    }
+
+
 def _offers(state: SwarmState, node: Node) -> Iterator[Offer]:
     offer = partial(Offer, params={"id": node.id}, permission=EVERYTHING)
     if node.spec.availability in {AVAILABILITY_DRAIN, AVAILABILITY_PAUSE}:
@@ -152,6 +164,7 @@ async def activate(client: Client, params: Params) -> Json:
 
 VIEWS = {
     "node_map": View(node_map, TABLES),
+    "node_usage": View(usage, refresh_s=10),
     "nodes": View(nodes, TABLES),
     "node": View(node, (*TABLES, "volumes")),
 }

@@ -108,7 +108,9 @@ def _event(state: SwarmState, event: Event) -> Json:
         "at_ms": event.created_at_ms,
         "tone": "warn" if event.level == EVENT_LEVEL_WARNING else "neutral",
         "reason": event.reason,
-        "name": event.object_name,
+        "name": state.hostname(event.object_id)
+        if event.object_id in state.nodes
+        else event.object_name,
         "message": event.message,
         "link": link,
     }

@@ -30,7 +30,6 @@ from swarmpy.dashboard.pages.tasks import images_of, is_up_to_date, pod_rights, 
 from swarmpy.dashboard.status import (
     URGENCY,
     Status,
-    is_pending,
     name_of_task,
     service_status,
     tally_of,
@@ -130,7 +129,6 @@ async def service(ctx: ViewContext) -> Json:
             networks[item.network].spec.name if item.network in networks else item.network
             for item in spec.task.networks
         ],
-        "pending": sum(map(is_pending, tasks)),
         "failure": _last_failure(state, tasks) if row["status"].tone in {"bad", "warn"} else None,
         "rollout": _rollout(state, found, tasks),
         "can": await pod_rights(ctx, row["stack"], spec.name),

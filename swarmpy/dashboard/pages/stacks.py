@@ -74,7 +74,9 @@ async def stack(ctx: ViewContext) -> Json:
         for page, table in OBJECT_TABLES.items()
     }
     is_admin = await ctx.permissions.is_admin()
-    return {**_row(ctx, found, services), "objects": objects, "can_deploy": is_admin}
+    is_compose = bool(found.source) or not all(row.spec.task.HasField("pod") for row, _ in services)
+    can_deploy = is_admin and is_compose
+    return {**_row(ctx, found, services), "objects": objects, "can_deploy": can_deploy}
 
 
 def _changes(ctx: ViewContext, before: StackRevision, after: StackRevision) -> list[list[str]]:

@@ -199,7 +199,7 @@ async def placement(ctx: ViewContext) -> Json:
         "task": {
             "id": first.task.id,
             "name": name_of_task(ctx.state, first.task),
-            "nearest_miss": first.nearest_miss,
+            "nearest_miss": "" if first.nearest_miss in explanation.summary else first.nearest_miss,
             "nodes": nodes,
             "node_count": len(first.nodes),
         },

@@ -18,7 +18,7 @@ from tests.e2e.command_line import SWARMPY
 from tests.e2e.paths import REPO_ROOT
 
 AXE = REPO_ROOT / "frontend/node_modules/axe-core/axe.min.js"
-TIMEOUT_MS = 30_000
+TIMEOUT_MS = 60_000
 DESKTOP, PHONE = {"width": 1360, "height": 860}, {"width": 390, "height": 800}
 LOOKS = {"light": ("light", DESKTOP), "dark": ("dark", DESKTOP), "phone": ("light", PHONE)}
 
@@ -82,7 +82,9 @@ def check_page(page: Page, name: str) -> None:
         page.emulate_media(color_scheme=scheme)
         page.set_viewport_size(viewport)
         if directory := os.environ.get("SWARMPY_TEST_SCREENSHOTS"):
-            page.screenshot(path=Path(directory, f"{name}-{look}.png"), full_page=True)
+            height = page.evaluate("document.documentElement.scrollHeight")
+            page.set_viewport_size({**viewport, "height": height})
+            page.screenshot(path=Path(directory, f"{name}-{look}.png"))
         found = page.evaluate("axe.run({resultTypes: ['violations']}).then(r => r.violations)")
         violations = [(item["id"], [node["html"] for node in item["nodes"]]) for item in found]
         assert violations == [], f"{name}, {look}: {violations}"

@@ -127,7 +127,7 @@ def test_a_crash_loop_is_explained_within_two_clicks_and_rolled_back(page: Page,
     spec.task.containers[0].command[:] = ["sh", "-c", script]
     client.update_service("shop_api", spec, reason="new start command")
     problem = page.locator(".problems").get_by_role("link", name="shop_api Tasks failing")
-    expect(problem).to_contain_text("3")
+    expect(problem).to_contain_text("exit code 3")
     check_page(page, "overview")
 
     problem.click()
@@ -224,11 +224,43 @@ def test_a_stack_is_edited_planned_and_deployed_against_the_plan(page: Page, swa
     check_page(page, "stack-history")
 
 
-@pytest.mark.parametrize("route", ["stacks", "stacks/shop", "tasks", "nodes", "events"])
-def test_lists_are_accessible(page: Page, route: str) -> None:
-    go(page, route)
-    expect(page.locator("tbody tr").first).to_be_visible()
-    check_page(page, route.replace("/", "-"))
+def test_every_list_is_accessible(page: Page) -> None:
+    for route in ("stacks", "stacks/shop", "tasks", "nodes", "events"):
+        go(page, route)
+        expect(page.get_by_role("heading", level=1)).to_have_text(re.compile(route[-4:]))
+        expect(page.locator("tbody tr").first).to_be_visible()
+        check_page(page, route.replace("/", "-"))
+
+
+@pytest.mark.long
+def test_a_stack_is_created_and_rolled_back_and_a_removal_asks_first(page: Page, client) -> None:
+    one = "services:\n  a: {image: 'swarmpy/hello:1'}\n"
+    go(page, "stacks")
+    page.get_by_role("link", name="New stack").click()
+    page.get_by_label("Stack name").fill("new")
+    editor = page.get_by_role("textbox", name="Compose file")
+    try:
+        editor.fill(one + "  b: {image: 'swarmpy/hello:1', deploy: {replicas: 0}}")
+        editor.press("Control+Enter")
+        expect(page.get_by_text("This starts 1 task")).to_be_visible()
+        check_page(page, "editor-new")
+        page.get_by_role("button", name="Deploy").click()
+        page.get_by_role("link", name="Edit").click()
+        editor.fill(one)
+        editor.press("Control+Enter")
+        page.get_by_role("button", name="Deploy").click()
+        expect(page.get_by_label("Remove 1 object")).to_be_focused()
+        page.get_by_label("Remove 1 object").check()
+        page.get_by_role("button", name="Deploy").click()
+        expect(page.get_by_role("link", name="new_a")).to_be_visible()
+        expect(page.get_by_role("link", name="new_b")).to_have_count(0)
+        page.get_by_role("link", name="History").click()
+        page.get_by_role("button", name="Roll back").click()
+        confirm(page, "Roll back")
+        expect(page.get_by_role("heading", name="Revision 3")).to_be_visible()
+        assert client.service("new_b").spec.replicated.replicas == 0
+    finally:
+        client.remove_stack("new")
 
 
 def test_a_node_is_drained_and_activated(page: Page) -> None:
