@@ -11,7 +11,7 @@ from contextlib import aclosing
 from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
 from swarmpy.errors import NotFound
-from swarmpy.kubernetes.apiserver.reading import Listing, next_listing
+from swarmpy.kubernetes.apiserver.live_objects import LiveObjects
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.kinds import KINDS, find_kind
@@ -42,12 +42,12 @@ class BrowsableKind:
 
     async def watch_list(self, client: Client) -> AsyncGenerator[Iterable[Object], None]:
         """Yield all objects that the managers send to this user, again after each change."""
-        picture, listing, resource = Picture(), Listing(0, {}), ResourcePath(self._kind)
+        objects = LiveObjects(self._kind, None)
         watch = client.watch(self._kind.tables, kubernetes=stored_filter([self._kind]))
         async with aclosing(watch) as batches:
             async for changes in batches:
-                listing = next_listing(listing, picture, changes, resource)
-                yield listing.by_uid.values()
+                objects.apply(changes)
+                yield objects.by_uid.values()
 
     def pictures(self, client: Client, namespace: str) -> AsyncGenerator[Picture, None]:
         """Yield the state that `describe` needs, again after each change."""
