@@ -53,7 +53,9 @@ def restore_node(
         )
     if requested is not None:
         return _ready(volume, requested)
-    usable = sorted(filter(is_schedulable, nodes.values()), key=lambda item: item.id)
+    usable = sorted(
+        filter(is_schedulable, nodes.values()), key=lambda item: (len(item.spec.taints), item.id)
+    )
     if not usable:
         raise WrongState(f"no node is available for volume {name!r}", remedy="swarmpy node ls")
     if len(usable) > 1 and (has_constraints or volume.spec.scope == VOLUME_SCOPE_NODE):

@@ -11,6 +11,7 @@ expires and the tasks start again.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -168,6 +169,10 @@ async def hold_volume(
                 failure = error
             renewal.cancel()
     finally:
-        await hold.release()
+        try:
+            await hold.release()
+        except asyncio.CancelledError:  # gRPC ends a lost client's stream, and then cancels
+            await hold.release()
+            raise
     if failure is not None:
         raise failure

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import io
+import os
 import tarfile
 from collections.abc import Mapping
 
@@ -88,7 +89,7 @@ def plain_tar(files: Mapping[str, bytes]) -> bytes:
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for path, data in files.items():
             member = tarfile.TarInfo(path)
-            member.size = len(data)
+            member.size, member.uid, member.gid = len(data), os.getuid(), os.getgid()
             archive.addfile(member, io.BytesIO(data))
     return buffer.getvalue()
 

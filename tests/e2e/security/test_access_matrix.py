@@ -4,10 +4,11 @@ docs/operations/security.md has the same table.
 """
 
 import http.client
+import io
 import json
 import ssl
 import subprocess
-from contextlib import closing
+from contextlib import closing, nullcontext
 
 import pytest
 from websockets.exceptions import InvalidStatus
@@ -19,6 +20,7 @@ from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
 from swarmpy.pb.control_pb2 import ObjectName
+from swarmpy.testing.conformance.volume_data import plain_tar
 from tests.e2e.cluster import until
 from tests.e2e.kubernetes.test_kubernetes_api import KUBECTL
 from tests.e2e.loopback import loopback_swarm
@@ -202,6 +204,23 @@ def test_a_role_allows_exactly_its_operations_and_denials_are_audited(setup, rol
         else:
             allowed.add(operation)
     assert (tried, allowed) == (EVERYTHING, ALLOWED[role][namespace])
+
+
+@pytest.mark.parametrize("namespace", [OWN, FOREIGN])
+@pytest.mark.parametrize("role", ALLOWED)
+def test_only_roles_that_may_exec_can_back_up_and_restore_volumes(setup, role, namespace):
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+    declared = resource("PersistentVolumeClaim", role, namespace, spec=claim)
+    setup.admin.apply_objects(request_for(declared))
+    volume, is_allowed = f"{namespace}_{role}", "exec" in ALLOWED[role][namespace]
+    with SyncClient.connect(f"{setup.address}:2378", identity=setup.identity(role)) as client:
+        for verb, call in (("restore", client.restore_volume), ("backup", client.backup_volume)):
+            denied = pytest.raises(PermissionDenied, match=f"persistentvolumeclaims/{verb}")
+            with nullcontext() if is_allowed else denied:
+                call(volume, io.BytesIO(plain_tar({"file": b"data"})))
+            query = AuditQuery(user=f"{OWN}:{role}", verb=verb, object=f"volume/{volume}")
+            outcome = setup.admin.audit_entries(query).entries[-1].outcome
+            assert (outcome == AUDIT_OUTCOME_DENIED) != is_allowed
 
 
 @pytest.fixture

@@ -21,8 +21,8 @@ import pytest
 from swarmpy.core.container.volume_archive import ArchiveVerifier
 from swarmpy.errors import InvalidInput, StorageCorrupt, StorageFull, WrongState
 from swarmpy.interfaces.volume_data import Staging
-from swarmpy.runtime.volume_data.archive_writer import write_archive
-from swarmpy.runtime.volume_data.entry import Totals
+from swarmpy.runtime.volume_data.archive_writer import _headers, write_archive
+from swarmpy.runtime.volume_data.entry import Entry, Totals
 from swarmpy.runtime.volume_data.staging import opened
 from swarmpy.testing.conformance.volume_data import (
     BufferStream,
@@ -109,6 +109,19 @@ async def test_archives_of_every_format_version_can_be_restored(target, golden):
     assert (await restore(*target.side, golden.read_bytes())).warnings == ()
     expected = golden.with_name(golden.name.replace(".tar.gz", ".json"))
     assert describe(target.root) == json.loads(expected.read_text())
+
+
+async def test_sizes_beyond_the_8_gib_of_a_ustar_header(source, target, tmp_path):
+    size = 20 << 30
+    write_sparse(source.root / "sparse", size, [size - 4096])
+    await restore(*target.side, await export(*source.side))
+    with (target.root / "sparse").open("rb") as file:
+        assert (file.seek(-4096, os.SEEK_END), file.read(7)) == (size - 4096, b"data at")
+
+    with (tmp_path / "dense.tar").open("wb") as file:
+        file.write(_headers(Entry(b"dense", stat.S_IFREG), size, {}))
+        file.truncate(file.tell() + size + 10240)
+    assert tar("-tvf", tmp_path / "dense.tar").split()[2] == b"%d" % size
 
 
 async def test_a_newer_format_version_is_refused(source, target):
