@@ -245,7 +245,7 @@ class SshProcess:
 
     async def _show_notices(self) -> None:
         """Prompts go to the terminal directly, but a server's instructions go to stderr."""
-        while sys.stderr is not None and sys.stderr.isatty():  # type: ignore[redundant-expr]
+        while sys.stderr is not None and sys.stderr.isatty():
             await asyncio.sleep(NOTICE_S)
             text = self._messages()
             new, self._shown = text[self._shown :], len(text)
