@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import os
+import subprocess
 import sys
-from contextlib import AsyncExitStack
-from pathlib import Path
+from contextlib import AsyncExitStack, suppress
 
 import psutil
 import pytest
@@ -31,7 +31,7 @@ bare) exec env PATH=/nowhere /bin/sh -c "exec swarmpy" ;;
 esac
 [ -d {root}/$2 ] || {{ echo "ssh: connect to host $2 port 22: No route to host" >&2; exit 255; }}
 echo "output of a start-up file"
-exec swarmpy dial-stdio {root}/$2/s.sock
+exec {python} -m swarmpy dial-stdio {root}/$2/s.sock
 """
 
 
@@ -72,16 +72,21 @@ def test_the_command_line_quotes_the_command_and_keeps_the_users_timeouts():
 
 
 def ssh_processes():
-    children = psutil.Process().children(recursive=True)
-    return [child for child in children if child.name() in {"ssh", "swarmpy", "sleep"}]
+    """Return the stand-in's processes, which replace themselves with their command."""
+    found = []
+    for child in psutil.Process().children():
+        with suppress(psutil.Error):
+            if child.name() in {"ssh", "sleep"} or "dial-stdio" in child.cmdline():
+                found.append(child)
+    return found
 
 
 @pytest.fixture
 async def start_manager(tmp_path, monkeypatch, no_contexts):
     """Return a function that serves a fake swarm at a host, and returns what stops it."""
-    (tmp_path / "ssh").write_text(STAND_IN.format(root=tmp_path))
+    (tmp_path / "ssh").write_text(STAND_IN.format(root=tmp_path, python=sys.executable))
     (tmp_path / "ssh").chmod(0o755)
-    monkeypatch.setenv("PATH", f"{tmp_path}:{Path(sys.executable).parent}:{os.environ['PATH']}")
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     async with AsyncExitStack() as servers:
 
         async def start(host, control, advertised=""):
@@ -165,6 +170,13 @@ async def test_cancelling_a_login_ends_ssh(start_manager):
     connecting.cancel()
     await asyncio.wait([connecting])
     assert ssh_processes() == []
+
+
+def test_dial_stdio_does_not_load_the_cli():
+    argv = [sys.executable, "-X", "importtime", "-m", "swarmpy", "dial-stdio", "/nowhere"]
+    messages = subprocess.run(argv, capture_output=True, text=True, check=False).stderr
+    assert "error: no node daemon is listening at /nowhere" in messages
+    assert [name for name in ("typer", "grpc", "asyncio") if name in messages] == []
 
 
 async def test_a_missing_ssh_is_explained(monkeypatch):

@@ -23,7 +23,7 @@ from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.table import Columns
 from swarmpy.client import contexts
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.types_pb2 import NodeRole, NodeState
+from swarmpy.pb.types_pb2 import NodeState
 
 app = group_app(
     "Set up, upgrade and remove hosts over SSH.\n\nThe commands use the system's ssh, and log in "
@@ -166,13 +166,14 @@ def ls(flags: ListFlags) -> None:
         {
             "id": node.id,
             "hostname": node.description.hostname,
-            "role": enum_value_name(NodeRole.DESCRIPTOR, node.role),
+            "role": "manager" if node.HasField("manager") else "worker",
             "state": enum_value_name(NodeState.DESCRIPTOR, node.status.state),
             "version": node.description.swarmpy_version,
             "ssh": recorded.get(node.id, ""),
         }
-        for node in sorted(nodes, key=lambda node: (-node.role, node.description.hostname))
+        for node in nodes
     ]
+    rows.sort(key=lambda row: (row["role"], row["hostname"]))
     render.listing(rows, _COLUMNS, lambda row: row["id"], flags, dict)
 
 

@@ -25,7 +25,12 @@ from tests.e2e.upgrade.installer import offline_pip
 
 PYTHON = Path(sys.executable).resolve()
 COMMAND_S = 300
-SUDO_USER, PLAIN_USER = "deploy", "guest"
+SUDO_USER, LIMITED_USER, PLAIN_USER = "deploy", "limited", "guest"
+SUDOERS = f"""
+{SUDO_USER} ALL=(ALL) NOPASSWD: ALL
+{LIMITED_USER} ALL=(root) NOPASSWD: /usr/local/bin/swarmpy dial-stdio
+{PLAIN_USER} ALL=(ALL) ALL
+"""
 
 PRIVATE_FILES = """
 set -eu
@@ -98,13 +103,11 @@ def start_sshd(host: Host, client_key: str, pip: dict[str, str], *, forwards: bo
     config = SSHD_CONFIG.format(root=host.root, forwarding_disabled="no" if forwards else "yes")
     (host.root / "sshd_config").write_text(config)
     write(host, "/etc/ssh/test_keys", client_key)
-    write(
-        host, "/etc/sudoers", f"{SUDO_USER} ALL=(ALL) NOPASSWD: ALL\n{PLAIN_USER} ALL=(ALL) ALL\n"
-    )
+    write(host, "/etc/sudoers", SUDOERS)
     links = pip["PIP_FIND_LINKS"]
     write(host, "/etc/pip.conf", f"[global]\nno-index = true\nfind-links = {links}\n")
     host.exec("usermod", "--password", "*", "root")
-    for user in (SUDO_USER, PLAIN_USER):
+    for user in (SUDO_USER, LIMITED_USER, PLAIN_USER):
         host.exec("useradd", "-m", "-b", "/mnt", "-p", "*", "-s", "/bin/bash", user)
     write(host, f"/mnt/{SUDO_USER}/.bashrc", "echo 'a start-up file that prints'\n")
     script = f'hostname {host.name}; exec "$0" -D -e -f {host.root}/sshd_config'

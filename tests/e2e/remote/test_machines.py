@@ -22,7 +22,7 @@ from swarmpy import __version__
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.hosts import NET, Host
 from tests.e2e.remote import ssh_hosts
-from tests.e2e.remote.ssh_hosts import PLAIN_USER, SUDO_USER, Laptop, wait_for
+from tests.e2e.remote.ssh_hosts import LIMITED_USER, PLAIN_USER, SUDO_USER, Laptop, wait_for
 from tests.e2e.upgrade.installer import copy_checkout, edit
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
@@ -40,6 +40,14 @@ DOCKERFILE = """
 FROM swarmpy/hello:1
 COPY index.html /site/
 CMD ["sh", "-c", "echo serving; exec httpd -f -p 80 -h /site"]
+"""
+NODES_VIEW = """
+import sys
+from websockets.sync.client import connect
+origin = "http://" + sys.argv[1].split("/")[2]
+with connect(sys.argv[1], origin=origin, proxy=None) as socket:
+    socket.send('{"id": 1, "view": "nodes"}')
+    print(next(message for message in socket if '"id"' in message))
 """
 PAGE = "built on the laptop\n"
 
@@ -162,7 +170,7 @@ def test_logs_exec_and_the_kubectl_commands_work_through_ssh(site):
     assert swarmpy("service", "logs", "--raw", "shop_web").stdout.count("serving") == 3
     pod = swarmpy("get", "pods", "-n", "shop", "-o", "name").stdout.split()[0]
     text = "0123456789abcdef" * 200_000
-    through_sudo = {"SWARMPY_HOST": f"ssh://{SUDO_USER}@h2"}
+    through_sudo = {"SWARMPY_HOST": f"ssh://{LIMITED_USER}@h2"}
     echoed = swarmpy("exec", "-n", "shop", "-i", pod, "--", "cat", stdin=text, **through_sudo)
     assert echoed.stdout == text
     swarmpy(
@@ -180,7 +188,8 @@ def test_port_forward_and_the_dashboard_work_through_ssh(site):
     with running(laptop, "ui", "--no-browser") as process:
         url = read_until(process, r"http://\S+")[0]
         assert "<html" in laptop.fetch(url).lower()
-        assert '"h3"' in laptop.fetch(url.replace("/ui/", "/api/v1/nodes"))
+        live = url.replace("http:", "ws:") + "api/live"
+        assert '"h3"' in laptop.host.exec(sys.executable, "-c", NODES_VIEW, live)
 
 
 def test_a_killed_client_leaves_no_process_on_either_side(site):
@@ -207,6 +216,19 @@ def test_the_users_aliases_and_jump_hosts_apply(site):
     with ssh_config(site.laptop, config):
         assert len(site.nodes(SWARMPY_HOST="ssh://production")) == 3
     assert log.read_text().count(f"from {site.hosts[2].address} ") > logins
+    wait_for(lambda: not site.laptop.ssh_processes())
+
+
+def test_commands_can_share_the_users_persistent_connection(site):
+    config = "ControlMaster auto\nControlPath ~/.ssh/control-%C\nControlPersist 5m\n"
+    log = site.hosts[0].root / "sshd.log"
+    logins = log.read_text().count("Accepted publickey")
+    with ssh_config(site.laptop, config):
+        try:
+            assert site.nodes() == site.nodes()
+        finally:
+            site.laptop.host.exec("ssh", "-O", "exit", "root@h1", check=False)
+    assert log.read_text().count("Accepted publickey") == logins + 1
     wait_for(lambda: not site.laptop.ssh_processes())
 
 
