@@ -14,6 +14,7 @@ import threading
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from statistics import median
 from typing import Final
@@ -100,7 +101,14 @@ class Bench:
         self._scale(1)
         row("volume move with a running writer", f"{self._move():.2f} s")
         move = self._volume().move
-        row("from its stop to the switch", f"{(move.switched_at_ms - move.stopped_at_ms) / 1e3} s")
+        times_ms = (
+            move.started_at_ms,
+            move.stopped_at_ms,
+            move.switched_at_ms,
+            move.progressed_at_ms,
+        )
+        phases = ", ".join(f"{(end - start) / 1e3:.2f} s" for start, end in pairwise(times_ms))
+        row("its live copy, stop to switch, switch to healthy", phases)
         self._scale(0)
         self._swarmpy("service", "rm", "writer")
         self._swarmpy("volume", "rm", "--force", "data")

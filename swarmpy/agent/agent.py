@@ -150,7 +150,6 @@ class Agent:
 
     def __post_init__(self) -> None:
         self.transfers = NodeTransfers(self.transport, self.clock, self.transfer_port)
-        VolumeMoveHandlers(self.runtime, self.transfers, self.clock).register()
 
     def tasks(self) -> list[Task]:
         """Return the local tasks, each with its last reported status."""
@@ -211,6 +210,7 @@ class Agent:
             supports_overlays=not self.overlay.unable,
         )
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
+        VolumeMoveHandlers(self.runtime, self.transfers, self.clock, context.images).register()
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock)
         self._worker = worker = Worker(context, routes, volumes)
         components = SessionComponents(

@@ -10,44 +10,53 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from swarmpy.agent.images.lazy import PushedImages
+from swarmpy.agent.tasks.dependencies import DependencyCache
 from swarmpy.core.volumes import transfers as kinds
 from swarmpy.errors import AlreadyExists, InUse, SwarmPyError, Unavailable
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.interfaces.transfer import Transfers, TransferStream
 from swarmpy.interfaces.volume_data import CopyResult, Progress, Staging
+from swarmpy.pb.dispatcher_pb2 import AssignmentSet
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_move_pb2 import SyncProgress
+from swarmpy.rpc.transfer_stream import in_background
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
 PROGRESS_S: Final = 1.0
+PULLING_S: Final = 30.0
 UNUSED_WAIT_S: Final = 15.0
 """How long the final pass waits for containers that the managers no longer know to stop."""
 UNUSED_POLL_S: Final = 0.25
 CONFIRMED: Final = b"confirmed"
 """The source's last frame. In the final pass, it confirms that nothing had the volume mounted."""
 
-Step = Callable[[Volume, Progress], Awaitable[None]]
+Step = Callable[[bytes, Progress], Awaitable[None]]
 
 
 class VolumeMoveHandlers:
     """The handlers of a move's streams. They keep no state: the leader repeats a lost step."""
 
-    def __init__(self, runtime: Runtime, transfers: Transfers, clock: Clock) -> None:
+    def __init__(
+        self, runtime: Runtime, transfers: Transfers, clock: Clock, images: PushedImages | None
+    ) -> None:
         self._runtime = runtime
+        self._images = images
         self._transfers = transfers
         self._clock = clock
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        """By volume id. A step that the leader has abandoned ends before the next one begins."""
+        """By subject. A step that the leader has abandoned ends before the next one begins."""
 
     def register(self) -> None:
+        self._transfers.serve(kinds.IMAGES, partial(self._serve, self._pull_images))
         self._transfers.serve(kinds.SYNC, partial(self._serve, self._sync))
         self._transfers.serve(kinds.COMMIT, partial(self._serve, self._commit))
         self._transfers.serve(kinds.CLEAN, partial(self._serve, self._clean))
         self._transfers.serve(kinds.SOURCE, self._serve_source)
 
-    async def _serve(self, step: Step, stream: TransferStream, volume_id: str) -> None:
+    async def _serve(self, step: Step, stream: TransferStream, subject: str) -> None:
         """Run a step for the leader and report its progress. Cancel it if the leader is gone."""
         request = await stream.receive()
         if request is None:
@@ -70,9 +79,9 @@ class VolumeMoveHandlers:
             raise Unavailable("the leader has abandoned the transfer")
 
         try:
-            async with self._locks.setdefault(volume_id, asyncio.Lock()), TaskGroup() as group:
+            async with self._locks.setdefault(subject, asyncio.Lock()), TaskGroup() as group:
                 helpers = [group.create_task(report()), group.create_task(watch_leader())]
-                await step(Volume.FromString(request), on_progress)
+                await step(request, on_progress)
                 for helper in helpers:
                     helper.cancel()
         except ExceptionGroup as errors:
@@ -82,7 +91,28 @@ class VolumeMoveHandlers:
         progress.complete = True
         await stream.send(progress.SerializeToString())
 
-    async def _sync(self, volume: Volume, progress: Progress) -> None:
+    async def _pull_images(self, request: bytes, progress: Progress) -> None:
+        first, *items = AssignmentSet.FromString(request).items
+        cache = DependencyCache()
+        cache.secrets = {item.secret.id: item.secret for item in items if item.HasField("secret")}
+        cache.newest = {item.newest.id: item.newest for item in items if item.HasField("newest")}
+        logins = (
+            item.registry_credential for item in items if item.HasField("registry_credential")
+        )
+        cache.registries = {login.id: login for login in logins}
+
+        async def keep_alive() -> None:  # pulls have their own time limits
+            while True:
+                await self._clock.sleep(PULLING_S)
+                progress(CopyResult())
+
+        async with in_background(keep_alive()):
+            if self._images is not None:
+                await self._images.provide(first.task, await self._runtime.describe())
+            await self._runtime.ensure_images(first.task, cache.for_task(first.task))
+
+    async def _sync(self, request: bytes, progress: Progress) -> None:
+        volume = Volume.FromString(request)
         data, move = self._runtime.volume_data, volume.move
         await self._refuse_existing(volume)
         subject = kinds.source_subject(volume)
@@ -102,11 +132,13 @@ class VolumeMoveHandlers:
                 remedy=f"remove {name}.{volume.id} there, unless both nodes share one engine",
             )
 
-    async def _commit(self, volume: Volume, _progress: Progress) -> None:
+    async def _commit(self, request: bytes, _progress: Progress) -> None:
+        volume = Volume.FromString(request)
         await self._runtime.volume_data.commit(volume, kinds.staging_id(volume.move.id))
 
-    async def _clean(self, volume: Volume, _progress: Progress) -> None:
+    async def _clean(self, request: bytes, _progress: Progress) -> None:
         """Remove the one copy that the leader has listed in the volume."""
+        volume = Volume.FromString(request)
         [copy] = volume.copies
         await self._runtime.volume_data.discard(Staging(volume.id, kinds.staging_id(copy.move_id)))
         if copy.has_volume:

@@ -7,7 +7,7 @@ from contextlib import aclosing
 
 from swarmpy.client.streams import StreamCalls
 from swarmpy.client.volumes import VolumeCalls
-from swarmpy.errors import WrongState, error_classes
+from swarmpy.errors import Unavailable, WrongState, error_classes
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_move_pb2 import (
     MOVE_PHASE_COMPLETED,
@@ -58,25 +58,35 @@ class VolumeMoveCalls(VolumeCalls, StreamCalls):
             StorageFull: the target's disk is full.
             Unhealthy: the volume has moved, but its tasks do not become healthy.
             NotFound: the volume was removed.
+            Unavailable: no leader can be reached. The move continues when there is one.
             SwarmPyError: the move failed for another reason, or was cancelled.
         """
         yield move
         if move.phase == MOVE_PHASE_COMPLETED:
             return
-        volume_id = move.volume_ids[0]
-        async with aclosing(self.watch(("volumes",))) as batches:
-            async for changes in batches:
-                changed = [row for row in changes.rows if isinstance(row, Volume)]
-                ids = {*(row.id for row in changed), *(row.id for row in changes.removed)}
-                if not changes.resync and volume_id not in ids:
-                    continue
-                # A watch may lag behind the leader, and a read does not.
-                current = (await self.volume(volume_id)).volume.move
+        async with aclosing(self._stored_moves(move.volume_ids[0])) as states:
+            async for current in states:
                 _raise_if_failed(current, move.id)
                 if current != move:
                     yield (move := current)
                 if move.phase == MOVE_PHASE_COMPLETED:
                     return
+
+    async def _stored_moves(self, volume_id: str) -> AsyncGenerator[VolumeMove, None]:
+        """Yield a volume's move now, and after each change to the volume."""
+        try:
+            async with aclosing(self.watch(("volumes",))) as batches:
+                async for changes in batches:
+                    changed = [row.id for row in changes.rows if isinstance(row, Volume)]
+                    removed = [row.id for row in changes.removed]
+                    if changes.resync or volume_id in changed or volume_id in removed:
+                        # A watch may lag behind the leader, and a read does not.
+                        yield (await self.volume(volume_id)).volume.move
+        except Unavailable as error:
+            raise Unavailable(
+                f"cannot follow the move: {error.message}",
+                remedy="it continues once the swarm has a leader; repeat the command to follow it",
+            ) from error
 
     async def cancel_volume_move(self, ref: str) -> VolumeMove:
         """Cancel a volume's move. Its tasks run on the source again.

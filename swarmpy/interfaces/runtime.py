@@ -148,6 +148,9 @@ class Runtime(Protocol):
             EngineUnavailable: the engine did not respond in time; a retry may help.
         """
 
+    async def ensure_images(self, task: Task, needs: Dependencies) -> None:
+        """Pull the images that `prepare` would, and create nothing. Raises like `prepare`."""
+
     async def refresh(self, task: Task, needs: Dependencies) -> None:
         """Update the live configs and secrets of a prepared task without restarting it.
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
 from swarmpy.core.model.kubernetes_object import FORMAT
+from swarmpy.core.model.volumes import is_moving
 from swarmpy.errors import WrongState
 from swarmpy.manager.events import node_display_name
 from swarmpy.pb.objects_pb2 import Node
@@ -61,6 +62,13 @@ def require_can_manage(view: View, name: str, protocols: Iterable[ProtocolVersio
         raise WrongState(
             f"{name} cannot become a manager: it runs an older version or has never connected, "
             "and this swarm stores pushed images",
+            remedy="upgrade and start it first (docs/operations/upgrades.md)",
+        )
+    is_busy = any(volume.HasField("hold") or is_moving(volume) for volume in view.volumes)
+    if is_busy and not is_upgraded(protocols):
+        raise WrongState(
+            f"{name} cannot become a manager: it runs an older version or has never connected, "
+            "and a volume is being moved, backed up or restored",
             remedy="upgrade and start it first (docs/operations/upgrades.md)",
         )
     has_new_state = view.cluster.kubernetes_format or view.cluster.HasField("acme_external_account")

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 
+from swarmpy.core.container.images import images_of
 from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import is_pod
@@ -42,6 +43,9 @@ class FakeRuntime:
         self.prepared: dict[str, Dependencies] = {}
         """The latest dependencies per task id. `made` holds the tasks themselves."""
         self.made: dict[str, Task] = {}
+        self.pull_s = 0.0
+        self.missing_images: set[str] = set()
+        """`ensure_images` takes `pull_s`, and fails for these images."""
         self.volumes: dict[str, str] = {}
         """Id -> name of each volume that was created for a container and not removed."""
         self.volume_data = FakeVolumeData(self, self._check_available)
@@ -151,6 +155,13 @@ class FakeRuntime:
         self.prepared[task.id] = needs
         self.volumes.update((fake.id, fake.spec.name) for fake in needs.volumes.values())
         self.made[task.id] = task
+
+    async def ensure_images(self, task: Task, needs: Dependencies) -> None:
+        self._check_available()
+        await self._clock.sleep(self.pull_s)
+        for image in images_of(task.spec):
+            if image in self.missing_images:
+                raise ImageMissing(f"no registry has the image {image}")
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
         self._check_available()

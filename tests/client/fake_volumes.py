@@ -8,7 +8,12 @@ from typing import Any
 from swarmpy.errors import InUse
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_CANCELLED, MOVE_PHASE_COMPLETED, VolumeMove
+from swarmpy.pb.volume_move_pb2 import (
+    MOVE_PHASE_CANCELLED,
+    MOVE_PHASE_COMPLETED,
+    MOVE_PHASE_COPYING,
+    VolumeMove,
+)
 from tests.client.fake_swarm import FakeSwarm
 
 
@@ -37,8 +42,15 @@ class FakeVolumes(FakeSwarm):
         return Volume(id=row.id, spec=row.spec, node_ids=[request.node])
 
     async def MoveVolume(self, request: Any, context: Any) -> VolumeMove:
+        """Return the start of the move that the test has stored, or else a completed one."""
         self.called("MoveVolume")
-        return VolumeMove(target_node_id=request.node, phase=MOVE_PHASE_COMPLETED)
+        row = self.find("volumes", request.volume)
+        if not row.HasField("move"):
+            return VolumeMove(target_node_id=request.node, phase=MOVE_PHASE_COMPLETED)
+        started = VolumeMove(volume_ids=[row.id])
+        started.MergeFrom(row.move)
+        started.phase, started.error = MOVE_PHASE_COPYING, ""
+        return started
 
     async def CancelVolumeMove(self, request: Any, context: Any) -> VolumeMove:
         self.called("CancelVolumeMove")

@@ -9,10 +9,13 @@ import pytest
 
 from swarmpy.agent.volume_moves import VolumeMoveHandlers
 from swarmpy.core.volumes.move import COPY_STALL_MS
+from swarmpy.core.volumes.transfers import source_subject
 from swarmpy.errors import AlreadyExists, CannotBePlaced, InUse, WrongState
+from swarmpy.manager.auth.transfers import NODE_RULES
 from swarmpy.manager.volumes.holds import Hold
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import volume_move_pb2 as pb
+from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_NODE,
     VOLUME_SCOPE_PINNED,
@@ -181,9 +184,9 @@ def test_killing_a_node_in_any_phase_leaves_one_authoritative_copy(phase, victim
 
 
 def test_the_invariants_notice_a_move_that_skips_the_final_pass(monkeypatch):
-    async def skip_final(self, volume, progress):
-        if volume.move.phase == pb.MOVE_PHASE_COPYING:
-            await original(self, volume, progress)
+    async def skip_final(self, request, progress):
+        if Volume.FromString(request).move.phase == pb.MOVE_PHASE_COPYING:
+            await original(self, request, progress)
 
     async def scenario(scene):
         await scene.move()
@@ -303,6 +306,50 @@ async def test_the_target_is_checked_again_before_the_task_stops(scene):
     assert scene.row.move.error_class == "CannotBePlaced"
     assert scene.reasons() == ["VolumeMoveStarted", "VolumeMoveFailed"]
     await scene.settles_on(scene.source)
+
+
+@simulated
+async def test_a_target_without_the_image_fails_the_move_before_the_task_stops(scene):
+    [task] = scene.view.tasks
+    scene.swarm.hosts[scene.target].runtime.missing_images.add(task.spec.containers[0].image)
+    await scene.move()
+    await scene.settles_on(scene.source)
+    assert scene.row.move.error_class == "CannotBePlaced"
+    assert "no registry has the image" in scene.row.move.error
+    assert scene.reasons() == ["VolumeMoveStarted", "VolumeMoveFailed"]
+
+
+@simulated
+async def test_a_long_pull_is_not_a_stall(scene):
+    pull_s = scene.swarm.hosts[scene.target].runtime.pull_s = COPY_STALL_MS / 1000 + 10
+    await scene.move()
+    await scene.swarm.run_for(pull_s - 1)
+    assert scene.nodes_running(SERVICE) == [scene.source]
+    await scene.settles_on(scene.target)
+
+
+@simulated
+async def test_nodes_of_the_first_release_are_refused(scene):
+    for node_id, target in ((scene.other, scene.other), (scene.source, scene.target)):
+        async with scene.swarm.stores()["m1"].update() as tx:
+            with tx.nodes.edit(node_id) as node:
+                node.description.ClearField("protocols")
+        with pytest.raises(WrongState, match=f"run an older version.*{node_id}"):
+            await scene.move(node=target)
+
+
+@simulated
+async def test_only_the_target_may_read_the_volume_and_only_during_the_copy(scene):
+    def may_read(caller, subject):
+        return NODE_RULES["volume.sync.source"](scene.view, caller, scene.source, subject)
+
+    await scene.move_until(pb.MOVE_PHASE_SYNCING)
+    subject = source_subject(scene.row)
+    assert may_read(scene.target, subject)
+    assert not may_read(scene.other, subject)
+    assert not may_read(scene.target, subject.replace("records", "other"))
+    await scene.settles_on(scene.target)
+    assert not may_read(scene.target, subject)
 
 
 @simulated

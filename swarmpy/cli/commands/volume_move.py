@@ -12,7 +12,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.table import format_size
-from swarmpy.core.model.volumes import is_bound
+from swarmpy.core.model.volumes import has_external_storage, is_bound
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.volume_move_pb2 import (
     MOVE_PHASE_COMMITTING,
@@ -73,12 +73,17 @@ def move(
 
 
 def move_off_nodes(client: SyncClient, nodes: Sequence[str], *, force: bool) -> None:
-    """Move every pinned and slot volume to a node other than these, one group at a time."""
+    """Move every pinned and slot volume to a node other than these, one group at a time.
+
+    Volumes with external storage stay, and the drain then asks for confirmation.
+    """
     for node in nodes:
         while remaining := [
             item.volume
             for item in client.volumes(node=node)
-            if is_bound(item.volume) and not item.volume.removing
+            if is_bound(item.volume)
+            and not item.volume.removing
+            and not has_external_storage(item.volume)
         ]:
             volume = min(remaining, key=lambda volume: volume.spec.name)
             try:

@@ -80,6 +80,11 @@ def is_bound(volume: Volume) -> bool:
     return volume.spec.scope != VOLUME_SCOPE_NODE and bool(volume.node_ids)
 
 
+def has_external_storage(volume: Volume) -> bool:
+    """Return whether a driver or a device stores the data, and not the engine's own directory."""
+    return volume.spec.driver not in {"", "local"} or "device" in volume.spec.options
+
+
 def is_held(volume: Volume) -> bool:
     """Return whether a hold keeps the volume's tasks from running (core/volumes/hold.py)."""
     return volume.HasField("hold") and not volume.hold.live

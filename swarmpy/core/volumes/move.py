@@ -166,6 +166,9 @@ def _check_possible(volumes: Sequence[Volume], move: VolumeMove, state: ClusterS
             "the source node was removed",
             remedy="join its host again, and reattach the volume (docs/guides/stateful.md)",
         )
+    is_stopped = move.phase in {MOVE_PHASE_SYNCING, MOVE_PHASE_COMMITTING}
+    if is_stopped and any(writers(volume, state.tasks_on) for volume in volumes):
+        raise WrongState("a leader of an older release ignored the hold and started a task")
     if is_down(target) and move.phase != MOVE_PHASE_COPYING:
         raise Unavailable("the target node is down", remedy=f"start it, then {RETRY}")
     if move.interruptions >= MAX_INTERRUPTIONS:

@@ -18,6 +18,7 @@ from swarmpy.core.model.service import desired_slots, is_stateful
 from swarmpy.core.model.task import has_node, is_live, should_run
 from swarmpy.core.model.volumes import (
     VolumeLookup,
+    has_external_storage,
     is_kept,
     mounted_volumes,
     volume_uses,
@@ -134,7 +135,7 @@ def check_movable(volume: Volume) -> None:
             f"volume {name!r} is not on a node yet, so there is no data to move",
             remedy="its first task decides the node; give that service a placement constraint",
         )
-    if spec.driver not in {"", "local"} or "device" in spec.options:
+    if has_external_storage(volume):
         storage = f"device {spec.options['device']}" if "device" in spec.options else "its driver"
         raise WrongState(
             f"volume {name!r} cannot be moved: its data is stored by {storage}",

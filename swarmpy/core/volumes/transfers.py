@@ -1,10 +1,12 @@
 """The transfer streams of a move.
 
+    leader ── IMAGES ──> target                        the images of one task are pulled
     leader ── SYNC ──> target ── SOURCE ──> source     one pass into the staging copy
     leader ── COMMIT ──> target                        the staging copy becomes the volume
     leader ── CLEAN ──> either node                    an obsolete copy is removed
 
-The leader sends the Volume as the first frame, and the node answers with SyncProgress frames.
+The leader sends one frame: the Volume, or for IMAGES an AssignmentSet with the task and its
+registry credentials. The node answers with SyncProgress frames.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING
 
+IMAGES: Final = "volume.sync.images"
 SYNC: Final = "volume.sync"
 SOURCE: Final = "volume.sync.source"
 COMMIT: Final = "volume.sync.commit"

@@ -231,6 +231,17 @@ def _dependencies_of(task: Task, view: View) -> Iterator[tuple[tuple[str, str], 
         yield from _volumes_of(task, view)
 
 
+def image_assignments(task: Task, view: View) -> AssignmentSet:
+    """Return a task with only what a node needs to pull its images."""
+    items: Assignments = {("tasks", task.id): with_pushed_images(task, view)}
+    for reference in task.spec.pod.pull_secrets:
+        items.update(_file(reference, view.secrets))
+    items.update(
+        item for item in _dependencies_of(task, view) if item[0][0] == "registry_credentials"
+    )
+    return full_set(items, 0)
+
+
 def _volumes_of(task: Task, view: View) -> Iterator[tuple[tuple[str, str], Item]]:
     for volume_id in task.volumes.values():
         if (volume := view.volumes.find(volume_id)) is not None:

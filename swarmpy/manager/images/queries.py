@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from swarmpy.core.container.cleanup import MAX_AGE_S, Workloads
 from swarmpy.core.container.images import images_of
@@ -19,6 +20,8 @@ from swarmpy.core.container.pushed_images import (
 from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.volumes import is_before_switch
+from swarmpy.core.volumes.hold import writers
 from swarmpy.manager.version_gate import is_upgraded
 from swarmpy.pb.images_pb2 import PushedImage, ResolvedPushedImage
 from swarmpy.pb.objects_pb2 import Service, Task
@@ -100,11 +103,19 @@ def as_source(view: View, image: PushedImage) -> PushedImage:
 
 
 def may_fetch(view: View, caller_id: str, _serving_id: str, subject: str) -> bool:
-    """A node may fetch an image that one of its tasks runs, or that it is to keep a copy of."""
+    """A node may fetch an image that one of its tasks runs, that a task runs which is moving there
+    with its volume, or that it is to keep a copy of.
+    """
     images = view.pushed_images.by("subject", subject)
+    moving = (
+        task
+        for volume in view.volumes.by("copy_node_id", caller_id)
+        if is_before_switch(volume.move) and volume.move.target_node_id == caller_id
+        for task in writers(volume, partial(view.tasks.by, "node_id"))
+    )
     return any(caller_id in image.pending_node_ids for image in images) or any(
         subject_of(image) == subject
-        for task in view.tasks.by("node_id", caller_id)
+        for task in (*view.tasks.by("node_id", caller_id), *moving)
         for image in images_of_task(view, task).values()
     )
 

@@ -14,16 +14,27 @@ from typing import Any, Final, TypeAlias
 
 import structlog
 
-from swarmpy.core.model.events import volume_event
+from swarmpy.core.model.events import task_name, volume_event
 from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.task import is_running
 from swarmpy.core.volumes import transfers as kinds
 from swarmpy.core.volumes.hold import writers
 from swarmpy.core.volumes.move import fail
-from swarmpy.errors import StorageCorrupt, StorageFull, SwarmPyError, TimedOut, Unavailable
+from swarmpy.errors import (
+    CannotBePlaced,
+    StorageCorrupt,
+    StorageFull,
+    SwarmPyError,
+    TaskRefused,
+    TimedOut,
+    Unavailable,
+)
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.dispatcher.assignments import image_assignments
 from swarmpy.manager.volumes.controllers import cluster_state, volumes_of
+from swarmpy.pb.dispatcher_pb2 import AssignmentSet
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_move_pb2 import (
     COPY_STATE_OBSOLETE,
@@ -103,7 +114,7 @@ class VolumeCopier:
         while True:
             await self._ctx.store.until(partial(_is_ready, copy.node_id), ("nodes",))
             try:
-                await _run_step(self._transfers, copy.node_id, kinds.CLEAN, request)
+                await _run_step(self._transfers, copy.node_id, kinds.CLEAN, volume.id, request)
                 await self._ctx.write(forget)
             except SwarmPyError as error:
                 log.info("volume_copy_not_removed", volume=volume.spec.name, reason=error.message)
@@ -143,14 +154,44 @@ class _PhaseJob:
     async def _work(self) -> None:
         store = self._ctx.store
         await store.until(self._is_target_clean, ("volumes",))
+        if self._move.phase == MOVE_PHASE_COPYING:
+            await self._pull_images()
         for volume in volumes_of(store.view, self._move):
             if self._move.phase == MOVE_PHASE_COMMITTING:
-                await _run_step(self._transfers, self._move.target_node_id, kinds.COMMIT, volume)
+                await _run_step(
+                    self._transfers, self._move.target_node_id, kinds.COMMIT, volume.id, volume
+                )
                 continue
             for _ in range(MAX_LIVE_PASSES):
                 is_small = await self._sync(volume) < SMALL_PASS_BYTES
                 if is_small or not writers(volume, partial(store.view.tasks.by, "node_id")):
                     break
+
+    async def _pull_images(self) -> None:
+        """Have the target pull the running tasks' images, so that it can start them at once."""
+        view = self._ctx.store.view
+        tasks = {
+            (task.service_id, task.spec_version): task
+            for volume in volumes_of(view, self._move)
+            for task in writers(volume, partial(view.tasks.by, "node_id"))
+            if is_running(task)
+        }
+
+        async def on_progress(progress: SyncProgress) -> None:
+            if not progress.complete:
+                with suppress(SwarmPyError):
+                    await self._record()
+
+        for task in tasks.values():
+            request, target_id = image_assignments(task, view), self._move.target_node_id
+            try:
+                await _run_step(
+                    self._transfers, target_id, kinds.IMAGES, task.id, request, on_progress
+                )
+            except TaskRefused as error:
+                raise CannotBePlaced(
+                    f"it cannot run {task_name(task)}: {error.message}", remedy=error.remedy
+                ) from error
 
     def _is_target_clean(self, view: View) -> bool:
         """Return whether the target has removed what earlier moves left there."""
@@ -174,7 +215,7 @@ class _PhaseJob:
 
         request = Volume(id=volume.id, spec=volume.spec, move=self._move)
         target_id = self._move.target_node_id
-        await _run_step(self._transfers, target_id, kinds.SYNC, request, on_progress)
+        await _run_step(self._transfers, target_id, kinds.SYNC, volume.id, request, on_progress)
         return self._sent_bytes - before
 
     def _current(self, view: View) -> list[Volume]:
@@ -225,12 +266,13 @@ async def _run_step(
     transfers: TransferBroker,
     node_id: str,
     kind: str,
-    volume: Volume,
+    subject: str,
+    request: Volume | AssignmentSet,
     on_progress: Callable[[SyncProgress], Awaitable[None]] | None = None,
 ) -> None:
     """Have a node do one step, and return once it has confirmed it. Raises the node's error."""
-    async with transfers.open(node_id, kind, volume.id) as stream:
-        await stream.send(volume.SerializeToString())
+    async with transfers.open(node_id, kind, subject) as stream:
+        await stream.send(request.SerializeToString())
         while (frame := await stream.receive()) is not None:
             progress = SyncProgress.FromString(frame)
             if on_progress is not None:

@@ -238,6 +238,10 @@ class Containers:
         """Return a status message on what the creation of a task is waiting for."""
         return self._networks.progress(task_id) or self._images.progress(task_id)
 
+    async def ensure_images(self, task: Task, dependencies: Dependencies) -> None:
+        for spec in all_containers(task.spec):
+            await self._images.for_task(task, spec, dependencies)
+
     async def refresh(self, task: Task, dependencies: Dependencies) -> None:
         """Update the live configs and secrets of a task."""
         if task.id in await self._container_ids():

@@ -169,6 +169,9 @@ class DockerRuntime:
     async def prepare(self, task: Task, needs: Dependencies) -> None:
         await self._containers.prepare(task, needs)
 
+    async def ensure_images(self, task: Task, needs: Dependencies) -> None:
+        await self._containers.ensure_images(task, needs)
+
     async def refresh(self, task: Task, needs: Dependencies) -> None:
         await self._containers.refresh(task, needs)
 

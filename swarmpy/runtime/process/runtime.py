@@ -232,6 +232,9 @@ class ProcessRuntime:
         task_files.link_below(visible, ephemeral_volumes(task, self._ephemeral(task.id)))
         task_files.link_below(visible, create_volumes(task, needs, self._volumes))
 
+    async def ensure_images(self, task: Task, needs: Dependencies) -> None:
+        """Do nothing; a process has no image."""
+
     async def refresh(self, task: Task, needs: Dependencies) -> None:
         for suffix, single in split_containers(task):
             directory = TaskDirectory(self._root / f"{task.id}{suffix}")

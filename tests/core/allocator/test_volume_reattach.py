@@ -16,6 +16,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_PENDING,
     TASK_STATE_RUNNING,
 )
+from swarmpy.pb.volume_move_pb2 import VolumeCopy
 
 
 def node(node_id, hostname, joined_ms, state=NODE_STATE_READY):
@@ -25,7 +26,7 @@ def node(node_id, hostname, joined_ms, state=NODE_STATE_READY):
     return row
 
 
-def volume(*candidates, confirmed_at_ms=0):
+def volume(*candidates, confirmed_at_ms=0, copies=()):
     return Volume(
         id="v",
         created_at_ms=100,
@@ -33,6 +34,7 @@ def volume(*candidates, confirmed_at_ms=0):
         node_ids=["old"],
         candidate_node_ids=candidates,
         confirmed_at_ms=confirmed_at_ms,
+        copies=copies,
     )
 
 
@@ -53,6 +55,10 @@ CASES = {
     "owner ready": (volume("new"), [OLD_UP, REJOINED], "old"),
     "owner state unknown": (
         volume("new"), [node("old", "h2", 10, NODE_STATE_UNKNOWN), REJOINED], "old",
+    ),
+    "a move left an outdated copy on the holder's host": (
+        volume("other", copies=[VolumeCopy(node_id="left", hostname="h3", has_volume=True)]),
+        [OTHER], "old",
     ),
     "two holders": (volume("new", "other"), [REJOINED, OTHER], "old"),
     "second holder left": (volume("left", "other"), [OTHER], "old"),
