@@ -186,6 +186,7 @@ SCHEMAS: tuple[Schema, ...] = (
             "service_id": lambda volume: (volume.service_id,),
             "node_id": lambda volume: tuple(volume.node_ids),
             "candidate_node_id": lambda volume: tuple(volume.candidate_node_ids),
+            "has_copies": lambda volume: ("yes",) if volume.copies else (),
             "copy_node_id": lambda volume: tuple(dict.fromkeys(c.node_id for c in volume.copies)),
         },
     ),

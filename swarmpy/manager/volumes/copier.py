@@ -76,7 +76,8 @@ class VolumeCopier:
                 while True:
                     await watch.ready()
                     watch.take()
-                    wanted = dict(job for row in store.view.volumes for job in self._jobs(row))
+                    rows = store.view.volumes.by("has_copies", "yes")
+                    wanted = dict(job for row in rows for job in self._jobs(row))
                     for key in [key for key in running if key not in wanted]:
                         running.pop(key).cancel()
                     for key, job in wanted.items():
@@ -84,8 +85,6 @@ class VolumeCopier:
                             running[key] = group.create_task(job(), name="volume move")
 
     def _jobs(self, volume: Volume) -> Iterator[tuple[JobKey, Job]]:
-        if not volume.copies:
-            return
         move = volume.move
         has_work = move.phase in {MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING, MOVE_PHASE_COMMITTING}
         if has_work and not move.phase_complete:
