@@ -91,13 +91,13 @@ class TlsPeerNetwork:
 
     def set_peers(self, peers: Mapping[str, str], *, open_to_others: bool = False) -> None:
         wanted = {peer: address for peer, address in peers.items() if peer != self._node_id}
-        known = self._peers or {}
+        known, is_change = self._peers or {}, self._peers is not None
         for peer in [p for p in self._dial_tasks if wanted.get(p) != known.get(p)]:
             self._dial_tasks.pop(peer).cancel()
         for peer in [p for p in self._links if p not in wanted and not open_to_others]:
             self._close_link(self._links[peer])
         self._peers, self._open_to_others = wanted, open_to_others
-        self._start_dial_tasks()
+        self._start_dial_tasks(are_new=is_change)
 
     def send(self, peer_id: str, frame: bytes) -> bool:
         link = self._links.get(peer_id)
@@ -114,24 +114,24 @@ class TlsPeerNetwork:
         async with TaskGroup() as tasks:
             self._tasks = tasks
             try:
-                self._start_dial_tasks()
+                self._start_dial_tasks(are_new=False)
                 await asyncio.Event().wait()
             finally:
                 self._tasks = None
 
-    def _start_dial_tasks(self) -> None:
+    def _start_dial_tasks(self, *, are_new: bool) -> None:
         if self._tasks is None:
             return
         for peer, address in (self._peers or {}).items():
             if peer not in self._dial_tasks:
                 self._dial_tasks[peer] = self._tasks.create_task(
-                    self._keep_connected(peer, address)
+                    self._keep_connected(peer, address, is_new=are_new)
                 )
 
-    async def _keep_connected(self, peer: str, address: str) -> None:
-        """Dial a peer whenever there is no link to it."""
+    async def _keep_connected(self, peer: str, address: str, *, is_new: bool) -> None:
+        """Dial a peer whenever there is no link to it. A new peer may not know this node yet."""
         pause_s = REDIAL_S if self._node_id > peer else FALLBACK_DIAL_S
-        if self._node_id < peer:
+        if self._node_id < peer and not is_new:
             await self._clock.sleep(FALLBACK_DIAL_S)
         while True:
             if peer not in self._links:

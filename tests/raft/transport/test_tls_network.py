@@ -78,6 +78,17 @@ def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tls_network, "REDIAL_S", 0.02)
 
 
+async def test_a_new_member_is_dialled_at_once_by_the_lesser_id(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(tls_network, "FALLBACK_DIAL_S", 3600)
+    async with endpoints("a", "b") as (a, b):
+        a.network.set_peers({})
+        await asyncio.sleep(0)  # lets `run` start
+        a.network.set_peers({"b": b.address})
+        await until(lambda: a.is_linked and b.is_linked)
+
+
 async def test_frames_of_any_size_arrive_whole_and_in_order() -> None:
     async with endpoints("a", "b") as (a, b):
         set_as_peers(a, b)
