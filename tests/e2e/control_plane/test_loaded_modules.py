@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import socket
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
+from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 
 RECORDER = """
@@ -19,6 +22,14 @@ if sys.orig_argv[1:2] == ["-m"]:
     sys.meta_path.insert(0, Recorder())
 """
 """A sitecustomize module that records the imports of each process in a file."""
+STACK = f"""
+services:
+  web:
+    image: process
+    entrypoint: ["{sys.executable}", "-c", "import time; time.sleep(3600)"]
+    x-swarmpy: {{ingress: {{host: shop.example, port: 8080}}}}
+    deploy: {{replicas: 2}}
+"""
 NOT_FOR_IDLE_NODES = {
     "acme", "charset_normalizer", "pygments", "pyroute2", "rich", "starlette", "typer", "uvicorn",
     "swarmpy.cli", "swarmpy.dashboard", "swarmpy.dockerapi", "swarmpy.kubernetes.apiserver",
@@ -33,6 +44,13 @@ NOT_FOR_CHILDREN = NOT_FOR_WORKERS | {
 }  # fmt: skip
 
 
+def responds(host: str, port: int) -> bool:
+    with suppress(OSError), socket.create_connection((host, port), timeout=5) as connection:
+        connection.sendall(b"GET / HTTP/1.1\r\nHost: unknown.example\r\n\r\n")
+        return connection.recv(100).startswith(b"HTTP/1.1 404")
+    return False
+
+
 def test_each_process_of_a_node_loads_only_what_it_uses(
     swarm: LoopbackSwarm, tmp_path: Path
 ) -> None:
@@ -40,10 +58,12 @@ def test_each_process_of_a_node_loads_only_what_it_uses(
     swarm.environment = {"PYTHONPATH": str(tmp_path), "NODE": "manager"}
     swarm.init(1, "--published-addr", swarm.address(1))
     swarm.environment["NODE"] = "worker"
-    swarm.join(2, "worker", "--published-addr", swarm.address(2))
+    swarm.join(2, "worker", "--published-addr", swarm.address(2), "--http-port", "8000")
     swarm.until_ready(1, managers=1, nodes=2)
-    swarm.swarmpy(2, "start", "--state-dir", str(swarm.dir(2)))  # waits for the child processes
-    swarm.deploy(1, "word", replicas=2)
+    stack = tmp_path / "stack.yaml"
+    stack.write_text(STACK)
+    swarm.swarmpy(1, "stack", "deploy", "-c", str(stack), "shop")
+    until(lambda: responds(swarm.address(2), 8000), 60, "the worker's ingress responds")
 
     for process, own, unwanted in (
         ("manager-swarmpy.daemon", "swarmpy.manager", NOT_FOR_IDLE_NODES),
