@@ -22,6 +22,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.client.client import Client
+from swarmpy.daemon import wipe
 from swarmpy.daemon.bootstrap import prepare_first, prepare_joining
 from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import Settings
@@ -258,23 +259,18 @@ class _NodeProcess:
         if self._process.poll() is None:
             self._process.terminate()
 
-    def wait(self) -> None:
+    def remove(self) -> None:
+        """Wait for the daemon to exit, and remove this node's tasks from the host."""
         try:
             self._process.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
-
-    def wipe(self) -> None:
-        """Remove this node's tasks from the host."""
-        argv = [sys.executable, "-m", "swarmpy.daemon.wipe", str(self.settings.state_dir)]
-        subprocess.run(argv, check=False, stdin=subprocess.DEVNULL)
+        wipe.run(self.settings.state_dir)
 
 
 def _shut_down(nodes: list[_NodeProcess]) -> None:
     for node in nodes:
         node.terminate()
-    for node in nodes:
-        node.wait()
     with ThreadPoolExecutor(len(nodes) or 1) as pool:  # grace periods overlap
-        list(pool.map(_NodeProcess.wipe, nodes))
+        list(pool.map(_NodeProcess.remove, nodes))

@@ -75,9 +75,10 @@ def _stored_specs(state_dir: Path, identity: StoredIdentity) -> dict[str, TaskSp
     return {task.id: task.spec for task in tasks}
 
 
-def main() -> int:
+def run(state_dir: Path) -> int:
+    """Wipe the node, print any error, and return the exit code."""
     try:
-        asyncio.run(wipe(Path(sys.argv[1])))
+        asyncio.run(wipe(state_dir))
     except SwarmPyError as error:
         sys.stderr.write(f"error: {error.message}\nhint: {error.remedy}\n")
         return error.exit_code
@@ -85,4 +86,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(run(Path(sys.argv[1])))
