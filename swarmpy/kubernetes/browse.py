@@ -88,7 +88,9 @@ async def _pictures(
 
 async def browsable_kinds(client: Client) -> list[BrowsableKind]:
     """Return the built-in and the custom kinds."""
-    return [BrowsableKind(kind) for kind in _in_order(await fetch_kinds(client))]
+    return [
+        BrowsableKind(kind) for kind in _in_order(await fetch_kinds(client)) if not kind.refusal
+    ]
 
 
 def ui_document(path: str) -> list[Object]:

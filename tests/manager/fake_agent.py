@@ -76,6 +76,8 @@ class FakeAgent:
             yield message
 
     async def _receive(self, message: ManagerMessage) -> None:
+        if message.usage.quick:  # periodic samples for the metric history, which go unanswered
+            return
         await self.may_read.wait()
         copy = ManagerMessage()
         copy.CopyFrom(message)

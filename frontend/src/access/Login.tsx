@@ -6,6 +6,12 @@ import { ErrorNotice, Icon } from "../components/basics";
 import { type ApiError, connect, connection, post, requireLogin, setCsrfToken } from "../live";
 import { useQuery, useRoute } from "../router";
 
+const NOT_A_TOKEN: ApiError = {
+  kind: "InvalidInput",
+  message: "this is a certificate file, not a token",
+  remedy: "Set SWARMPY_IDENTITY to the file, and run: swarmpy dashboard login",
+};
+
 export function Login() {
   const { path } = useRoute();
   const [code, setCode] = useQuery("code");
@@ -38,7 +44,9 @@ export function Login() {
         class="card column"
         onSubmit={(event) => {
           event.preventDefault();
-          if (!busy) logIn({ token });
+          if (token.includes("-----BEGIN"))
+            setError(NOT_A_TOKEN); // keeps the key in the browser
+          else if (!busy) logIn({ token });
         }}
       >
         <img src="icon.svg" alt="" width="44" height="44" />
@@ -60,7 +68,7 @@ export function Login() {
         <dl class="help">
           <dt>Create a token for an account:</dt>
           <dd>
-            <code>swarmpy kubectl create token NAME</code>
+            <code>swarmpy dashboard token NAMESPACE:NAME</code>
           </dd>
           <dt>Or get a link that logs you in once:</dt>
           <dd>

@@ -2,7 +2,7 @@
 import { ArrowDownToLine, Search } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { ErrorNotice, Icon } from "../components/basics";
+import { ErrorNotice, Icon, Loaded } from "../components/basics";
 import { count, plural } from "../format";
 import { type ApiError, type Params, useStream, useView } from "../live";
 import { useQuery } from "../router";
@@ -35,10 +35,11 @@ interface Log {
 const EMPTY: Log = { lines: [], warnings: [], skipped: 0 };
 
 export function ServiceLogs({ id, containers }: { id: string; containers: string[] }) {
-  const choices = useView<TaskChoices>("task_choices", { service: id }).data;
+  const view = useView<TaskChoices>("task_choices", { service: id });
+  const choices = view.data;
   const [task, setTask] = useQuery("task");
   const tasks = useRef(0);
-  if (!choices) return <p class="empty loading">Loading…</p>;
+  if (!choices) return <Loaded view={view}>{() => null}</Loaded>;
   tasks.current ||= Math.max(1, choices.total);
   const names = new Map([...choices.current, ...choices.ended].map((item) => [item.id, item.name]));
   return (

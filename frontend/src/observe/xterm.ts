@@ -14,25 +14,23 @@ const INPUT_MAX_BYTES = 32 * 1024;
 const BACKLOG_MAX_BYTES = 8 << 20;
 const COLORS = ["black", "red", "green", "yellow", "blue", "magenta", "cyan", "white"];
 
-/**
- * xterm.js creates <style> elements and style attributes, which the content security policy
- * forbids. This stand-in for `document` sends both through the CSS object model instead.
- */
+// xterm.js sets style attributes and creates <style> elements, which the content security policy
+// forbids. Both are sent through the CSS object model instead, which it allows.
+HTMLSpanElement.prototype.setAttribute = function (this: HTMLSpanElement, name, value) {
+  if (name === "style") this.style.cssText = value;
+  else Element.prototype.setAttribute.call(this, name, value);
+};
+
+/** A stand-in for `document` whose <style> elements are backed by `sheets`. */
 function documentWithoutInlineStyles(sheets: CSSStyleSheet[]): Document {
   function createElement(tag: string) {
-    const element = document.createElement(tag === "style" ? "template" : tag);
-    if (tag === "style") {
-      const sheet = new CSSStyleSheet();
-      sheets.push(sheet);
-      document.adoptedStyleSheets.push(sheet);
-      Object.defineProperty(element, "textContent", { set: (css) => sheet.replaceSync(css) });
-    } else if (tag === "span") {
-      element.setAttribute = (name, value) => {
-        if (name === "style") element.style.cssText = value;
-        else Element.prototype.setAttribute.call(element, name, value);
-      };
-    }
-    return element;
+    if (tag !== "style") return document.createElement(tag);
+    const sheet = new CSSStyleSheet();
+    sheets.push(sheet);
+    document.adoptedStyleSheets.push(sheet);
+    return Object.defineProperty(document.createElement("template"), "textContent", {
+      set: (css) => sheet.replaceSync(css),
+    });
   }
   return new Proxy(document, {
     get(target, key) {

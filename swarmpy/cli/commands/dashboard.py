@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.account_credential import CredentialRequest
+from swarmpy.cli.account_credential import CredentialRequest, DurationOption
 from swarmpy.cli.flags.base import Format, InspectFlags, with_flags
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
@@ -148,3 +148,20 @@ def login(
     write_lines(link.urls[:1])
     remaining = time.remaining(link.expires_at_ms)
     typer.echo(f"The link logs in as {link.user}, once, within {remaining}.", err=True)
+
+
+@app.command()
+def token(
+    account: Annotated[str, typer.Argument(metavar="NAMESPACE:NAME", help="A service account.")],
+    duration: DurationOption = "720h",
+) -> None:
+    """Print a bearer token of an account, to paste into the login page.
+
+    The Kubernetes and Docker APIs accept it too. Revoke it with swarmpy credential revoke.
+    """
+    if not account:
+        raise InvalidInput("missing account: expected NAMESPACE:NAME")
+    wanted = CredentialRequest.parse(account, duration)
+    with SyncClient.connect() as client:
+        issued = client.create_account_token(wanted.namespace, wanted.name, ttl_s=wanted.ttl_s)
+    write_lines([issued.token])

@@ -170,8 +170,7 @@ class Sessions:
             session = await self._new_session(params.text("token", ""), params.text("code", ""))
         except PermissionDenied as error:
             self._record("login", source, None, error)
-            remedy = "create a token or a link again: swarmpy dashboard login"
-            raise PermissionDenied(error.message, remedy=remedy) from error
+            raise PermissionDenied(error.message, remedy="get a new token or link") from error
         self._attempts.succeeded(source)
         if wait_s := self._logins.wait_s(session.user, manager.clock.monotonic()):
             return _too_many(f"too many logins as {session.user}", wait_s)

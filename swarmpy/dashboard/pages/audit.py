@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.model.enums import enum_value_name
 from swarmpy.dashboard.views import Json, View, ViewContext
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.pb.audit_pb2 import AuditEntry, AuditOutcome, AuditQuery
 
 PAGE_SIZE = 100
@@ -13,6 +13,8 @@ REFRESH_S = 5.0
 
 async def audit(ctx: ViewContext) -> Json:
     """The managers apply the filters, so they search the whole log."""
+    if not await ctx.permissions.is_admin():  # a denied call would be audited on every retry
+        raise PermissionDenied("you may not read the audit log", remedy="it needs cluster-admin")
     params = ctx.params
     query = AuditQuery(
         user=params.text("user", ""),

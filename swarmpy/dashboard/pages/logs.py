@@ -112,7 +112,7 @@ async def task_choices(ctx: ViewContext) -> Json:
         (task for task in tasks if task.status.state <= TASK_STATE_RUNNING),
         key=lambda task: (task.slot, task.node_id),
     )
-    ended = sorted(filter(is_terminated, tasks), key=lambda task: -task.status.at_ms)
+    ended = sorted(filter(is_terminated, tasks), key=lambda task: -task.status.since_ms)
 
     def choice(task: Task) -> Json:
         node = state.hostname(task.node_id)
@@ -122,7 +122,7 @@ async def task_choices(ctx: ViewContext) -> Json:
             "node": node,
             "running": is_running(task),
             "outcome": termination_reason(task) if is_terminated(task) else "",
-            "at_ms": task.status.at_ms,
+            "at_ms": task.status.since_ms,
         }
 
     return {

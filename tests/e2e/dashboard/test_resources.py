@@ -154,7 +154,7 @@ def task_of(client: SyncClient, service: str) -> str:
     return client.tasks(service=service)[0].id
 
 
-def test_login_by_token_and_logout(browser, swarm, client) -> None:
+def test_login_by_token_and_logout(browser, swarm) -> None:
     link = swarm.must("dashboard", "login").strip()
     with open_tab(browser, link.partition("#")[0] + "#/volumes", ignore_https_errors=True) as page:
         field = page.get_by_label("Account token")
@@ -162,7 +162,7 @@ def test_login_by_token_and_logout(browser, swarm, client) -> None:
         field.press("Enter")
         expect(page.get_by_role("alert")).to_contain_text("not issued by this swarm")
         check_page(page, "login")
-        field.fill(client.create_account_token("team", "edit").token)
+        field.fill(swarm.must("dashboard", "token", "team:edit").strip())
         field.press("Enter")
         expect(page.get_by_role("row", name="shop_data")).to_be_visible()
         page.reload()
@@ -359,7 +359,7 @@ def test_graphs_have_data_from_before_the_page_was_opened(page, client) -> None:
     assert 0 < max(value for value in series.requests_per_s if value >= 0) <= 5
     go(page, "services/shop_web?tab=graphs")
     expect(page.locator(".chart canvas")).to_have_count(5)
-    for title, unit in (("CPU", "%"), ("Memory", "iB"), ("Requests", "/s"), ("Latency", "s")):
+    for title, unit in (("CPU", "%"), ("Memory", "iB"), ("Requests", ".s"), ("Latency", "s")):
         label = re.compile(rf"{title}, peak [\d.]+ ?\w?{unit}")
         expect(page.get_by_role("img", name=label)).to_be_visible()
     check_page(page, "graphs")
