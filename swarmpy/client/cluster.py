@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from swarmpy.client.calls import Calls
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import (
@@ -49,15 +51,11 @@ class ClusterCalls(Calls):
             InvalidInput: not exactly one subject is given.
             NotFound: the subject does not exist.
         """
-        if sum(map(bool, (service, task, node, nodes))) != 1:
+        subjects = {"service": service, "task": task, "node": node, "nodes": nodes}
+        given: dict[str, Any] = {name: value for name, value in subjects.items() if value}
+        if len(given) != 1:
             raise InvalidInput("give exactly one of service, task, node and nodes")
-        request = GetMetricHistoryRequest(
-            service=service or None,
-            task=task or None,
-            node=node or None,
-            nodes=nodes or None,
-            latest_only=latest_only,
-        )
+        request = GetMetricHistoryRequest(latest_only=latest_only, **given)
         return await self._connection.read(lambda c: c.GetMetricHistory, request)
 
     async def create_dashboard_link(self, *, token: str = "") -> DashboardLink:

@@ -23,10 +23,10 @@ async def audit(ctx: ViewContext) -> Json:
         limit=PAGE_SIZE,
     )
     if outcome := params.text("outcome", ""):
-        value = AuditOutcome.DESCRIPTOR.values_by_name.get(f"AUDIT_OUTCOME_{outcome.upper()}")
-        if value is None:
-            raise InvalidInput(f"invalid outcome {outcome!r}")
-        query.outcome = value.number
+        try:
+            query.outcome = AuditOutcome.Value(f"AUDIT_OUTCOME_{outcome.upper()}")
+        except ValueError:
+            raise InvalidInput(f"invalid outcome {outcome!r}") from None
     found = await ctx.client.audit_entries(query)
     return {
         "rows": [_row(entry) for entry in reversed(found.entries)],

@@ -6,7 +6,8 @@ from collections import defaultdict
 
 from swarmpy.client.client import Client
 from swarmpy.core.model.enums import enum_value_name
-from swarmpy.core.orchestrator.cron import active_runs, next_ms
+from swarmpy.core.model.service import active_runs
+from swarmpy.core.orchestrator.cron import next_ms
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.views import Json, Offer, Params, View, ViewContext, paged, permitted
 from swarmpy.errors import NotFound
