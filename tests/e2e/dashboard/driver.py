@@ -47,7 +47,7 @@ def open_tab(browser: Browser, url: str, **options: Any) -> Iterator[Page]:
         page.on("console", lambda line: "Security Policy" in line.text and errors.append(line.text))
         page.goto(url)
         yield page
-    assert errors == []
+    assert errors == [], errors
 
 
 @contextlib.contextmanager
