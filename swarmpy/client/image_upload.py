@@ -13,6 +13,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager, suppress
 from typing import IO
 
+import grpc
+
 from swarmpy.client.connection import Connection
 from swarmpy.core.container.pushed_images import ENGINE_HOST
 from swarmpy.errors import (
@@ -23,6 +25,7 @@ from swarmpy.errors import (
     StorageFull,
     SwarmPyError,
     Unavailable,
+    WrongState,
 )
 from swarmpy.image_archive import ImageArchive
 from swarmpy.pb.images_pb2 import (
@@ -119,15 +122,26 @@ async def upload(
     except SwarmPyError as error:
         if failures:
             raise failures[0] from error
-        if isinstance(error, OutcomeUnknown | DaemonUnreachable):
-            raise Unavailable(
-                f"the push of {start.name} was interrupted: {error.message}",
-                remedy="push again; the layers that arrived are not sent twice",
-            ) from error
-        raise
+        raise _explained(error, start.name) from error
     finally:
         for requested in missing:
             requested.cancel()
+
+
+def _explained(error: SwarmPyError, name: str) -> SwarmPyError:
+    """Reword the errors that come from gRPC instead of from a manager."""
+    cause = error.__cause__
+    if isinstance(cause, grpc.aio.AioRpcError) and cause.code() is grpc.StatusCode.UNIMPLEMENTED:
+        return WrongState(
+            "cannot push an image: the manager runs an older version of swarmpy",
+            remedy="upgrade all nodes (docs/operations/upgrades.md), or use a registry",
+        )
+    if isinstance(error, OutcomeUnknown | DaemonUnreachable):
+        return Unavailable(
+            f"the push of {name} was interrupted: {error.message}",
+            remedy="push again; the layers that arrived are not sent twice",
+        )
+    return type(error)(error.message, remedy=error.remedy, fields=error.fields)
 
 
 async def _chunks(

@@ -67,13 +67,10 @@ def parse_config(data: bytes) -> ImageConfig:
         layers = tuple(_fields(config["rootfs"]).get("diff_ids") or ())
         parts = config["os"], config["architecture"]
         is_valid = all(map(_SHA256.fullmatch, layers)) and all(map(_PLATFORM_PART.fullmatch, parts))
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        is_valid = False
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
+        raise _invalid_config() from error
     if not is_valid:
-        raise InvalidInput(
-            "invalid image config: expected JSON with os, architecture and rootfs.diff_ids",
-            remedy="rebuild the image",
-        )
+        raise _invalid_config()
     if len(layers) > LAYERS_MAX:
         raise InvalidInput(
             f"the image has {len(layers)} layers; the limit is {LAYERS_MAX}",
@@ -81,6 +78,13 @@ def parse_config(data: bytes) -> ImageConfig:
         )
     platform = Platform(os=parts[0], architecture=parts[1])
     return ImageConfig(f"sha256:{hashlib.sha256(data).hexdigest()}", platform, layers)
+
+
+def _invalid_config() -> InvalidInput:
+    return InvalidInput(
+        "invalid image config: expected JSON with os, architecture and rootfs.diff_ids",
+        remedy="rebuild the image",
+    )
 
 
 def _fields(pairs: Any) -> dict[str, Any]:

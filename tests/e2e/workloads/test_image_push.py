@@ -189,6 +189,46 @@ def test_another_namespace_cannot_run_an_image_by_its_id_or_its_engine_tag(site:
     site.run("service", "rm", "other0", "other1")
 
 
+@pytest.mark.long
+def test_a_pod_and_a_cron_job_run_a_pushed_image(site: Site) -> None:
+    site.create(MB)
+    (site.directory / "compose.yaml").write_text(
+        "services: {tick: {build: ., image: 'tick:1', command: [cat, /version],"
+        " x-swarmpy: {cron: {schedule: '0 0 1 1 *'}}}}"
+    )
+    site.deploy("deployed", stack="batch")
+    (site.directory / "version").write_text("pushed later")
+    site.docker("build", "-t", "tick:1", str(site.directory))
+    site.run("image", "push", "tick:1", "-n", "batch")
+
+    job = site.run("cronjob", "run", "batch_tick").stdout.split()[0]
+    site.run(
+        "kubectl",
+        "run",
+        "once",
+        "-n",
+        "batch",
+        "--image=tick:1",
+        "--restart=Never",
+        "--",
+        "cat",
+        "/version",
+    )
+
+    until(
+        lambda: "deployed" in site.run("service", "logs", job, check=False).stdout,
+        60,
+        "the job runs its pinned version",
+    )
+    until(
+        lambda: (
+            "pushed later" in site.run("kubectl", "logs", "once", "-n", "batch", check=False).stdout
+        ),
+        60,
+        "the pod runs the latest version",
+    )
+
+
 def test_a_wrong_architecture_is_reported_before_anything_is_deployed(site: Site) -> None:
     (site.directory / "file").write_text("x")
     run("tar", "-C", str(site.directory), "-cf", str(site.directory / "root.tar"), "file")
