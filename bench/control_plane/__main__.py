@@ -1,7 +1,7 @@
 """Measures the time from an API call until every agent has its assignments.
 
     python -m bench.control_plane [--agents 1000] [--tasks 10000] [--services 10 1000]
-                                  [--concurrency 1] [--network] [--publish]
+                                  [--concurrency 1] [--stack] [--network] [--publish]
 
 The three managers are real daemons that sync to disk. One more process holds all agent sessions and
 runs no containers, so only the control plane is measured. Each number of services gets a new swarm.
@@ -15,7 +15,7 @@ import time
 
 from bench.control_plane.cluster import cluster, service
 from bench.report import row, title
-from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec
+from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec, StackSpec
 
 TARGET_PER_S = 5000
 QUARTERS = 4
@@ -45,14 +45,18 @@ async def measure(args: argparse.Namespace, service_count: int) -> float:
                 cpu_s.append(swarm.leader_cpu_s())
                 await swarm.client.create_service(spec)
 
-        await asyncio.gather(*(create() for _ in range(args.concurrency)))
+        if args.stack:
+            cpu_s.append(swarm.leader_cpu_s())
+            await swarm.client.deploy(StackSpec(name="bench", services=specs))
+        else:
+            await asyncio.gather(*(create() for _ in range(args.concurrency)))
         took_s = await swarm.wait_for_assignments(task_count) - began_s
         used_s = swarm.leader_cpu_s() - cpu_s[0]
     title(f"{args.agents} agents, {task_count} tasks of {service_count} services")
     target = f"{TARGET_PER_S:,} tasks/s" if service_count <= 10 else ""
     row("wall time", f"{took_s:.2f} s, {task_count / took_s:,.0f} tasks/s", target)
     row("leader CPU", f"{used_s:.2f} s, {used_s / task_count * 1e6:.0f} us per task")
-    if (size := service_count // QUARTERS - 1) >= 20:
+    if (size := len(cpu_s) // QUARTERS - 1) >= 20:
         starts = range(0, size * QUARTERS, size)
         costs = (f"{(cpu_s[at + size] - cpu_s[at]) / size * 1000:.1f}" for at in starts)
         row("leader CPU per service, by quarter", f"{', '.join(costs)} ms", "constant")
@@ -65,6 +69,7 @@ def main() -> None:
     parser.add_argument("--tasks", type=int, default=10_000)
     parser.add_argument("--services", type=int, nargs="+", default=[10])
     parser.add_argument("--concurrency", type=int, default=1, help="CreateService calls in flight")
+    parser.add_argument("--stack", action="store_true", help="one DeployStack call instead")
     parser.add_argument("--network", action="store_true", help="each task gets an address")
     parser.add_argument("--publish", action="store_true", help="each service publishes a port")
     args = parser.parse_args()

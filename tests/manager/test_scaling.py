@@ -50,6 +50,12 @@ def attached(name: str) -> ServiceSpec:
     return spec
 
 
+def prioritized(name: str) -> ServiceSpec:
+    spec = plain(name)
+    spec.task.priority = int(name.removeprefix("s"))
+    return spec
+
+
 def without_feasible_node(name: str) -> ServiceSpec:
     spec = plain(name)
     spec.task.placement.constraints.append(f"node.labels.for=={name}")
@@ -144,12 +150,13 @@ async def test_scaling_and_removing_a_service(make: Callable[[str], ServiceSpec]
     assert_same_cost(*await costs(make, change))
 
 
-async def test_a_node_that_joins() -> None:
+@pytest.mark.parametrize("make", [attached, prioritized])
+async def test_a_node_that_joins(make: Callable[[str], ServiceSpec]) -> None:
     async def change(leader: Leader, number: int) -> None:
         await put(leader.ctx.store, nodes=[builders.node(f"new{number}")])
         await leader.settle()
 
-    assert_same_cost(*await costs(attached, change))
+    assert_same_cost(*await costs(make, change))
 
 
 async def test_creating_a_network() -> None:

@@ -65,7 +65,7 @@ def is_running(task: Task) -> bool:
 def has_run_before(task: Task) -> bool:
     """Return whether a plain task replaces one whose container ran."""
     never_ran = {TASK_STATE_NEW, TASK_STATE_REJECTED}
-    return not is_pod(task.spec) and task.previous.state not in never_ran
+    return task.previous.state not in never_ran and not is_pod(task.spec)
 
 
 def restart_count(task: Task) -> int:

@@ -47,6 +47,8 @@ def container_statuses(task: Task, *, init: bool = False) -> list[dict[str, Any]
     if not has_node(task):
         return []
     specs = [spec for spec in start_order(task.spec) if _is_init(task, spec) == init]
+    if not specs:
+        return []
     encode = _pod_container if is_pod(task.spec) else _plain_container
     return [
         {

@@ -40,7 +40,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.kubernetes.derived import Part, owners_of
 from swarmpy.manager.queries.service_revisions import record_revision
-from swarmpy.manager.queries.stack_state import relevant_files
+from swarmpy.manager.queries.stack_state import dependencies_of, relevant_files
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     GetServiceRequest,
@@ -109,7 +109,7 @@ class Services:
             reject_taken_ports(spec, tx.view.services, ())
             warn_of_takeover(tx.view, spec)
             reject_invalid_slot_mounts([(spec.name, spec)], volume_finder(tx.view))
-            reject_dependency_cycle([spec], tx.view.services)
+            reject_dependency_cycle([spec], dependencies_of(tx.view, [spec]))
             service = tx.services.create(init_service(Service(id=service_id, spec=spec)))
             record_revision(tx, service, "created", self._ctx.ids)
 
@@ -134,7 +134,7 @@ class Services:
             reject_taken_ports(spec, tx.view.services, (service.id,))
             warn_of_takeover(tx.view, spec)
             reject_invalid_slot_mounts([(spec.name, spec)], volume_finder(tx.view))
-            reject_dependency_cycle([spec], tx.view.services)
+            reject_dependency_cycle([spec], dependencies_of(tx.view, [spec]))
             tasks, digests = tx.view.tasks.by("service_id", service.id), request.image_digests
             is_changed = spec != service.spec or changed_digests(service, spec, digests, tasks)
             if request.always_keep_previous:

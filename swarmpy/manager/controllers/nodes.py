@@ -13,9 +13,12 @@ from swarmpy.core.orchestrator.maintenance import reconcile as reconcile_mainten
 from swarmpy.core.orchestrator.preempt import may_preempt, reconcile
 from swarmpy.core.orchestrator.rebalance import REBALANCE_REASON, first_moves, plan_rebalance
 from swarmpy.core.scheduler.place import is_pending
+from swarmpy.ids import IdSource
+from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import cluster_settings, scheduling_context
 from swarmpy.pb.objects_pb2 import Task
+from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
@@ -86,7 +89,13 @@ class PreemptionController(Controller):
 
     tables: ClassVar[tuple[str, ...]] = ("tasks", "nodes")
 
+    def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
+        super().__init__(store, clock, ids)
+        self._unschedulable: set[str] = set()
+        """Task ids. Without any, a node change needs no look at the other tasks."""
+
     def keys(self, view: View) -> Iterable[str]:
+        self._unschedulable = {task.id for task in view.tasks if _is_unschedulable(task)}
         return (PREEMPTION_KEY,)
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
@@ -95,14 +104,19 @@ class PreemptionController(Controller):
     def affected_keys_for_tasks(
         self, service_id: str, changes: Sequence[RowChange]
     ) -> Iterable[str]:
-        is_relevant = any(
-            _is_unschedulable(new) and not _is_unschedulable(old) for _, _, old, new in changes
-        )
+        is_relevant = False
+        for _, task_id, old, new in changes:
+            if _is_unschedulable(new):
+                self._unschedulable.add(task_id)
+                is_relevant |= not _is_unschedulable(old)
+            else:
+                self._unschedulable.discard(task_id)
         return (PREEMPTION_KEY,) if is_relevant else ()
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         assert key == PREEMPTION_KEY
-        if not view.services.among("prioritized", ["yes"]) or not may_preempt(view.services):
+        has_priorities = view.services.among("prioritized", ["yes"])
+        if not (self._unschedulable and has_priorities and may_preempt(view.services)):
             return NO_ACTION
         return reconcile(view.nodes, view.services.by_id(), view.tasks, now_ms)
 

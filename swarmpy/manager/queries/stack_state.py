@@ -67,7 +67,7 @@ def current_state(
     ]
     services = (
         *listed_or_pruned("services", "service"),
-        *_dependencies(view, specs),
+        *dependencies_of(view, specs),
         *_with_any(view.services, "network", networks),
         *_with_any(view.services, "file", droppable),
     )
@@ -101,7 +101,7 @@ def _droppable(
             yield from (file.id, family)
 
 
-def _dependencies(view: View, specs: Iterable[ServiceSpec]) -> Iterator[Service]:
+def dependencies_of(view: View, specs: Iterable[ServiceSpec]) -> Iterator[Service]:
     """Yield the services that these depend on, directly or not."""
     waiting, seen = list(specs), set[str]()
     while waiting:
