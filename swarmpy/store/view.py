@@ -92,7 +92,10 @@ class TrackedView(View):
         return tracked
 
     def conflicts_with(self, write_sets: Iterable[WriteSet]) -> bool:
-        return any(
-            write_set.overlaps(getattr(self, write_set.schema.name).reads)
-            for write_set in write_sets
-        )
+        """Each write calls this once per write in flight, so it avoids generators."""
+        tables = vars(self)
+        for write_set in write_sets:
+            table = tables.get(write_set.schema.name)
+            if table is not None and write_set.overlaps(table.reads):
+                return True
+        return False
