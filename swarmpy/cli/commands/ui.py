@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
+import sys
 import webbrowser
 from typing import Annotated
 
@@ -18,7 +19,7 @@ app = command_app()
 
 SECRET_BYTES = 16
 DISPLAY_VARIABLES = frozenset({"DISPLAY", "WAYLAND_DISPLAY"})
-"""Environment variables that indicate a graphical session."""
+"""Environment variables that indicate a graphical session on Linux."""
 
 
 @app.command()
@@ -40,7 +41,7 @@ def ui(
     def ready(host_port: str) -> None:
         address = f"http://{host_port}/{secret}/ui/"
         write_lines([address])
-        if browser and not DISPLAY_VARIABLES.isdisjoint(os.environ):
+        if browser and (sys.platform != "linux" or not DISPLAY_VARIABLES.isdisjoint(os.environ)):
             webbrowser.open(address)
 
     serve_local_api(port, ready, lambda client: local_app(client, secret))

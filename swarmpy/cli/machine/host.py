@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import IO
 
 from swarmpy.cli.output import render
-from swarmpy.cli.output.messages import escape_controls
+from swarmpy.cli.output.messages import escape_controls, escaped_lines
 from swarmpy.client.address import SshAddress
 from swarmpy.client.ssh import SEARCH_PATH, SSH_FAILED, Ssh, SshProcess, private_directory
 from swarmpy.errors import (
@@ -95,12 +95,14 @@ class Host:
                 ) from error
         return HostFacts("has-engine" in lines, "has-installation" in lines, node)
 
-    def swarmpy(self, *arguments: str, stdin: Writer | None = None) -> str:
+    def swarmpy(self, *arguments: str, stdin: Writer | None = None, show: bool = False) -> str:
         """Run the host's `swarmpy` command, as `run` does."""
-        return self.run(shlex.join(["swarmpy", *arguments]), stdin)
+        return self.run(shlex.join(["swarmpy", *arguments]), stdin, show=show)
 
-    def run(self, script: str, stdin: Writer | None = None) -> str:
+    def run(self, script: str, stdin: Writer | None = None, *, show: bool = False) -> str:
         """Run a script as root, show its stderr as progress, and return its stdout.
+
+        `show` also prints stdout, even after a failure: it may have a key that is shown only once.
 
         Raises:
             SwarmPyError: it failed. The error has its message, hint and exit code.
@@ -118,6 +120,8 @@ class Host:
             stdout.seek(0)
             text = stdout.read().decode(errors="replace")
         _, has_started, output = text.partition(f"{OUTPUT_MARKER}\n")
+        if show:
+            _show(output)
         if exit_code:
             raise self._error(exit_code, messages, has_started=bool(has_started))
         return output
@@ -194,6 +198,13 @@ def report(address: SshAddress, text: str) -> None:
 def secret_line(secret: str) -> Writer:
     """Return a writer of one line, for a secret that must stay out of command lines."""
     return lambda pipe: pipe.write(f"{secret}\n".encode())
+
+
+def _show(output: str) -> None:
+    """Print a command's output without its line of success, which the caller words itself."""
+    lines = [line for line in escaped_lines(output) if not line.startswith("✔")]
+    if text := "\n".join(lines).strip("\n"):
+        render.echo(text)
 
 
 def _feed(pipe: IO[bytes], writer: Writer | None) -> None:

@@ -10,7 +10,7 @@ from swarmpy.cli.machine.host import Host
 from swarmpy.client import contexts
 from swarmpy.client.address import SshAddress, SshManagers, selected_context, selected_target
 from swarmpy.client.ssh import Ssh
-from swarmpy.errors import InvalidInput, TimedOut, Unavailable, WrongState
+from swarmpy.errors import InvalidInput, SwarmPyError, Unavailable, WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.security.certificates import Subject
 
@@ -116,7 +116,7 @@ def forget(node_id: str) -> None:
     _update(drop)
 
 
-def wait_until(is_done: Callable[[], bool], timeout_s: float, error: TimedOut) -> None:
+def wait_until(is_done: Callable[[], bool], timeout_s: float, error: SwarmPyError) -> None:
     """Poll the swarm, also through elections and restarts. Raises `error` after the timeout."""
     deadline_s = time.monotonic() + timeout_s
     while True:

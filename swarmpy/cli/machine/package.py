@@ -51,8 +51,8 @@ class Package:
         commands = [
             "dir=$(mktemp -d -p /var/tmp swarmpy.XXXXXX) || exit",
             'trap "rm -rf $dir" EXIT',
-            'tar -x -f - -C "$dir" || { echo "error: cannot unpack the package in /var/tmp" >&2; '
-            'echo "hint: check the free disk space" >&2; exit 1; }',
+            'log=$(tar -x -f - -C "$dir" 2>&1) || { echo "error: cannot unpack the package in '
+            '/var/tmp: $log" | head -n 1; echo "hint: check the free disk space"; exit 1; } >&2',
             f'installer="$dir/install.sh" wheel="$dir/"{shlex.quote(WHEEL_NAME)}',
         ]
         if self.dependencies:

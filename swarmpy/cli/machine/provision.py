@@ -14,7 +14,6 @@ from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.host import Host, HostFacts, log_in, report, secret_line
 from swarmpy.cli.machine.package import Package
 from swarmpy.cli.output import render
-from swarmpy.cli.output.messages import escaped_lines
 from swarmpy.client import contexts
 from swarmpy.client.address import SshAddress
 from swarmpy.client.contexts import Context
@@ -55,7 +54,7 @@ def init(address: SshAddress, name: str, setup: Setup) -> None:
         if facts.node is None:
             _install(host, facts, setup)
             host.report("Creating the swarm")
-            _show(host.swarmpy("init", "--no-token", *setup.node_flags))
+            host.swarmpy("init", "--no-token", *setup.node_flags, show=True)
         elif facts.node.role == NODE_ROLE_MANAGER:
             _resume(host, setup, "The host is already a manager")
         else:
@@ -74,6 +73,8 @@ def init(address: SshAddress, name: str, setup: Setup) -> None:
         stored.current = name
     with SyncClient.connect(context=name) as client:
         _wait_until_ready(client, address, node.node_id, NODE_ROLE_MANAGER)
+        if facts.node is not None and client.cluster().spec.autolock:  # its output may be lost
+            render.warn("autolock is on: make sure that you have the key of swarmpy unlock-key")
     render.echo(f"✔ {address.host} is a manager, and the context {name} is now the current one")
     render.echo("Add hosts with swarmpy machine add USER@HOST, or run swarmpy stack deploy.")
     warn_if_overridden(name)
@@ -186,18 +187,11 @@ def _join(
         manager = [*leaders, *token.join_addresses][0]
         host.report(f"Joining the swarm at {manager}")
         arguments = ("join", *flags, "--token", "-", "--", manager)
-        _show(host.swarmpy(*arguments, stdin=secret_line(token.secret)))
+        host.swarmpy(*arguments, stdin=secret_line(token.secret), show=True)
     except BaseException:
         with suppress(SwarmPyError):  # it expires anyway
             client.revoke_token(token.token.id)
         raise
-
-
-def _show(output: str) -> None:
-    """Print what the operator must keep of a command's output, such as an unlock key."""
-    text = "\n".join(line for line in escaped_lines(output) if not line.startswith("✔")).strip("\n")
-    if text:
-        render.echo(text)
 
 
 def _wait_until_ready(

@@ -28,6 +28,7 @@ from swarmpy.pb.types_pb2 import (
 )
 
 DEMOTE_TIMEOUT_S = 120.0
+DOWN_TIMEOUT_S = 30.0
 
 
 def remove(text: str, *, force: bool, uninstall: bool, timeout_s: float) -> None:
@@ -54,8 +55,8 @@ def remove(text: str, *, force: bool, uninstall: bool, timeout_s: float) -> None
             node = node or next((one for one in nodes if one.id == found.node_id), None)
             if node is not None:
                 inventory.require_node(host, found, node)
-        elif host and node and node.id not in inventory.recorded_machines():
-            _check_guess(host, node)
+        elif host and node:
+            _require_stopped(client, host, node)
         is_last = node is not None and _is_last_node(node, client, force=force)
         if node is not None and not is_last:
             _check_volumes(client, node, force=force)
@@ -90,10 +91,15 @@ def _log_in(
         return None
 
 
-def _check_guess(host: Host, node: Node) -> None:
-    """A host without a node may be the wrong host, unless the node has stopped too."""
-    if node.status.state == NODE_STATE_READY:
-        inventory.require_node(host, None, node)
+def _require_stopped(client: SyncClient, host: Host, node: Node) -> None:
+    """A host without a node has either just left, or is not the host on which `node` runs."""
+    elsewhere = WrongState(
+        f"{inventory.node_name(node)} is running, but not on {host.address}",
+        remedy="record the node's SSH address with swarmpy machine add USER@HOST",
+    )
+    inventory.wait_until(
+        lambda: client.node(node.id).status.state != NODE_STATE_READY, DOWN_TIMEOUT_S, elsewhere
+    )
 
 
 def _is_last_node(node: Node, client: SyncClient, *, force: bool) -> bool:

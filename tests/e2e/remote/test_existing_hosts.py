@@ -38,7 +38,9 @@ def test_a_failed_setup_is_explained_and_can_be_repeated(machines, tmp_path):
     init = ("machine", "init", "root@h1", "--no-compile")
 
     host.exec("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", "/var/tmp")
-    assert "hint: on h1: check the free disk space" in laptop.swarmpy(*init, code=1).stderr
+    error, hint = laptop.swarmpy(*init, code=1).stderr.splitlines()[2:]
+    assert error.startswith("error: h1: cannot unpack the package in /var/tmp: tar: ")
+    assert hint == "hint: on h1: check the free disk space"
     host.exec("umount", "/var/tmp")
 
     write_wheel(tmp_path, "unrelated", "1", {})
@@ -53,6 +55,7 @@ def test_a_failed_setup_is_explained_and_can_be_repeated(machines, tmp_path):
     created = laptop.swarmpy(*init, "--hostname", "first", "--", "--autolock")
     assert laptop.swarmpy("unlock-key", "-q").stdout.strip() in created.stdout
     assert "first" in laptop.swarmpy("node", "ls").stdout
+    assert "autolock is on" in laptop.swarmpy(*init).stderr
     assert laptop.swarmpy("token", "ls", "-q").stdout == ""
 
 

@@ -379,8 +379,7 @@ def test_upgrade_all_goes_host_by_host_and_stops_at_a_failure(site, tmp_path):
     wait_for(lambda: "2/2 managers reachable" in laptop.swarmpy("status", code=None).stdout)
     output = upgrade(copy_checkout(tmp_path / "newer", newer), 0)
     order = re.findall(r"^✔ (h\d) runs", output, re.MULTILINE)
-    assert sorted(order[:2]) == sorted([follower, leader])
-    assert order[2] == "h3"
+    assert order in ([follower, leader, "h3"], [leader, follower, "h3"])  # a restart may re-elect
     assert {row["version"] for row in site.nodes().values()} == {newer}
     assert len(list(laptop.host.root.glob("swarmpy-*.backup"))) == 1
     assert [host.docker("ps", "-q") for host in site.hosts] == containers
