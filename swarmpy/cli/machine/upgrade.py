@@ -83,7 +83,7 @@ class Upgrade:
                     _wait_until_ready(client, node)
                 except SwarmPyError:
                     if remaining:
-                        names = ", ".join(other.address.host for other in remaining.values())
+                        names = ", ".join(sorted(left.address.host for left in remaining.values()))
                         render.warn(f"the upgrade stopped; these hosts were not changed: {names}")
                     raise
                 render.echo(f"✔ {host.address.host} runs SwarmPy {__version__}")

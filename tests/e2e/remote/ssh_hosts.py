@@ -105,7 +105,7 @@ def start_sshd(host: Host, client_key: str, pip: dict[str, str], *, forwards: bo
     write(host, "/etc/ssh/test_keys", client_key)
     write(host, "/etc/sudoers", SUDOERS)
     links = pip["PIP_FIND_LINKS"]
-    write(host, "/etc/pip.conf", f"[global]\nno-index = true\nfind-links = {links}\n")
+    write(host, "/etc/pip.conf", f"[install]\nno-index = yes\nfind-links = {links}\ncompile = no\n")
     host.exec("usermod", "--password", "*", "root")
     for user in (SUDO_USER, LIMITED_USER, PLAIN_USER):
         host.exec("useradd", "-m", "-b", "/mnt", "-p", "*", "-s", "/bin/bash", user)

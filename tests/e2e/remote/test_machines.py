@@ -123,7 +123,7 @@ def site(make_hosts):
     while any(process.poll() is None for process in additions):
         lines = [line for host in (*hosts, client) for line in ssh_hosts.command_lines(host)]
         assert [line for line in lines if "SWMPY-" in line] == []
-        select.select([], [], [], 0.2)
+        select.select([], [], [], 0.5)
     output += "".join(map(finish, additions))
     output += finish(laptop.start("stack", "deploy", "-c", "shop/compose.yaml", "shop"))
     return Site(laptop, hosts, output)
@@ -362,7 +362,7 @@ def test_upgrade_all_goes_host_by_host_and_stops_at_a_failure(site, tmp_path):
     nodes = json.loads(laptop.swarmpy("node", "ls", "-o", "json").stdout)
     [leader] = [node["description"]["hostname"] for node in nodes if node["leader"]]
     [follower] = {"h1", "h2"} - {leader}
-    containers = [host.docker("ps", "-q") for host in site.hosts]
+    containers = [wait_for(lambda host=host: host.docker("ps", "-q")) for host in site.hosts]
 
     def upgrade(checkout, code, *flags):
         wheelhouse = ("--wheelhouse", str(laptop.host.root / "wheels"))
