@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from swarmpy.client.services import ServiceCalls
-from swarmpy.core.dns.zone import NO_STACK
+from swarmpy.core.model.service import NO_STACK
 from swarmpy.errors import NotFound, WrongState
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.pb.images_pb2 import (

@@ -26,7 +26,8 @@ NOT_FOR_LISTINGS = (
     "swarmpy.cli.flags.service", "swarmpy.core.model.actions", "swarmpy.core.validation",
     "swarmpy.daemon.settings", "swarmpy.interfaces", "swarmpy.kubernetes.decode.kinds",
     "swarmpy.manager", "swarmpy.manifest.load", "swarmpy.runtime", "swarmpy.store",
-    "swarmpy.core.container.template", "swarmpy.manifest.reader", "swarmpy.dashboard",
+    "swarmpy.core.container.template", "swarmpy.core.dns", "swarmpy.manifest.reader",
+    "swarmpy.dashboard",
 )  # fmt: skip
 NOT_FOR_HELP = (*NOT_FOR_LISTINGS, "asyncio", "google", "grpc", "swarmpy.core")
 

@@ -12,8 +12,8 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.push_progress import push_with_progress
 from swarmpy.cli.output.table import Columns, format_size
-from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.service import NO_STACK
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb.images_pb2 import PushedImage
 

@@ -11,6 +11,7 @@ from operator import attrgetter, ior
 from typing import NamedTuple, TypeAlias, TypeVar
 
 from swarmpy.core.dns.records import ClientScope
+from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.model.task import is_terminated
 from swarmpy.core.network.attachments import connected_container, owner_of
 from swarmpy.core.network.dual_stack import DualStack
@@ -26,8 +27,6 @@ SEARCH_DOMAIN = "search.cluster.local"
 engine does not answer for a container whose hostname is also the name of a service.
 """
 IPV4_ONLY = DualStack()
-NO_STACK = "default"
-"""The namespace of services that belong to no stack."""
 
 
 class Owner(NamedTuple):

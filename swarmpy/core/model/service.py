@@ -28,6 +28,9 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import RESTART_CONDITION_ANY, Budget
 
+NO_STACK = "default"
+"""The namespace of services that belong to no stack."""
+
 REPLICATED = "replicated"
 GLOBAL = "global"
 STATEFUL = "stateful"

@@ -6,7 +6,7 @@ import asyncio
 
 from swarmpy.core.container.images import digests_for, is_tagged_name, registry_of
 from swarmpy.core.container.pushed_images import find_pushed
-from swarmpy.core.dns.zone import NO_STACK
+from swarmpy.core.model.service import NO_STACK
 from swarmpy.errors import EngineUnavailable, InvalidInput, SwarmPyError
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.images.queries import namespace_of_service, resolve_pushed

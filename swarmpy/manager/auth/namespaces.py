@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.service import NO_STACK
 from swarmpy.pb.objects_pb2 import Config, Secret, Stack
 from swarmpy.store.view import View
 

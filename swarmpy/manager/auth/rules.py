@@ -16,9 +16,9 @@ from google.protobuf.message import Message
 
 from swarmpy.core.auth.rbac import USE, USER_PREFIX
 from swarmpy.core.container.images import registry_of
-from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.network import kubernetes_service
 from swarmpy.core.network.balancer import has_labels
 from swarmpy.core.network.kubernetes_service import POD_NETWORK

@@ -8,7 +8,7 @@ from typing import Final
 
 from swarmpy.core.auth.credentials import ID_DIGITS, credential_id
 from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT
-from swarmpy.core.dns.zone import NO_STACK
+from swarmpy.core.model.service import NO_STACK
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.pb.access_pb2 import AccountSpec
 from swarmpy.pb.objects_pb2 import Account

@@ -12,7 +12,6 @@ from typing import TypeVar, assert_never
 from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
-from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.actions import (
     Action,
     AdoptTask,
@@ -49,7 +48,7 @@ from swarmpy.core.model.actions import (
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
-from swarmpy.core.model.service import resize
+from swarmpy.core.model.service import NO_STACK, resize
 from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import VolumeLookup, is_held, new_volume, volume_uses
 from swarmpy.core.routes.traefik_drain import traefik_drain_s

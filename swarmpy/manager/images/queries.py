@@ -17,9 +17,9 @@ from swarmpy.core.container.pushed_images import (
     subject_of,
     used_ids,
 )
-from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.model.volumes import is_before_switch
 from swarmpy.core.volumes.hold import writers
 from swarmpy.manager.version_gate import is_upgraded
