@@ -174,7 +174,7 @@ class _Upload:
         last = RestoreVolumeFrame(cancel=True)
         try:
             while self._is_wanted:
-                data = await _in_thread(partial(self._source.read, CHUNK_BYTES))
+                data = await _in_thread(partial(_read_chunk, self._source))
                 if not data:
                     last = RestoreVolumeFrame(end=True)
                     break
@@ -246,6 +246,15 @@ def _publish(output: BinaryIO, temporary: Path, path: Path) -> None:
             os.fsync(directory)
         finally:
             os.close(directory)
+
+
+def _read_chunk(source: BinaryIO) -> bytes:
+    """Fill a frame: a pipe returns 64 KiB at a time, and each frame has a fixed cost."""
+    parts, size = [], 0
+    while size < CHUNK_BYTES and (data := source.read(CHUNK_BYTES - size)):
+        parts.append(data)
+        size += len(data)
+    return b"".join(parts)
 
 
 def _write_all(output: BinaryIO, data: bytes) -> None:

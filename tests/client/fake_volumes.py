@@ -3,11 +3,14 @@
 
 from __future__ import annotations
 
+import hashlib
 from typing import Any
 
+from swarmpy.core.container.volume_archive import trailer
 from swarmpy.errors import InUse
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.volume_archive_pb2 import VOLUME_ARCHIVE_PHASE_DONE, VolumeArchiveEvent
 from swarmpy.pb.volume_move_pb2 import (
     MOVE_PHASE_CANCELLED,
     MOVE_PHASE_COMPLETED,
@@ -18,6 +21,21 @@ from tests.client.fake_swarm import FakeSwarm
 
 
 class FakeVolumes(FakeSwarm):
+    archive = b"data" + trailer(hashlib.sha256(b"data").hexdigest())
+
+    async def BackupVolume(self, request: Any, context: Any) -> Any:
+        self.called("BackupVolume")
+        yield VolumeArchiveEvent(data=self.archive)
+        yield VolumeArchiveEvent(phase=VOLUME_ARCHIVE_PHASE_DONE, summary={"entries": 1})
+
+    async def RestoreVolume(self, frames: Any, context: Any) -> Any:
+        self.called("RestoreVolume")
+        yield VolumeArchiveEvent()
+        size = 0
+        while not (frame := await anext(frames)).end:
+            size += len(frame.data)
+        yield VolumeArchiveEvent(phase=VOLUME_ARCHIVE_PHASE_DONE, summary={"archive_bytes": size})
+
     async def CreateVolume(self, request: Any, context: Any) -> Volume:
         self.called("CreateVolume")
         return self.put("volumes", Volume(spec=request.spec))  # type: ignore[no-any-return]

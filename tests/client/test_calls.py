@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import io
+
 import pytest
 
 from swarmpy.client.client import Client
-from swarmpy.errors import AlreadyExists, Conflict, NotFound, WrongState
+from swarmpy.errors import AlreadyExists, Conflict, NotFound, StorageCorrupt, WrongState
 from swarmpy.pb.access_pb2 import AccountSpec
 from swarmpy.pb.control_pb2 import DESCRIPTOR, ApplyObjectsRequest, ObjectName
 from swarmpy.pb.objects_pb2 import Account
@@ -99,6 +101,8 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert not (await client.resolve_images(["web:1"])).errors
     assert (await client.move_volume("data", "n2")).target_node_id == "n2"
     assert (await client.cancel_volume_move("data")).volume_names == ["data"]
+    assert (await client.backup_volume("data", io.BytesIO())).entries == 1
+    assert (await client.restore_volume("data", io.BytesIO(b"data"))).archive_bytes == 4
     await client.remove_volume("data")
     response = await client.deploy(StackSpec(name="shop", services=[web("shop_web")]))
     assert [change.action for change in response.changes] == ["created"]
@@ -145,6 +149,16 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert "shop_web" in (await client.explain_url("shop.example/cart")).summary
     methods = {method.name for method in DESCRIPTOR.services_by_name["Control"].methods}
     assert set(control.calls) == methods
+
+
+async def test_a_volume_archive_that_was_damaged_in_transit_is_not_saved(
+    client: Client, control: FakeControl, tmp_path
+) -> None:
+    control.archive = control.archive.replace(b"data", b"date")
+    (tmp_path / "backups").mkdir()
+    with pytest.raises(StorageCorrupt, match="does not match its checksum"):
+        await client.backup_volume("data", tmp_path / "backups" / "data.tar")
+    assert list((tmp_path / "backups").iterdir()) == []
 
 
 async def test_an_error_keeps_its_class_on_the_client(client: Client) -> None:

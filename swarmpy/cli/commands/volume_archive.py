@@ -94,7 +94,8 @@ def _standard_stream(stream: TextIO, action: str) -> BinaryIO:
 def _print_summary(summary: VolumeArchiveSummary, line: str, stream: TextIO) -> None:
     for warning in summary.warnings:
         render.warn(warning)
-    totals = f"{summary.entries} entries, {format_size(summary.archive_bytes)}"
+    noun = "entry" if summary.entries == 1 else "entries"
+    totals = f"{summary.entries} {noun}, {format_size(summary.archive_bytes)}"
     render.write(escape_controls(f"✔ {line} ({totals})") + "\n", stream)
     if summary.stopped_tasks:
         _note(f"starting {', '.join(summary.stopped_tasks)} again")

@@ -202,3 +202,52 @@ def test_the_task_starts_again_when_the_client_is_killed(site):
         assert site.database.containers() == {}
         backup.kill()
     assert site.rows() == rows
+
+
+STATEFUL_SET = """
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: web}
+spec:
+  serviceName: web
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      nodeSelector: {role: follower}
+      terminationGracePeriodSeconds: 1
+      securityContext: {fsGroup: 2000}
+      containers:
+      - name: web
+        image: swarmpy/hello:1
+        volumeMounts: [{name: data, mountPath: /data, subPath: site}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+"""
+
+
+@pytest.mark.long
+def test_the_claim_of_a_kubernetes_pod_is_backed_up_and_restored(site, tmp_path):
+    def in_pod(line):
+        argv = ("kubectl", "exec", "web-0", "--", "sh", "-c")
+        until(lambda: not site.swarmpy(*argv, "true", check=False).returncode, TIMEOUT_S, "it runs")
+        return site.swarmpy(*argv, line).stdout
+
+    (tmp_path / "web.yaml").write_text(STATEFUL_SET)
+    site.swarmpy("apply", "-f", tmp_path / "web.yaml")
+    in_pod("echo saved >/data/file")
+    site.swarmpy("volume", "backup", "default_data-web-0", tmp_path / "web.tar")
+    in_pod("echo later >/data/file")
+    site.swarmpy("volume", "restore", "--force", "default_data-web-0", tmp_path / "web.tar")
+    assert in_pod("cat /data/file") == "saved\n"
+
+
+def test_an_engine_volume_that_is_not_a_plain_directory_is_refused(site, tmp_path):
+    options = ("-o", "type=none", "-o", "o=bind", "-o", f"device={tmp_path}")
+    site.follower.docker("volume", "create", *options, "bound")
+    site.swarmpy("volume", "create", "bound")
+    (tmp_path / "file.tar").write_bytes(plain_tar({"file": b""}))
+    for command in ("backup", "restore"):
+        argv = ("volume", command, "bound", tmp_path / "file.tar", "--node", site.ids["follower"])
+        assert "it has driver options (device, o, type)" in site.swarmpy(*argv, check=False).stderr
