@@ -81,6 +81,7 @@ function Frame(props: { status: Connection; theme: Theme; setTheme: (theme: Them
                     <a
                       key={item.path}
                       href={href([item.path])}
+                      onClick={() => setMenuOpen(false)}
                       aria-current={item === page ? "page" : undefined}
                     >
                       <Icon of={item.icon} />

@@ -1,6 +1,6 @@
 // The connection to the server: live views over one WebSocket, and actions as POST requests.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { Store } from "./store";
+import { Store, useStore } from "./store";
 
 export type Params = Record<string, unknown>;
 export interface ApiError {
@@ -50,6 +50,12 @@ export const nowMs = () => Date.now() + clockOffsetMs;
 /** The session's second secret. Unlike its cookie, no other port of this host can obtain it. */
 const csrfToken = () => localStorage.getItem("csrf") ?? "";
 export const setCsrfToken = (token: string) => localStorage.setItem("csrf", token);
+
+/** Whether the views have stopped updating. */
+export function useIsStale(): boolean {
+  const { state, error } = useStore(connection);
+  return state === "lost" || Boolean(error);
+}
 
 export function socketUrl(path: string): string {
   const url = new URL(path, location.href);

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import json
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -13,11 +15,17 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Mount, Route, WebSocketRoute
 from starlette.staticfiles import StaticFiles
-from starlette.websockets import WebSocket
+from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from swarmpy import errors
-from swarmpy.dashboard.auth import CLOSE_UNAUTHENTICATED, Authenticator, Unauthenticated
-from swarmpy.dashboard.live import CLOSE_RECONNECT, LiveConnection
+from swarmpy.dashboard.auth import Authenticator, Unauthenticated
+from swarmpy.dashboard.live import (
+    CLOSE_RECONNECT,
+    HEARTBEAT_S,
+    LiveConnection,
+    status_message,
+    wait_for_session,
+)
 from swarmpy.dashboard.pages import ACTIONS, VIEWS
 from swarmpy.dashboard.terminal import serve_terminal
 from swarmpy.dashboard.views import Params, Stream, View, error_model
@@ -25,6 +33,8 @@ from swarmpy.interfaces.clock import Clock
 
 STATIC = Path(__file__).with_name("static")
 BODY_MAX_BYTES = 2 << 20
+TABS_MAX = 100
+"""Each tab has its own copy of the objects that it may read."""
 STATUS_OF: Sequence[tuple[type[errors.SwarmPyError], int]] = (
     (Unauthenticated, 401),
     (errors.PermissionDenied, 403),
@@ -41,16 +51,21 @@ def create_app(
     """Return the app, with any further `views`. All its URLs are relative to its mount point."""
     all_views = {**VIEWS, **(views or {})}
 
+    tabs = asyncio.Semaphore(TABS_MAX)
+
     async def live(socket: WebSocket) -> None:
         await socket.accept()
-        try:
-            session = await authenticator.authenticate(socket)
-        except Unauthenticated:
-            await socket.close(CLOSE_UNAUTHENTICATED)
-        except errors.SwarmPyError:
-            await socket.close(CLOSE_RECONNECT)
-        else:
-            await LiveConnection(socket, session, all_views, clock).serve()
+        with contextlib.suppress(WebSocketDisconnect):
+            if (session := await wait_for_session(socket, authenticator, clock)) is None:
+                return
+            if tabs.locked():
+                error = errors.Unavailable(f"the dashboard is already open in {TABS_MAX} tabs")
+                await socket.send_json(status_message(clock, error))
+                await clock.sleep(HEARTBEAT_S)
+                await socket.close(CLOSE_RECONNECT)
+                return
+            async with tabs:
+                await LiveConnection(socket, session, all_views, clock).serve()
 
     async def act(request: Request) -> Response:
         try:

@@ -16,11 +16,11 @@ from typing import Any
 import structlog
 from starlette.websockets import WebSocket, WebSocketDisconnect, WebSocketState
 
-from swarmpy.dashboard.auth import Session
+from swarmpy.dashboard.auth import CLOSE_UNAUTHENTICATED, Authenticator, Session, Unauthenticated
 from swarmpy.dashboard.cache import WatchCache
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Json, Params, Stream, View, ViewContext, error_model
-from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
+from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, Unavailable
 from swarmpy.interfaces.clock import Clock
 from swarmpy.task_group import TaskGroup
 
@@ -37,6 +37,49 @@ PAUSE_MAX_S = 5.0
 CLOSE_INVALID = 1008
 CLOSE_RECONNECT = 1012
 BUG = SwarmPyError("internal error in the dashboard", remedy="the server's log has the details")
+
+
+def status_message(
+    clock: Clock, error: SwarmPyError | None, session: Session | None = None
+) -> Json:
+    """Return a heartbeat. `error` says why the views are outdated or missing."""
+    status: Json = {"now_ms": int(clock.now() * 1000), "error": error and error_model(error)}
+    if session is not None:
+        status |= {"user": session.user, "can_log_out": session.can_log_out}
+    return {"status": status}
+
+
+async def wait_for_session(
+    socket: WebSocket, authenticator: Authenticator, clock: Clock
+) -> Session | None:
+    """Authenticate an accepted socket. Return None if it was refused or has closed.
+
+    Authentication may need the managers. While they do not respond, heartbeats give the reason.
+    """
+    error: SwarmPyError = Unavailable("the managers have not responded yet")
+
+    async def authenticate() -> Session | None:
+        nonlocal error
+        while True:
+            try:
+                return await authenticator.authenticate(socket)
+            except Unauthenticated:
+                return None
+            except SwarmPyError as failure:
+                error = failure
+            await clock.sleep(RETRY_S)
+
+    async with TaskGroup() as group:
+        attempt = group.create_task(authenticate())
+        while not (await asyncio.wait([attempt], timeout=HEARTBEAT_S))[0]:
+            try:
+                await socket.send_json(status_message(clock, error))
+            except (WebSocketDisconnect, RuntimeError):
+                attempt.cancel()
+                return None
+    if attempt.result() is None:
+        await socket.close(CLOSE_UNAUTHENTICATED)
+    return attempt.result()
 
 
 class LiveConnection:
@@ -96,14 +139,7 @@ class LiveConnection:
 
     async def _send_heartbeats(self) -> None:
         while True:
-            error = self._cache.error
-            status = {
-                "user": self._session.user,
-                "can_log_out": self._session.can_log_out,
-                "now_ms": int(self._clock.now() * 1000),
-                "error": error and error_model(error),
-            }
-            await self._send({"status": status})
+            await self._send(status_message(self._clock, self._cache.error, self._session))
             await self._clock.sleep(HEARTBEAT_S)
 
     async def _close_when_rules_change(self) -> None:

@@ -126,6 +126,15 @@ async def test_the_socket_closes_when_the_rules_change(monkeypatch) -> None:
         assert tab.connection.close_code == live.CLOSE_RECONNECT
 
 
+async def test_tabs_past_the_limit_are_told_so(monkeypatch) -> None:
+    monkeypatch.setattr("swarmpy.dashboard.app.TABS_MAX", 1)
+    async with tenants() as swarm, open_tab(swarm.admin) as tab:
+        await tab.open("stacks")
+        async with connect(f"ws://{tab.address}/api/live") as second:
+            assert "already open in 1 tabs" in await second.recv()
+        assert names(await tab.open("services")) == ["b_web"]
+
+
 async def test_bad_input_gets_an_error_and_changes_nothing() -> None:
     async with tenants() as swarm, open_tab(swarm.admin) as tab:
         before = swarm.service("b_web")

@@ -3,7 +3,7 @@ import { CircleAlert, CircleCheck, type IconNode, Info, TriangleAlert } from "lu
 import { type ComponentChildren, h } from "preact";
 import { useEffect } from "preact/hooks";
 import { capitalize, duration } from "../format";
-import { type ApiError, type Live, nowMs } from "../live";
+import { type ApiError, type Live, nowMs, useIsStale } from "../live";
 import { Store, useStore } from "../store";
 
 export type Tone = "ok" | "info" | "warn" | "bad" | "neutral";
@@ -113,7 +113,9 @@ export function ErrorNotice({ error }: { error: ApiError }) {
 
 /** Renders a view's model once it has arrived, or else its error. */
 export function Loaded<T>(props: { view: Live<T>; children: (data: T) => ComponentChildren }) {
+  const isStale = useIsStale();
   if (props.view.error) return <ErrorNotice error={props.view.error} />;
+  if (props.view.data === undefined && isStale) return <Empty>Waiting for a connection.</Empty>;
   if (props.view.data === undefined) return <p class="empty loading">Loading…</p>;
   return <>{props.children(props.view.data)}</>;
 }

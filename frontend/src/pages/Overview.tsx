@@ -14,7 +14,7 @@ import {
 } from "../components/basics";
 import { Bar } from "../components/status";
 import { capitalize, count, plural, userName, words } from "../format";
-import { type Live, useView } from "../live";
+import { type Live, useIsStale, useView } from "../live";
 import { href } from "../router";
 import type { Access } from ".";
 import { EventSubject, type SwarmEvent } from "./Events";
@@ -94,10 +94,18 @@ function linkTo({ kind, id, name, namespace, reason }: Problem): string {
 
 function HealthSummary({ health }: { health: Live<Health> }) {
   const [unfolded, setUnfolded] = useState(false);
+  const isStale = useIsStale();
   return (
     <Loaded view={health}>
       {({ problems, totals }) => {
         const total = totals.critical + totals.warnings;
+        if (!total && isStale) {
+          return (
+            <Notice tone="neutral" title="Health is unknown">
+              There were no problems when the connection was lost.
+            </Notice>
+          );
+        }
         if (!total) {
           return (
             <Notice tone="ok" title="Everything is healthy">
