@@ -2,7 +2,7 @@
 
 Browser to server: {"id": 1, "view": "service", "params": {...}} subscribes; {"id": 1} unsubscribes.
 Server to browser: {"id": 1, "data": ...}, {"id": 1, "error": ...}, {"id": 1, "end": true} when a
-stream ends, and {"status": ...} as a heartbeat.
+stream ends, {"id": 1, "restart": true} when it starts again, and {"status": ...} as a heartbeat.
 """
 
 from __future__ import annotations
@@ -160,10 +160,7 @@ class LiveConnection:
                 case View() as view:
                     await self._run_view(key, view, params)
                 case Stream() as stream:
-                    async with contextlib.aclosing(stream.messages(self._context(params))) as items:
-                        async for item in items:
-                            await self._send({"id": key, "data": item})
-                    await self._send({"id": key, "end": True})
+                    await self._run_stream(key, stream, params)
                 case None:
                     raise NotFound("unknown view", remedy="reload the page")  # noqa: TRY301
         except SwarmPyError as error:
@@ -171,6 +168,25 @@ class LiveConnection:
         except Exception:  # one broken view must not take down the others
             log.exception("dashboard_view_failed", view=request["view"])
             await self._send({"id": key, "error": error_model(BUG)})
+
+    async def _run_stream(self, key: int, stream: Stream, params: Params) -> None:
+        """Start the stream again while no manager responds. Its old data stays until then."""
+        is_retry = False
+        while True:
+            try:
+                async with contextlib.aclosing(stream.messages(self._context(params))) as items:
+                    async for item in items:
+                        if is_retry:
+                            await self._send({"id": key, "restart": True})
+                            is_retry = False
+                        await self._send({"id": key, "data": item})
+            except Unavailable as error:
+                await self._send({"id": key, "error": error_model(error)})
+                await self._clock.sleep(RETRY_S)
+                is_retry = True
+            else:
+                await self._send({"id": key, "end": True})
+                return
 
     async def _run_view(self, key: int, view: View, params: Params) -> None:
         sent: dict[str, Any] = {}

@@ -48,8 +48,8 @@ const GRAPHS: Graph[] = [
   {
     title: "Latency",
     series: [
-      ["latency_p50_s", "median", "--info-solid"],
-      ["latency_p95_s", "95th percentile", "--warn-solid"],
+      ["latency_p50_s", "p50", "--info-solid"],
+      ["latency_p95_s", "p95", "--warn-solid"],
     ],
     format: (value) => (value < 1 ? `${short(value * 1000)} ms` : `${short(value)} s`),
     floor: 0.01,

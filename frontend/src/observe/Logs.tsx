@@ -8,6 +8,7 @@ import { type ApiError, type Params, useStream, useView } from "../live";
 import { useQuery } from "../router";
 import { parseAnsi, type Span, type Style } from "./ansi";
 import { ContainerSelect, type TaskChoices } from "./choices";
+import { useFillWindow } from "./fill";
 
 const LINES_MAX = 5000;
 
@@ -142,6 +143,7 @@ function LogCard({ params, containers, names, children }: LogCardProps) {
   const all = frozen ?? log.lines;
   const lines = wanted ? all.filter((line) => line.plain.includes(wanted)) : all;
   const box = useRef<HTMLDivElement>(null);
+  useFillWindow(box);
   useLayoutEffect(() => {
     if (!frozen) box.current?.scrollTo(0, box.current.scrollHeight);
   }, [log.lines, frozen, wanted]);

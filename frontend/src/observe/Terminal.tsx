@@ -5,6 +5,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { Badge, Empty, ErrorNotice, Icon, Loaded } from "../components/basics";
 import { socketUrl, useView } from "../live";
 import { ContainerSelect, type TaskChoices } from "./choices";
+import { useFillWindow } from "./fill";
 import type { Ending } from "./xterm";
 
 const NOT_LOADED = { kind: "", message: "the terminal did not load", remedy: "Reload the page." };
@@ -46,6 +47,8 @@ export function TaskTerminal(props: {
   const [ending, setEnding] = useState<Ending>();
   const screen = useRef<HTMLDivElement>(null);
   const button = useRef<HTMLButtonElement>(null);
+  const box = useRef<HTMLDivElement>(null);
+  useFillWindow(box);
   const isOpen = Boolean(session && !ending);
 
   useEffect(() => {
@@ -117,7 +120,7 @@ export function TaskTerminal(props: {
         </span>
       </form>
       {ending?.error && <ErrorNotice error={ending.error} />}
-      <div class="console shell">
+      <div class="console shell" ref={box}>
         {session ? (
           <div key="screen" class="screen" ref={screen} />
         ) : (

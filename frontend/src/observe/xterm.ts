@@ -20,25 +20,18 @@ HTMLSpanElement.prototype.setAttribute = function (this: HTMLSpanElement, name, 
   if (name === "style") this.style.cssText = value;
   else Element.prototype.setAttribute.call(this, name, value);
 };
-
-/** A stand-in for `document` whose <style> elements are backed by `sheets`. */
-function documentWithoutInlineStyles(sheets: CSSStyleSheet[]): Document {
-  function createElement(tag: string) {
-    if (tag !== "style") return document.createElement(tag);
-    const sheet = new CSSStyleSheet();
-    sheets.push(sheet);
-    document.adoptedStyleSheets.push(sheet);
-    return Object.defineProperty(document.createElement("template"), "textContent", {
-      set: (css) => sheet.replaceSync(css),
-    });
-  }
-  return new Proxy(document, {
-    get(target, key) {
-      const value = key === "createElement" ? createElement : Reflect.get(target, key);
-      return typeof value === "function" ? value.bind(target) : value;
-    },
+/** The style sheets that stand in for those elements. A page has one terminal at a time. */
+const sheets: CSSStyleSheet[] = [];
+const createElement = document.createElement.bind(document);
+document.createElement = (tag: string, options?: ElementCreationOptions) => {
+  if (tag !== "style") return createElement(tag, options);
+  const sheet = new CSSStyleSheet();
+  sheets.push(sheet);
+  document.adoptedStyleSheets.push(sheet);
+  return Object.defineProperty(createElement("template"), "textContent", {
+    set: (css) => sheet.replaceSync(css),
   });
-}
+};
 
 function themeOf(css: CSSStyleDeclaration) {
   const color = (index: number) => css.getPropertyValue(`--ansi-${index}`);
@@ -58,9 +51,7 @@ export function openTerminal(
   on: { end: (ending: Ending) => void; leave: () => void },
 ): () => void {
   const css = getComputedStyle(parent.closest(".console") ?? parent);
-  const sheets: CSSStyleSheet[] = [];
   const terminal = new Terminal({
-    documentOverride: documentWithoutInlineStyles(sheets),
     fontFamily: css.fontFamily,
     fontSize: 13,
     lineHeight: 1.2,
@@ -125,5 +116,6 @@ export function openTerminal(
     socket.close();
     terminal.dispose();
     document.adoptedStyleSheets = document.adoptedStyleSheets.filter((s) => !sheets.includes(s));
+    sheets.length = 0;
   };
 }

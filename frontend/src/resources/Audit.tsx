@@ -101,10 +101,11 @@ export function Audit() {
                   title: "Time",
                   cell: ({ at_ms }) => (
                     <time dateTime={new Date(at_ms).toISOString()}>
-                      <span class="muted optional">{DATE.format(at_ms)} </span>
+                      <span class="muted">{DATE.format(at_ms)} </span>
                       {new Date(at_ms).toTimeString().slice(0, 8)}
                     </time>
                   ),
+                  optional: true,
                 },
                 {
                   title: "User",
@@ -116,21 +117,23 @@ export function Audit() {
                       )}
                     </>
                   ),
+                  optional: true,
                 },
                 {
                   title: "Request",
                   cell: (row) => (
                     <>
-                      <strong>{row.verb}</strong> {row.objects.join(", ")}
+                      <strong>{row.verb}</strong> <span class="wrap">{row.objects.join(", ")}</span>
+                      <div class="cell-note phone-only">
+                        {new Date(row.at_ms).toLocaleString()} · {shortUser(row.user)}
+                      </div>
                       {row.error && <div class="cell-note">{row.error}</div>}
                     </>
                   ),
                 },
                 {
                   title: "Outcome",
-                  cell: (row) => (
-                    <Badge tone={OUTCOMES[row.outcome]}>{capitalize(row.outcome)}</Badge>
-                  ),
+                  cell: (row) => <Badge tone={OUTCOMES[row.outcome]}>{row.outcome}</Badge>,
                 },
                 {
                   title: "Source",

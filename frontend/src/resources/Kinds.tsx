@@ -134,7 +134,7 @@ function columnsOf(kind: Kind, allNamespaces: boolean, wide: boolean): Column<Ro
     };
     return isWide && !wide ? [] : [{ title, cell }];
   });
-  const namespace = { title: "NAMESPACE", cell: (row: Row) => row.namespace };
+  const namespace = { title: "NAMESPACE", cell: (row: Row) => row.namespace, optional: true };
   return kind.namespaced && allNamespaces ? [namespace, ...columns] : columns;
 }
 

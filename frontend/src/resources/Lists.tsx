@@ -31,7 +31,7 @@ export function Volumes() {
             cell: (row) => (
               <div class="row">
                 {NAME.cell(row)}
-                {row.removing && <Badge tone="warn">Removing</Badge>}
+                {row.removing && <Badge tone="warn">removing</Badge>}
               </div>
             ),
           },
@@ -76,7 +76,7 @@ export function Networks() {
             cell: (row) => (
               <div class="row">
                 {row.options.map((option) => (
-                  <Badge key={option}>{capitalize(option)}</Badge>
+                  <Badge key={option}>{option}</Badge>
                 ))}
               </div>
             ),
@@ -146,7 +146,7 @@ function RouteStatus({ route: { ready, problems, backends } }: { route: Route })
   const tone = problems.length ? "bad" : ready || !backends.length ? "ok" : "warn";
   return (
     <>
-      <Badge tone={tone}>{backends.length ? `${ready} ready` : "No backend"}</Badge>
+      <Badge tone={tone}>{backends.length ? `${ready} ready` : "no backend"}</Badge>
       {problems.map((problem) => (
         <div key={problem} class="cell-note bad">
           {capitalize(problem)}

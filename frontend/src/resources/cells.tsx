@@ -19,7 +19,7 @@ export const NONE = <span class="muted">–</span>;
 export const stackLink = (stack: string) => stack && <a href={href(["stacks", stack])}>{stack}</a>;
 
 export function UsedBy({ row, limit = 3 }: { row: Used; limit?: number }) {
-  if (!row.users) return <span class="muted">Unused</span>;
+  if (!row.users) return <span class="muted">No service</span>;
   const shown = row.used_by.slice(0, limit);
   return (
     <div class="row">

@@ -15,6 +15,7 @@ from typing import Any, TypeAlias
 from google.protobuf.message import Message
 
 from swarmpy.core.auth.rbac import USE, USER_PREFIX
+from swarmpy.core.cluster.dashboard import port_of
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
@@ -24,6 +25,7 @@ from swarmpy.core.network.balancer import has_labels
 from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.core.routes.host_claims import ANY_HOST, patterns_of
 from swarmpy.manager.auth.scope import VARIABLE, Requirement, Scope
+from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.specs_pb2 import (
@@ -422,6 +424,11 @@ def _published(scope: Scope, protocol: Any, number: int, *, is_host_port: bool) 
     """Several services may use the same host port: the scheduler puts them on different nodes."""
     if not number:
         return
+    dashboard = cluster_settings(scope.cluster.view).dashboard
+    if dashboard.enabled and (protocol, number) == (PROTOCOL_TCP, port_of(dashboard)):
+        yield Requirement(
+            f"port {number} is in use by the dashboard", remedy="publish another port"
+        )
     is_ingress = protocol == PROTOCOL_TCP and number in INGRESS_PORTS
     holders = [namespace for namespace, _ in scope.foreign("routes")] if is_ingress else []
     for namespace, row in (*scope.foreign("services"), *scope.foreign("load_balancers")):
@@ -441,7 +448,11 @@ def _published(scope: Scope, protocol: Any, number: int, *, is_host_port: bool) 
 @rule("RouteSpec", "matches priority HttpMatch.hosts RouteTls.acme RouteTls.cluster")
 def _hosts(scope: Scope, spec: RouteSpec) -> Requirements:
     """A conflicting host claim that an administrator deployed can be kept, but not widened."""
+    dashboard = cluster_settings(scope.cluster.view).dashboard
     for pattern, match in patterns_of(spec):
+        if dashboard.enabled and pattern == dashboard.host.lower():
+            reason = f"host {pattern!r} is in use by the dashboard"
+            yield Requirement(reason, remedy="use another host")
         wanted = "a route without a host" if pattern == ANY_HOST else f"host {pattern!r}"
         terms = RouteSpec(priority=spec.priority, tls=spec.tls, matches=[HttpMatch()])
         terms.matches[0].CopyFrom(match)

@@ -8,7 +8,6 @@ import json
 import socket
 import ssl
 import subprocess
-import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -33,9 +32,9 @@ pytestmark = pytest.mark.timeout(300)
 
 PORT, HOST = 9443, "swarm.example"
 EDITOR = "system:serviceaccount:team:edit"
-STACK = f"""
+STACK = """
 services:
-  web: {{image: process, entrypoint: ["{sys.executable}", "-c", "import time; time.sleep(3600)"]}}
+  web: {image: process, entrypoint: [sh, -c, "echo started; exec sleep 3600"]}
 """
 
 
@@ -285,6 +284,25 @@ def test_failed_logins_are_limited_for_each_address_and_audited(admin, browsers)
     assert browsers[0].log_in(token=good).user() is not None
     query = AuditQuery(source="127.0.0.9", outcome=AUDIT_OUTCOME_DENIED)
     assert len(admin.audit_entries(query).entries) == 10
+
+
+@pytest.mark.long
+def test_without_a_quorum_tokens_log_in_and_a_log_resumes_afterwards(
+    swarm, admin, browsers
+) -> None:
+    bearer = token(admin, "view")
+    swarm.kill(2)
+    try:
+        with browsers[0].log_in(token=bearer).websocket() as live:
+            live.send(json.dumps({"id": 1, "view": "logs", "params": {"target": "shop_web"}}))
+            messages = (json.loads(live.recv(60)) for _ in range(100))
+            assert any(message.get("id") and "error" in message for message in messages)
+            swarm.start(2)
+            assert any(message.get("restart") for message in messages)
+            lines = next(message["data"]["lines"] for message in messages if "data" in message)
+            assert lines[0][-1] == "started"
+    finally:
+        swarm.until_ready(1, managers=2, nodes=3)
 
 
 def test_behind_the_ingress_a_worker_relays_to_a_port_that_accepts_only_nodes(

@@ -9,7 +9,7 @@ from swarmpy.manager.auth.dashboard_tickets import LINK_TTL_S, check_ticket
 from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, attached
-from tests.manager.tenants import tenants
+from tests.manager.tenants import stack, tenants
 
 
 def enabled(**settings):
@@ -96,3 +96,14 @@ async def test_impersonation_gives_no_link_and_links_are_limited(swarm):
 
     with pytest.raises(WrongState, match="too many login links"):
         await create_many()
+
+
+async def test_an_account_cannot_take_the_port_or_the_host(swarm):
+    await swarm.admin.update_cluster(enabled(host="swarm.example"))
+    port = {"port": 80, "published": 9443}
+    balancer = {"name": "a_front", "selector": {"app": "web"}, "ports": [port]}
+    route = {"name": "a_front", "matches": [{"hosts": ["Swarm.example"]}]}
+    route["backends"] = [{"service": "a_front", "port": 80}]
+    for objects in ({"load_balancers": [balancer]}, {"routes": [route]}):
+        with pytest.raises(PermissionDenied, match="in use by the dashboard"):
+            await swarm.ed.apply_objects(stack(**objects))
