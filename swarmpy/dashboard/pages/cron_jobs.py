@@ -24,9 +24,9 @@ from swarmpy.pb.specs_pb2 import ConcurrencyPolicy
 TABLES = ("cron_jobs", "services", "stacks")
 REFRESH_S = 10.0
 RUN_STATES = {
-    JOB_STATE_RUNNING: ("Running", "info"),
-    JOB_STATE_COMPLETE: ("Succeeded", "ok"),
-    JOB_STATE_FAILED: ("Failed", "bad"),
+    JOB_STATE_RUNNING: ("running", "info"),
+    JOB_STATE_COMPLETE: ("succeeded", "ok"),
+    JOB_STATE_FAILED: ("failed", "bad"),
 }
 
 
@@ -79,7 +79,7 @@ def _summary(ctx: ViewContext, row: CronJob, runs: list[Service]) -> Json:
         "stack": ctx.state.stack_name(row),
         "schedule": row.spec.schedule,
         "time_zone": row.spec.time_zone or "UTC",
-        "inactive": "Removing" if row.removing else "Suspended" if row.spec.suspend else "",
+        "inactive": "removing" if row.removing else "suspended" if row.spec.suspend else "",
         "next_ms": next_ms(row, ctx.now_ms) or 0,
         "active": len(active_runs(runs)),
         "last": _run(runs[0]) if runs else None,
@@ -87,7 +87,7 @@ def _summary(ctx: ViewContext, row: CronJob, runs: list[Service]) -> Json:
 
 
 def _run(run: Service) -> Json:
-    state, tone = RUN_STATES.get(run.job.state, ("Starting", "info"))
+    state, tone = RUN_STATES.get(run.job.state, ("starting", "info"))
     return {
         "id": run.id,
         "name": run.spec.name,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import shutil
 import signal
@@ -14,6 +15,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
+from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.paths import REPO_ROOT
 
@@ -45,9 +47,23 @@ def open_tab(browser: Browser, url: str, **options: Any) -> Iterator[Page]:
         page = context.new_page()
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.on("console", lambda line: "Security Policy" in line.text and errors.append(line.text))
+        until(_addresses_have_settled, 60, "no new interface is waiting for its address")
         page.goto(url)
         yield page
     assert errors == [], errors
+
+
+def _addresses_have_settled() -> bool:
+    """A new container's interface gets its IPv6 address a second later. Chromium then aborts all
+    requests with ERR_NETWORK_CHANGED.
+    """
+    listed = subprocess.run(["ip", "-j", "address"], capture_output=True, check=True).stdout
+    return not any(
+        address.get("tentative")
+        for link in json.loads(listed)
+        if "LOWER_UP" in link["flags"]
+        for address in link["addr_info"]
+    )
 
 
 @contextlib.contextmanager

@@ -109,6 +109,7 @@ def swarm() -> Iterator[LocalSwarm]:
         with traffic(swarm.address(1)):
             swarm.must("apply", "-f", "-", stdin=BLOG)
             create_accounts(swarm, "shop")
+            swarm.must("kubectl", "wait", "--for=condition=Ready", "pod/speaker", "--timeout=50s")
             yield swarm
 
 
@@ -269,11 +270,11 @@ def test_lists_of_cron_jobs_volumes_networks_routes_configs_and_secrets(page) ->
     go(page, "cronjobs")
     page.get_by_role("row", name="shop_report").get_by_role("button", name="Run now").click()
     page.get_by_role("dialog").get_by_role("button", name="Run now").click()
-    expect(page.get_by_role("row", name="shop_report")).to_contain_text("Succeeded")
+    expect(page.get_by_role("row", name="shop_report")).to_contain_text("succeeded")
     page.get_by_role("button", name="Dismiss").evaluate_all("all => all.forEach(b => b.click())")
     check_page(page, "cronjobs")
     page.get_by_role("link", name="shop_report").click()
-    expect(page.get_by_role("row", name="Succeeded")).to_contain_text("Manual")
+    expect(page.get_by_role("row", name="succeeded")).to_contain_text("Manual")
     expect(page.get_by_text(f"note={MARKUP}")).to_be_visible()
     check_page(page, "cronjob")
     page.get_by_role("link", name="Logs").click()
