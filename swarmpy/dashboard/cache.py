@@ -39,7 +39,7 @@ class SwarmState:
     def put(self, table: str, row: Any) -> None:
         if table == "tasks":
             self._unlink(row.id)
-            for owner in (row.service_id, row.node_id):
+            for owner in {row.service_id, row.node_id}:
                 self._tasks_by_owner.setdefault(owner, {})[row.id] = row
                 self._derived.pop(owner, None)
         elif table == "nodes":
@@ -60,7 +60,7 @@ class SwarmState:
     def _unlink(self, task_id: str) -> None:
         if (task := self.tasks.get(task_id)) is None:
             return
-        for owner in (task.service_id, task.node_id):
+        for owner in {task.service_id, task.node_id}:
             self._derived.pop(owner, None)
             del self._tasks_by_owner[owner][task_id]
             if not self._tasks_by_owner[owner]:
