@@ -72,9 +72,10 @@ class SwarmState:
 
     def derived(self, owner: Any, compute: Callable[[SwarmState, Any], T]) -> T:
         """Return `compute(self, owner)`, cached until that service or node or its tasks change."""
-        if self.services.get(owner.id) is not owner and self.nodes.get(owner.id) is not owner:
+        key = owner.id
+        if owner is not (self.services.get(key) or self.nodes.get(key)):
             return compute(self, owner)  # the caller holds an outdated version
-        values = self._derived.setdefault(owner.id, {})
+        values = self._derived.setdefault(key, {})
         if compute not in values:
             values[compute] = compute(self, owner)
         result: T = values[compute]
