@@ -35,7 +35,7 @@ export function UsedBy({ row, limit = 3 }: { row: Used; limit?: number }) {
 
 export const NAME: Column<Resource> = {
   title: "Name",
-  cell: (row) => <strong class="wrap">{row.name}</strong>,
+  cell: (row) => <strong>{row.name}</strong>,
 };
 export const STACK: Column<{ stack: string }> = {
   title: "Stack",
