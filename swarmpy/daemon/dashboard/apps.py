@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from starlette.applications import Starlette
-from starlette.responses import JSONResponse
 from starlette.routing import Mount, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
 
@@ -47,17 +46,12 @@ def with_dashboard(
 
 
 def local_app(client: Client, secret: str) -> ASGIApp:
-    """Return the app of `swarmpy ui`: /SECRET/ui/, and the Kubernetes API without Secrets."""
+    """Return the app of `swarmpy ui`: /SECRET/ui/, and the Kubernetes API beside it."""
     loaded: list[ASGIApp] = []
 
     async def api(scope: Scope, receive: Receive, send: Send) -> None:
         from swarmpy.kubernetes.apiserver.server import ApiServer  # noqa: PLC0415  slow to load
-        from swarmpy.kubernetes.apiserver.status import failure  # noqa: PLC0415
 
-        if "secrets" in scope["path"].split("/"):
-            refusal = failure(403, "Forbidden", "swarmpy ui does not serve Secrets; use kubectl")
-            await JSONResponse(refusal, 403)(scope, receive, send)
-            return
         if not loaded:
             loaded.append(ApiServer(client, SystemClock().now).app())
         await loaded[0](scope, receive, send)
