@@ -224,12 +224,9 @@ async def edit_service(
 
 def names_for(spec: ServiceSpec, view: View) -> NameIndex:
     """Return the networks, configs and secrets that a spec's references can resolve to."""
-    networks = [
-        network
-        for reference in networks_of((spec,))
-        for network in view.networks.by("name", reference) or [view.networks.find(reference)]
-        if network is not None
-    ]
+    references = networks_of((spec,))
+    networks = [row for name in references for row in view.networks.by("name", name)]
+    networks += filter(None, map(view.networks.find, references))
     return NameIndex.of(
         networks,
         relevant_files(view.configs, (), (spec,)),

@@ -17,6 +17,7 @@ from swarmpy.core.stack.plan import CurrentState, PrunePredicate, prune_all
 from swarmpy.manager.queries.stack_revisions import referenced_file_ids
 from swarmpy.pb.objects_pb2 import Config, Network, Secret, Service
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
+from swarmpy.pb.types_pb2 import FileReference
 from swarmpy.store.table import Table
 from swarmpy.store.view import View
 
@@ -129,7 +130,9 @@ def relevant_files(
     These are the stack's own, all versions of those in `names`, and those that `services`
     reference.
     """
-    references = [file for service in services for file in file_references(service.task)]
+    references: list[FileReference] = [
+        file for service in services for file in file_references(service.task)
+    ]
     rows: dict[str, R] = {}
     if stack_id:
         rows.update((row.id, row) for row in table.by("stack_id", stack_id))
