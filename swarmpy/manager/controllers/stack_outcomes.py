@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from swarmpy.core.model.actions import Decision, SetRevisionOutcome
+from swarmpy.core.model.service import desired_replicas
 from swarmpy.core.stack.outcome import evaluate_outcome, is_open
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
@@ -63,9 +64,11 @@ class StackOutcomeController(Controller):
         if not revisions or not is_open(revisions[-1], now_ms):
             return Decision(tuple(actions))
         newest, state = revisions[-1], state_of(view, key)
-        self._open[key] = range(
-            now_ms, now_ms + sum(map(len, state.tasks.values())) // TASKS_PER_MS
+        size = sum(  # a slot without a task is evaluated too
+            max(len(state.tasks.get(service.id, ())), desired_replicas(service) or 0)
+            for service in state.services.values()
         )
+        self._open[key] = range(now_ms, now_ms + size // TASKS_PER_MS)
         verdict = evaluate_outcome(newest, state, now_ms)
         if verdict.outcome != newest.outcome:
             actions.append(SetRevisionOutcome(newest.id, verdict.outcome, verdict.message))
