@@ -196,6 +196,8 @@ def _use_utf8_output() -> None:
 
 def main() -> None:
     """Run the CLI."""
+    if sys.argv[1:2] == ["dial-stdio"]:  # runs for every SSH connection, so it skips the parser
+        sys.exit(importlib.import_module("swarmpy.cli.local.dial_stdio").main(sys.argv[2:]))
     _use_utf8_output()
     try:
         app()

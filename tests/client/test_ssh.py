@@ -21,6 +21,7 @@ from swarmpy.client.contexts import Context
 from swarmpy.client.ssh import Ssh
 from swarmpy.errors import DaemonUnreachable, InvalidInput, WrongState
 from tests.client.fake_control import FakeControl, serving
+from tests.e2e.command_line import SWARMPY
 
 STAND_IN = """#!/bin/sh
 [ "$1" != -G ] || {{ echo user configured; exit; }}
@@ -31,7 +32,7 @@ bare) exec env PATH=/nowhere /bin/sh -c "exec swarmpy" ;;
 esac
 [ -d {root}/$2 ] || {{ echo "ssh: connect to host $2 port 22: No route to host" >&2; exit 255; }}
 echo "output of a start-up file"
-exec {python} -m swarmpy dial-stdio {root}/$2/s.sock
+exec {swarmpy} dial-stdio {root}/$2/s.sock
 """
 
 
@@ -84,7 +85,7 @@ def ssh_processes():
 @pytest.fixture
 async def start_manager(tmp_path, monkeypatch, no_contexts):
     """Return a function that serves a fake swarm at a host, and returns what stops it."""
-    (tmp_path / "ssh").write_text(STAND_IN.format(root=tmp_path, python=sys.executable))
+    (tmp_path / "ssh").write_text(STAND_IN.format(root=tmp_path, swarmpy=SWARMPY))
     (tmp_path / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     async with AsyncExitStack() as servers:
@@ -172,11 +173,11 @@ async def test_cancelling_a_login_ends_ssh(start_manager):
     assert ssh_processes() == []
 
 
-def test_dial_stdio_does_not_load_the_cli():
-    argv = [sys.executable, "-X", "importtime", "-m", "swarmpy", "dial-stdio", "/nowhere"]
+def test_dial_stdio_does_not_load_the_client():
+    argv = [sys.executable, "-X", "importtime", SWARMPY, "dial-stdio", "/nowhere"]
     messages = subprocess.run(argv, capture_output=True, text=True, check=False).stderr
     assert "error: no node daemon is listening at /nowhere" in messages
-    assert [name for name in ("typer", "grpc", "asyncio") if name in messages] == []
+    assert [name for name in ("grpc", "asyncio") if name in messages] == []
 
 
 async def test_a_missing_ssh_is_explained(monkeypatch):

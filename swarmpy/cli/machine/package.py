@@ -24,7 +24,7 @@ from swarmpy.errors import InvalidInput, WrongState
 PACKAGE_DIR = Path(swarmpy.__file__).parent
 INSTALLER = PACKAGE_DIR / "daemon" / "install" / "install.sh"
 WHEEL_NAME = f"swarmpy-{__version__}-py3-none-any.whl"
-ENTRY_POINT = "swarmpy.__main__:main"
+ENTRY_POINT = "swarmpy.cli.main:main"
 BUILD_PRODUCTS = frozenset({".pyc", ".so", ".pyd"})
 """They depend on the client's platform. The installer makes the host's own."""
 

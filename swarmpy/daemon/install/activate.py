@@ -5,7 +5,6 @@ It makes the version that runs it the current one, and links the command and its
 
 from __future__ import annotations
 
-import re
 import shutil
 import sys
 from pathlib import Path
@@ -17,13 +16,13 @@ from swarmpy.daemon.settings import default_state_dir, is_member
 from swarmpy.errors import SwarmPyError, WrongState
 
 COMMAND = Path("bin/swarmpy")
-ENTRY_POINT = re.compile(rb"swarmpy\.(__main__|cli\.main)")
+ENTRY_POINT = b"swarmpy.cli.main"
 
 
 def activate(prefix: Prefix, environment: Path, bin_dir: Path) -> None:
     """Raises WrongState if another program has the command's path, and OSError."""
     command = bin_dir / COMMAND.name
-    if command.exists() and not (command.is_file() and ENTRY_POINT.search(command.read_bytes())):
+    if command.exists() and not (command.is_file() and ENTRY_POINT in command.read_bytes()):
         raise WrongState(
             f"{command} exists and is not SwarmPy's command",
             remedy="remove it, or use another --bin-dir",
