@@ -12,16 +12,16 @@ import dns.rdatatype
 
 from swarmpy.dataplane.dns.responder import IDENTITY_NAME
 
-TIMEOUT_S: Final = 5.0
-"""Generous, because a container that is created after a timeout never gets the DNS server."""
+TIMEOUTS_S: Final = (0.5, 1.5, 5.0)
+"""For successive attempts. A container that is created after the last never gets the DNS server."""
 
 
-async def identify_server(address: str, port: int) -> str | None:
-    """Return the swarm of the server at an address, or None if it is not a SwarmPy server."""
+async def identify_server(address: str, port: int, timeout_s: float) -> str | None:
+    """Return the swarm of the server at an address, "" for another server, or None for no reply."""
     query = dns.message.make_query(IDENTITY_NAME, dns.rdatatype.TXT, dns.rdataclass.CH)
     try:
-        response = await dns.asyncquery.udp(query, address, TIMEOUT_S, port)
+        response = await dns.asyncquery.udp(query, address, timeout_s, port)
     except (OSError, dns.exception.DNSException):
         return None
     texts = [rdata.to_text() for rrset in response.answer for rdata in rrset]
-    return texts[0].strip('"') if texts else None
+    return texts[0].strip('"') if texts else ""

@@ -17,7 +17,7 @@ import structlog
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.model.protocol import UDP
 from swarmpy.dataplane.dns.forward import DNS_PORT, Forwarder
-from swarmpy.dataplane.dns.identify import identify_server
+from swarmpy.dataplane.dns.identify import TIMEOUTS_S, identify_server
 from swarmpy.dataplane.dns.listener import Listener
 from swarmpy.dataplane.dns.resolvers import RESOLV_CONF, Resolvers
 from swarmpy.dataplane.dns.responder import Responder
@@ -92,15 +92,19 @@ class DnsServer:
         handler = _NetworkHandler(
             network_id, address, self._responder, self._forwarder, self._group
         )
-        try:
-            await handler.open(self._port, self._sockets)
-        except OSError as error:
-            if (
-                error.errno == errno.EADDRINUSE
-                and await identify_server(address, self._port) == self._swarm
-            ):
-                return ""
-            return _describe_bind_error(address, self._port, error)
+        # Another node may close the port between the failed bind and the query, so both repeat.
+        for timeout_s in TIMEOUTS_S:
+            try:
+                await handler.open(self._port, self._sockets)
+                break
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    return _describe_bind_error(address, self._port, error)
+                swarm = await identify_server(address, self._port, timeout_s)
+                if swarm == self._swarm:
+                    return ""
+                if swarm is not None or timeout_s == TIMEOUTS_S[-1]:
+                    return _describe_bind_error(address, self._port, error)
         log.info("dns_listening", network=network_id, address=address)
         self._handlers[network_id] = handler
         return ""

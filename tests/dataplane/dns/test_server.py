@@ -213,6 +213,17 @@ async def test_a_port_of_another_swarm_is_in_use(tmp_path: Path) -> None:
         assert f"port {harness.port} on {GATEWAY} is in use by " in error
 
 
+async def test_a_port_that_its_holder_closes_without_replying_is_taken(tmp_path: Path) -> None:
+    async with dns_harness(tmp_path, serves=False) as harness:
+        with socket.socket(type=socket.SOCK_DGRAM) as holder:
+            holder.bind((GATEWAY, harness.port))
+            holder.setblocking(False)
+            serving = asyncio.create_task(harness.server.serve(NETWORK, GATEWAY))
+            await asyncio.get_running_loop().sock_recv(holder, 512)
+        assert await serving == ""
+        assert harness.server.serves(NETWORK, GATEWAY)
+
+
 async def test_a_missing_address_is_reported(tmp_path: Path) -> None:
     async with dns_harness(tmp_path, serves=False) as harness:
         assert await harness.server.serve(NETWORK, "192.0.2.1") == (
