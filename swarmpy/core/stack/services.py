@@ -258,6 +258,7 @@ def plan_services(
             continue
         _reject_service_conflict(stored, stack_id)
         _keep_size(resolved, stored)
+        _keep_restart_count(resolved, stored)
         if stored.spec == resolved:
             kept.append(stored.previous_spec)
             actions[spec.name] = "unchanged"
@@ -293,6 +294,12 @@ def _keep_size(spec: ServiceSpec, stored: Service) -> None:
     if spec.HasField("autoscale") and spec.WhichOneof("mode") == mode_of(stored):
         bounds, replicas = spec.autoscale, desired_replicas(stored) or 0
         resize(spec, max(bounds.min_replicas, min(replicas, bounds.max_replicas)))
+
+
+def _keep_restart_count(spec: ServiceSpec, stored: Service) -> None:
+    """Keep the counter that `service restart` raises. Resetting it would replace every task."""
+    if stored.spec.task.force_update and not spec.task.force_update:
+        spec.task.force_update = stored.spec.task.force_update
 
 
 def reject_unknown_dependencies(

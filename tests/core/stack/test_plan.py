@@ -39,6 +39,14 @@ def test_the_same_manifest_again_changes_nothing() -> None:
     assert not any((planned.create_configs, planned.create_secrets, planned.create_networks))
 
 
+def test_a_deploy_after_a_restart_replaces_no_task() -> None:
+    cluster = StackFixture()
+    cluster.deploy(shop(conf=b"1"))
+    [web] = cluster.services.values()
+    web.spec.task.force_update += 1
+    assert cluster.deploy(shop(conf=b"1"))["service web"] == "unchanged"
+
+
 def test_new_data_is_a_new_revision_and_rolls_the_service() -> None:
     cluster = StackFixture()
     cluster.deploy(shop(conf=b"1"))
