@@ -6,7 +6,8 @@ import { Toasts } from "./components/Actions";
 import { Empty, Icon, Page } from "./components/basics";
 import { capitalize, userName } from "./format";
 import { type Connection, connection, useView } from "./live";
-import { type Access, GROUPS, PAGES } from "./pages";
+import { GROUPS, PAGES } from "./pages";
+import type { Access } from "./pages/types";
 import { href, useRoute } from "./router";
 import { useStore } from "./store";
 

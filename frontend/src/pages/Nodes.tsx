@@ -14,11 +14,10 @@ import { Tabs } from "../components/Tabs";
 import { capitalize, count, plural } from "../format";
 import { useView } from "../live";
 import { href } from "../router";
-import type { PageProps } from ".";
 import { EventTable } from "./Events";
-import type { Health } from "./Overview";
 import { TaskTable } from "./Tasks";
 import { nodeTabs } from "./tabs";
+import type { Health, PageProps } from "./types";
 
 interface NodeRow {
   id: string;

@@ -10,42 +10,15 @@ import {
   Page,
   Time,
   TONE_ICONS,
-  type Tone,
 } from "../components/basics";
 import { Bar } from "../components/status";
 import { capitalize, count, plural, userName, words } from "../format";
 import { type Live, useIsStale, useView } from "../live";
 import { href } from "../router";
-import type { Access } from ".";
 import { EventSubject, type SwarmEvent } from "./Events";
 import { NodeMap } from "./Nodes";
+import type { Access, Health, Problem } from "./types";
 
-export interface Problem {
-  tone: Tone;
-  reason: string;
-  kind: string;
-  id: string;
-  name: string;
-  namespace: string;
-  cause: string;
-  remedy: string;
-}
-type Total =
-  | "nodes"
-  | "nodes_ready"
-  | "managers"
-  | "managers_reachable"
-  | "services"
-  | "services_healthy"
-  | "replicas_desired"
-  | "replicas_ready"
-  | "tasks_pending"
-  | "critical"
-  | "warnings";
-export interface Health {
-  problems: Problem[];
-  totals: Record<Total, number>;
-}
 interface Deploy {
   id: string;
   at_ms: number;

@@ -18,11 +18,10 @@ import { Tabs } from "../components/Tabs";
 import { capitalize, count, words } from "../format";
 import { useView } from "../live";
 import { href } from "../router";
-import type { PageProps } from ".";
 import { EventTable } from "./Events";
-import type { Health } from "./Overview";
 import { LastOutput, Placement, TaskTable } from "./Tasks";
 import { type ServiceRef, serviceTabs } from "./tabs";
+import type { Health, PageProps } from "./types";
 
 interface ServiceRow {
   id: string;

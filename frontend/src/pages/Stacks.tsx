@@ -7,9 +7,9 @@ import { Tabs } from "../components/Tabs";
 import { count } from "../format";
 import { useView } from "../live";
 import { href, useRoute } from "../router";
-import type { Access, PageProps } from ".";
 import { ServiceTable } from "./Services";
 import { EditStack, NewStack } from "./StackEditor";
+import type { Access, PageProps } from "./types";
 
 interface StackRow {
   id: string;

@@ -12,9 +12,9 @@ import { Tabs } from "../components/Tabs";
 import { capitalize, count } from "../format";
 import { useView } from "../live";
 import { href, useQuery } from "../router";
-import type { Access, PageProps } from ".";
 import { EventTable } from "./Events";
 import { type TaskRef, taskTabs } from "./tabs";
+import type { Access, PageProps } from "./types";
 
 interface TaskRow {
   id: string;

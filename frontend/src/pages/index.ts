@@ -28,15 +28,7 @@ import { Overview } from "./Overview";
 import { ServicePage, Services } from "./Services";
 import { StackPage, Stacks } from "./Stacks";
 import { TaskPage, Tasks } from "./Tasks";
-
-/** What the user may see; the `access` view computes it. */
-export type Access = Record<string, boolean>;
-
-export interface PageProps {
-  /** The first path segment after the page's own. */
-  id: string;
-  path: string[];
-}
+import type { PageProps } from "./types";
 
 export const GROUPS = ["", "Workloads", "Cluster", "Configuration", "Advanced"] as const;
 

@@ -3,7 +3,7 @@ import { Badge, Card, Facts, Loaded, Page, Time, type Tone } from "../components
 import { PagedTable, Table } from "../components/Table";
 import { capitalize, duration } from "../format";
 import { useView } from "../live";
-import type { PageProps } from "../pages";
+import type { PageProps } from "../pages/types";
 import { href } from "../router";
 import { labelList, NONE, STACK, stackLink } from "./cells";
 

@@ -5,7 +5,7 @@ import { Card, Empty, Facts, Icon, Loaded, Page, Time } from "../components/basi
 import { Pager, Table } from "../components/Table";
 import { bytes, count } from "../format";
 import { useView } from "../live";
-import type { PageProps } from "../pages";
+import type { PageProps } from "../pages/types";
 import { href, useQuery } from "../router";
 import {
   CREATED,

@@ -5,7 +5,7 @@ import { Tabs } from "../components/Tabs";
 import { capitalize } from "../format";
 import { useView } from "../live";
 import { TaskLogs } from "../observe/Logs";
-import type { PageProps } from "../pages";
+import type { PageProps } from "../pages/types";
 import { href, useQuery } from "../router";
 
 interface Kind {
