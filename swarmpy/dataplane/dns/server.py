@@ -92,6 +92,10 @@ class DnsServer:
         handler = _NetworkHandler(
             network_id, address, self._responder, self._forwarder, self._group
         )
+        return await self._open_or_share(network_id, handler)
+
+    async def _open_or_share(self, network_id: str, handler: _NetworkHandler) -> str:
+        address = handler.address
         # Another node may close the port between the failed bind and the query, so both repeat.
         for timeout_s in TIMEOUTS_S:
             try:
