@@ -25,6 +25,10 @@ from swarmpy.observe.logging import configure
 from swarmpy.raft.storage.disk import LocalDisk
 
 OPEN_FILES = 65_536
+SWITCH_INTERVAL_S = 0.001
+"""How long Raft or the main loop waits for the GIL after each system call while another thread
+encodes a large listing. Python's default is 5 ms.
+"""
 EXIT_INVALID_SETTINGS = 2
 """The exit code for invalid settings. A supervisor must not restart the daemon after it."""
 
@@ -83,6 +87,7 @@ def _raise_open_file_limit() -> None:
 def main() -> int:
     configure(sys.stderr, os.environ)
     tune_gc()
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
     _raise_open_file_limit()
     try:
         asyncio.run(run(Path(sys.argv[1])))
