@@ -6,7 +6,7 @@ import asyncio
 import random
 import time
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -14,7 +14,7 @@ import pytest
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.roles.consensus_thread import ConsensusThread, StoreProxy
 from swarmpy.daemon.roles.threads import LoopThread
-from swarmpy.errors import NotLeader
+from swarmpy.errors import NotLeader, Unavailable
 from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.raft.node import RaftNode
@@ -159,7 +159,10 @@ async def test_leadership_is_published_after_earlier_entries_are_applied(
     leader = await leader_of(managers)
     for number in range(20):
         await leader.write(f"c{number}")
-    await leader.consensus.transfer_leadership()
+    async with asyncio.timeout(30):
+        while leader.consensus.leadership.is_self:
+            with suppress(Unavailable):  # on a busy machine, a follower can miss the deadline
+                await leader.consensus.transfer_leadership()
     successor = await leader_of([manager for manager in managers if manager is not leader])
     assert len(successor.store.view.configs) == 20
     assert not leader.consensus.leadership.is_self
