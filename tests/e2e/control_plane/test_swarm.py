@@ -114,6 +114,8 @@ def test_tasks_of_a_dead_host_run_elsewhere_within_20_s(cluster: Cluster) -> Non
     victim.power_on()
     cluster.start_node(victim)
     until(lambda: cluster.all_ready(cluster.hosts[0]), 30, "the host is back")
+    # It is ready before gossip has set up its tunnels, and the next test cuts it off.
+    until(lambda: all(cluster.get(victim, 8080) for _ in range(10)), 30, "the host serves again")
 
 
 def assert_engine_failure_reschedules_tasks(cluster: Cluster, node: Host, cut_off: Host) -> None:
