@@ -132,7 +132,7 @@ class Cluster:
             if task["status"]["state"] == "running" and task["desired_state"] == "running"
         ]
 
-    def get(self, host: Host, port: int, timeout_s: int = 5) -> str:
+    def get(self, host: Host, port: int, timeout_s: float = 5) -> str:
         """Fetch a page from a published port of this host. Return "" on failure."""
         return host.exec(
             "curl", "-sf", "--max-time", str(timeout_s), f"http://{host.address}:{port}/",

@@ -147,7 +147,7 @@ def test_a_host_serves_within_2_s_after_a_30_s_partition(cluster: Cluster) -> No
     assert all(cluster.get(host, 8080) for host in others)
     victim.plug()
     took_s = until(
-        lambda: all(cluster.get(victim, 8080, timeout_s=1) for _ in range(10)),
+        lambda: all(cluster.get(victim, 8080, timeout_s=0.5) for _ in range(10)),
         2,
         "ten requests in a row are answered on the host that was cut off",
     )
