@@ -55,7 +55,7 @@ class VolumeData(Protocol):
         """Return whether the volume exists on this node and is not empty."""
 
     async def in_use(self, volume: Volume) -> bool:
-        """Return whether a running container mounts the volume, whoever started it."""
+        """Return whether any running container, task or not, mounts the volume."""
 
     async def export_archive(self, volume: Volume, stream: TransferStream) -> CopyResult:
         """Send the volume as an archive.

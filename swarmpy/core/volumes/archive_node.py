@@ -106,8 +106,8 @@ def _ready(volume: Volume, node: Node) -> Node:
     if not is_ready(node):
         raise WrongState(
             f"cannot reach volume {volume.spec.name!r}: node {_names([node])} is not ready",
-            remedy="start the node; if it is lost for good, swarmpy node rm lets a restore use "
-            "another one",
+            remedy="start the node; if it is permanently lost, remove it with swarmpy node rm "
+            "and restore on another node",
         )
     return node
 

@@ -35,7 +35,7 @@ class Authenticator(Protocol):
 
 
 class LocalAuthenticator:
-    """For `swarmpy ui`: whoever knows the secret URL has the rights of the command's user."""
+    """For `swarmpy ui`: anyone with the secret URL has the rights of the command's user."""
 
     def __init__(self, client: Client) -> None:
         self._client = client

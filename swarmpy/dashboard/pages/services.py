@@ -138,7 +138,7 @@ async def service(ctx: ViewContext) -> Json:
 
 
 def _last_failure(state: SwarmState, tasks: Iterable[Task]) -> Json | None:
-    """Return the task that most recently failed and whose slot has not recovered for good."""
+    """Return the task that most recently failed and whose slot has not yet become stable."""
     failures = []
     for task in filter(occupies_slot, tasks):
         status = task_status(state, task)
