@@ -82,7 +82,8 @@ def proxy(program: str, at: Path, task: int) -> Iterator[int]:
             _until_open(port, at / "log")
             yield port
         finally:
-            process.terminate()
+            # Without a master process, nginx misses a SIGTERM that arrives just before it polls.
+            process.kill()
             process.wait(TIMEOUT_S)
 
 
