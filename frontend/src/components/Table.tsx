@@ -1,10 +1,10 @@
-import { ChevronLeft, ChevronRight, Search } from "lucide";
+import { ChevronLeft, ChevronRight } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { count } from "../format";
 import { type Params, useView } from "../live";
 import { useQuery } from "../router";
-import { Empty, Icon, Loaded } from "./basics";
+import { Empty, Icon, Loaded, SearchBox } from "./basics";
 
 export interface Column<Row> {
   title: string;
@@ -66,23 +66,17 @@ export function PagedTable<Row>(
   const [search, setSearch] = useQuery("search");
   const [offset, setOffset] = useState(0);
   const view = useView<Paged<Row>>(props.view, { ...props.params, search, offset });
-  const prompt = `Search ${props.label.toLowerCase()}`;
   return (
     <div class="card">
       <div class="toolbar">
-        <label class="search">
-          <Icon of={Search} />
-          <input
-            type="search"
-            aria-label={prompt}
-            placeholder={prompt}
-            value={search}
-            onInput={(event) => {
-              setSearch(event.currentTarget.value);
-              setOffset(0);
-            }}
-          />
-        </label>
+        <SearchBox
+          label={`Search ${props.label.toLowerCase()}`}
+          value={search}
+          onChange={(text) => {
+            setSearch(text);
+            setOffset(0);
+          }}
+        />
         {props.filters}
         {view.data && <Pager page={view.data} onChange={setOffset} />}
       </div>

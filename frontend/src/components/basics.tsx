@@ -1,5 +1,5 @@
 // Small components that every page uses.
-import { CircleAlert, CircleCheck, type IconNode, Info, TriangleAlert } from "lucide";
+import { CircleAlert, CircleCheck, type IconNode, Info, Search, TriangleAlert } from "lucide";
 import { type ComponentChildren, h } from "preact";
 import { useEffect } from "preact/hooks";
 import { capitalize, duration } from "../format";
@@ -83,6 +83,26 @@ export function Card(
 
 export function Badge({ tone = "neutral", children }: Children & { tone?: Tone }) {
   return <span class={`badge ${tone}`}>{children}</span>;
+}
+
+/** A search field. `label` is its accessible name and its placeholder. */
+export function SearchBox(props: {
+  label: string;
+  value: string;
+  onChange: (text: string) => void;
+}) {
+  return (
+    <label class="search">
+      <Icon of={Search} />
+      <input
+        type="search"
+        aria-label={props.label}
+        placeholder={props.label}
+        value={props.value}
+        onInput={(event) => props.onChange(event.currentTarget.value)}
+      />
+    </label>
+  );
 }
 
 export function Empty({ children }: Children) {

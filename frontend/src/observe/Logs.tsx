@@ -1,8 +1,8 @@
 // The logs of a service or task. The browser keeps the newest LINES_MAX lines.
-import { ArrowDownToLine, Search } from "lucide";
+import { ArrowDownToLine } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { ErrorNotice, Icon, Loaded } from "../components/basics";
+import { ErrorNotice, Icon, Loaded, SearchBox } from "../components/basics";
 import { count, plural } from "../format";
 import { type ApiError, type Params, useStream, useView } from "../live";
 import { useQuery } from "../router";
@@ -165,16 +165,7 @@ function LogCard({ params, containers, names, children }: LogCardProps) {
   return (
     <div class="card">
       <div class="toolbar">
-        <label class="search">
-          <Icon of={Search} />
-          <input
-            type="search"
-            aria-label="Search logs"
-            placeholder="Search logs"
-            value={search}
-            onInput={(event) => setSearch(event.currentTarget.value)}
-          />
-        </label>
+        <SearchBox label="Search logs" value={search} onChange={setSearch} />
         {children}
         <ContainerSelect names={containers} value={container} onChange={setContainer} all />
         <span class="pager">

@@ -1,6 +1,5 @@
-import { Search } from "lucide";
 import { useState } from "preact/hooks";
-import { Badge, Icon, Loaded, Notice, Page, type Tone } from "../components/basics";
+import { Badge, Loaded, Notice, Page, SearchBox, type Tone } from "../components/basics";
 import { Table } from "../components/Table";
 import { capitalize } from "../format";
 import { useView } from "../live";
@@ -40,22 +39,10 @@ export function Audit() {
   /** The end time of each older page that the user has gone to. */
   const [pages, setPages] = useState<number[]>([]);
   const view = useView<Trail>("audit", { user, object, outcome, until_ms: pages.at(-1) ?? 0 });
-  const changed = (set: (value: string) => void) => (event: Event) => {
-    set((event.currentTarget as HTMLInputElement).value);
+  const changed = (set: (value: string) => void) => (value: string) => {
+    set(value);
     setPages([]);
   };
-  const filter = (label: string, value: string, set: (value: string) => void) => (
-    <label class="search">
-      <Icon of={Search} />
-      <input
-        type="search"
-        aria-label={label}
-        placeholder={label}
-        value={value}
-        onInput={changed(set)}
-      />
-    </label>
-  );
   function showOlder() {
     // The next page repeats the last millisecond, which may have more entries.
     const oldest = view.data?.rows.at(-1)?.at_ms ?? 0;
@@ -68,9 +55,13 @@ export function Audit() {
       ))}
       <div class="card">
         <div class="toolbar">
-          {filter("Filter by user", user, setUser)}
-          {filter("Filter by object", object, setObject)}
-          <select aria-label="Outcome" value={outcome} onChange={changed(setOutcome)}>
+          <SearchBox label="Filter by user" value={user} onChange={changed(setUser)} />
+          <SearchBox label="Filter by object" value={object} onChange={changed(setObject)} />
+          <select
+            aria-label="Outcome"
+            value={outcome}
+            onChange={(event) => changed(setOutcome)(event.currentTarget.value)}
+          >
             <option value="">Any outcome</option>
             {Object.keys(OUTCOMES).map((name) => (
               <option key={name} value={name}>

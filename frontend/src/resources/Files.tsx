@@ -1,7 +1,6 @@
 // Configs and secrets. The server never has a secret's value, so no page can show one.
-import { Search } from "lucide";
 import { useState } from "preact/hooks";
-import { Card, Empty, Facts, Icon, Loaded, Page, Time } from "../components/basics";
+import { Card, Empty, Facts, Loaded, Page, SearchBox, Time } from "../components/basics";
 import { Pager, Table } from "../components/Table";
 import { bytes, count } from "../format";
 import { useView } from "../live";
@@ -59,16 +58,7 @@ function FileTable({ view, label }: { view: string; label: string }) {
   return (
     <div class="card">
       <div class="toolbar">
-        <label class="search">
-          <Icon of={Search} />
-          <input
-            type="search"
-            aria-label={`Search ${view}`}
-            placeholder={`Search ${view}`}
-            value={search}
-            onInput={(event) => setSearch(event.currentTarget.value)}
-          />
-        </label>
+        <SearchBox label={`Search ${view}`} value={search} onChange={setSearch} />
         {files.data && files.data.total > files.data.rows.length && (
           <span class="muted">
             Only the first {count(files.data.rows.length)} of {count(files.data.total)} are listed.
