@@ -3,7 +3,7 @@ import { Menu, Monitor, Moon, Sun, WifiOff } from "lucide";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Login, Logout } from "./access/Login";
 import { Toasts } from "./components/Actions";
-import { Empty, Icon, Page } from "./components/basics";
+import { Badge, Empty, Icon, Page } from "./components/basics";
 import { capitalize, userName } from "./format";
 import { type Connection, connection, useView } from "./live";
 import { GROUPS, PAGES } from "./pages";
@@ -98,6 +98,11 @@ function Frame(props: { status: Connection; theme: Theme; setTheme: (theme: Them
           <span class="user" title={status.user}>
             {userName(status.user ?? "") || (status.user === "" && "Administrator")}
           </span>
+          {status.read_only && (
+            <span title="To make changes, run swarmpy ui">
+              <Badge>Read-only</Badge>
+            </span>
+          )}
           {status.can_log_out && <Logout />}
           <button
             type="button"

@@ -22,6 +22,7 @@ export interface Connection {
   state: "connecting" | "open" | "lost" | "unauthenticated";
   user?: string;
   can_log_out?: boolean;
+  read_only?: boolean;
   /** Why the server cannot read from the managers. */
   error?: ApiError | null;
 }
@@ -40,6 +41,7 @@ export const connection = new Store<Connection>({ state: "connecting" });
 const subscriptions = new Map<number, Subscription>();
 let socket: WebSocket | undefined;
 let timer: number | undefined;
+let attempt = 0;
 let failures = 0;
 let lastId = 0;
 let clockOffsetMs = 0;
@@ -64,11 +66,24 @@ export function socketUrl(path: string): string {
   return url.href;
 }
 
+/** Behind `kubectl proxy`, the server cannot check the Origin header and requires this token. */
+async function originToken(): Promise<string> {
+  try {
+    const signal = AbortSignal.timeout(SILENCE_MAX_MS);
+    return (await (await fetch("api/origin-token", { signal })).json()).token ?? "";
+  } catch {
+    return ""; // The WebSocket then fails too, and is retried.
+  }
+}
+
 /** Opens the WebSocket, or replaces it. Call it again after a login. */
-export function connect() {
+export async function connect() {
   disconnect();
-  socket = new WebSocket(socketUrl("api/live"));
   timer = setTimeout(retry, SILENCE_MAX_MS);
+  const started = attempt;
+  const token = await originToken();
+  if (started !== attempt) return;
+  socket = new WebSocket(socketUrl(token ? `api/live?origin_token=${token}` : "api/live"));
   socket.onopen = () => {
     for (const [id, { view, params, receive }] of subscriptions) {
       receive({ restart: true });
@@ -90,6 +105,7 @@ export function connect() {
 }
 
 function disconnect() {
+  attempt++;
   clearTimeout(timer);
   if (!socket) return;
   socket.onopen = socket.onmessage = socket.onclose = null;

@@ -1,8 +1,15 @@
 // Hash routing: #/services/shop_web?tab=history
 import { Store, useStore } from "./store";
 
+/** Bookmarks of the first release have no slash: #pods and #pods/NAMESPACE/NAME. */
+function currentRoute(): string {
+  const hash = location.hash.slice(1);
+  if (!hash || hash.startsWith("/")) return hash.replace(/^\/+/, "");
+  return hash.includes("/") ? `kubernetes/${hash}` : `kubernetes?kind=${hash}`;
+}
+
 function parse() {
-  const url = new URL(`http://localhost/${location.hash.replace(/^#\/*/, "")}`);
+  const url = new URL(`http://localhost/${currentRoute()}`);
   const decode = (part: string) => {
     try {
       return decodeURIComponent(part);

@@ -70,6 +70,7 @@ def create_app(
     async def act(request: Request) -> Response:
         try:
             session = await authenticator.authenticate(request)
+            session.require_writable()
             action = ACTIONS.get(request.path_params["name"])
             if action is None:
                 raise errors.NotFound("unknown action", remedy="reload the page")

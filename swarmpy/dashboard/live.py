@@ -45,7 +45,11 @@ def status_message(
     """Return a heartbeat. `error` says why the views are outdated or missing."""
     status: Json = {"now_ms": int(clock.now() * 1000), "error": error and error_model(error)}
     if session is not None:
-        status |= {"user": session.user, "can_log_out": session.can_log_out}
+        status |= {
+            "user": session.user,
+            "can_log_out": session.can_log_out,
+            "read_only": session.read_only,
+        }
     return {"status": status}
 
 

@@ -35,6 +35,7 @@ async def serve_terminal(socket: WebSocket, authenticator: Authenticator) -> Non
     with suppress(WebSocketDisconnect, RuntimeError):  # the browser has closed the socket
         try:
             session = await authenticator.authenticate(socket)
+            session.require_writable()
         except Unauthenticated:
             await socket.close(CLOSE_UNAUTHENTICATED)
             return

@@ -83,6 +83,10 @@ class ViewContext:
     def now_ms(self) -> int:
         return int(self.clock.now() * 1000)
 
+    async def may_act(self, question: AccessQuestion) -> bool:
+        """Return whether to offer an action or a terminal that needs this permission."""
+        return not self.session.read_only and await self.permissions.allows(question)
+
 
 @dataclass(frozen=True, slots=True)
 class View:
@@ -139,7 +143,7 @@ async def permitted(ctx: ViewContext, subject: str, offers: Iterable[Offer]) -> 
             "number": offer.number,
         }
         for offer in offers
-        if await ctx.permissions.allows(offer.permission)
+        if await ctx.may_act(offer.permission)
     ]
 
 

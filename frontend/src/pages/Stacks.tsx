@@ -48,7 +48,7 @@ export function Stacks() {
       title="Stacks"
       subtitle="Compose stacks and Kubernetes namespaces"
       actions={
-        access?.admin && (
+        access?.deploy && (
           <a class="button primary" href="#/stacks?new=1">
             <Icon of={Plus} />
             New stack

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from starlette.applications import Starlette
 from starlette.routing import Mount, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -12,7 +10,7 @@ from swarmpy.client.client import Client
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dashboard.app import create_app
 from swarmpy.dashboard.auth import Authenticator, LocalAuthenticator
-from swarmpy.dashboard.auth.guard import LOOPBACK_HOSTS, Guard
+from swarmpy.dashboard.auth.guard import Guard
 from swarmpy.dashboard.pages.kinds import Kind, kind_views
 from swarmpy.interfaces import Clock
 
@@ -30,12 +28,15 @@ async def _kinds(client: Client) -> list[Kind]:
     return [*await browsable_kinds(client)]
 
 
-def with_dashboard(
-    api: ASGIApp, client: Client, allows_host: Callable[[str], bool] = LOOPBACK_HOSTS.__contains__
-) -> ASGIApp:
-    """Return a Kubernetes API that also serves the dashboard below /ui/, with the same rights."""
-    app = Guard(dashboard_app(LocalAuthenticator(client), SystemClock()), allows_host)
-    mounted = Router([Mount("/ui", app)])
+def with_dashboard(api: ASGIApp, client: Client, *, behind_proxy: bool = False) -> ASGIApp:
+    """Return a Kubernetes API that also serves the dashboard below /ui/, with the same rights.
+
+    Behind `kubectl proxy` it is read-only, because its actions and terminals would get past the
+    proxy's filters for paths and methods. The proxy checks the Host header.
+    """
+    app = dashboard_app(LocalAuthenticator(client, read_only=behind_proxy), SystemClock())
+    guard = Guard(app, lambda _host: True, behind_proxy=True) if behind_proxy else Guard(app)
+    mounted = Router([Mount("/ui", guard)])
 
     async def dispatch(scope: Scope, receive: Receive, send: Send) -> None:
         path = scope["path"].removeprefix(scope.get("root_path", ""))

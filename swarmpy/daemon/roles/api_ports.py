@@ -173,7 +173,7 @@ def _with_dashboard(api: ASGIApp, client: Client) -> ASGIApp:
         if not combined and scope["path"].startswith("/ui/"):
             from swarmpy.daemon.dashboard.apps import with_dashboard  # noqa: PLC0415
 
-            combined.append(with_dashboard(api, client, lambda _host: True))
+            combined.append(with_dashboard(api, client, behind_proxy=True))
         await (combined[0] if combined else api)(scope, receive, send)
 
     return dispatch

@@ -26,6 +26,15 @@ class Session:
     """The managers authorize and audit its calls as `user`. The authenticator closes it."""
     user: str
     can_log_out: bool = False
+    read_only: bool = False
+    """Actions and terminals are neither offered nor run, whatever the user's rights."""
+
+    def require_writable(self) -> None:
+        if self.read_only:
+            raise PermissionDenied(
+                "the dashboard is read-only on the Kubernetes API port",
+                remedy="open it with: swarmpy ui",
+            )
 
 
 class Authenticator(Protocol):
@@ -37,11 +46,13 @@ class Authenticator(Protocol):
 class LocalAuthenticator:
     """For `swarmpy ui`: anyone with the secret URL has the rights of the command's user."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Client, *, read_only: bool = False) -> None:
         self._client = client
+        self._read_only = read_only
         self._session: Session | None = None
 
     async def authenticate(self, connection: HTTPConnection) -> Session:
         if self._session is None:
-            self._session = Session(self._client, (await self._client.check_access()).user)
+            user = (await self._client.check_access()).user
+            self._session = Session(self._client, user, read_only=self._read_only)
         return self._session

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.events import event_matches
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.nodes import LIST_NODES
@@ -20,6 +21,7 @@ RECENT = 7
 async def access(ctx: ViewContext) -> Json:
     return {
         "admin": await ctx.permissions.is_admin(),
+        "deploy": await ctx.may_act(EVERYTHING),
         "nodes": await ctx.permissions.allows(LIST_NODES),
         "secrets": await _may_list_secrets(ctx),
     }

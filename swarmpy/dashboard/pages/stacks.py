@@ -73,9 +73,8 @@ async def stack(ctx: ViewContext) -> Json:
         )[:NAMES_MAX]
         for page, table in OBJECT_TABLES.items()
     }
-    is_admin = await ctx.permissions.is_admin()
     is_compose = bool(found.source) or not all(row.spec.task.HasField("pod") for row, _ in services)
-    can_deploy = is_admin and is_compose
+    can_deploy = is_compose and await ctx.may_act(EVERYTHING)
     return {**_row(ctx, found, services), "objects": objects, "can_deploy": can_deploy}
 
 

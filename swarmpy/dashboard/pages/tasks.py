@@ -65,13 +65,12 @@ def task_row(state: SwarmState, task: Task) -> Json:
 
 async def pod_rights(ctx: ViewContext, stack: str, name: str) -> Json:
     """Return whether the user may read the logs of, and run commands in, a service or task."""
-
-    async def may(verb: str, resource: str) -> bool:
-        short = name.removeprefix(f"{stack}_")
-        question = AccessQuestion(verb=verb, resource=resource, namespace=stack, name=short)
-        return await ctx.permissions.allows(question)
-
-    return {"logs": await may("get", "pods/log"), "exec": await may("create", "pods/exec")}
+    short = name.removeprefix(f"{stack}_")
+    question = partial(AccessQuestion, namespace=stack, name=short)
+    return {
+        "logs": await ctx.permissions.allows(question(verb="get", resource="pods/log")),
+        "exec": await ctx.may_act(question(verb="create", resource="pods/exec")),
+    }
 
 
 def resources_of(spec: TaskSpec) -> Json:
