@@ -10,9 +10,11 @@ import json
 import os
 import shutil
 import socket
+import ssl
 import subprocess
 import time
 from collections.abc import Iterator
+from http.client import HTTPSConnection
 from pathlib import Path
 
 from swarmpy.pb.specs_pb2 import AcmeSettings
@@ -71,6 +73,16 @@ def pebble(
             email="ann@example.com",
             ca_certificates_pem=authority.ca_certificate_pem,
         )
+
+
+def issuing_root(directory: Path, settings: AcmeSettings) -> str:
+    """Return, as PEM, the root of the certificates that the Pebble in `directory` issues."""
+    config = json.loads((directory / "pebble.json").read_text())["pebble"]
+    port = config["managementListenAddress"].rpartition(":")[2]
+    tls = ssl.create_default_context(cadata=settings.ca_certificates_pem.decode())
+    with contextlib.closing(HTTPSConnection(f"localhost:{port}", context=tls)) as connection:
+        connection.request("GET", "/roots/0")
+        return connection.getresponse().read().decode()
 
 
 def _free_ports(count: int) -> list[int]:

@@ -16,7 +16,7 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.core.auth.ca_rotation import trusted_roots
-from swarmpy.core.cluster.dashboard import DEFAULT_PORT, dashboard_urls, port_of
+from swarmpy.core.cluster.dashboard import DEFAULT_PORT, ROUTE_ID, dashboard_urls, port_of
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.dashboard_pb2 import DashboardSettings
 from swarmpy.pb.objects_pb2 import Cluster, Node
@@ -87,8 +87,10 @@ def status(flags: InspectFlags) -> None:
     """Show the dashboard's addresses, and check from this host that each manager serves it."""
     with SyncClient.connect() as client:
         cluster, nodes = client.cluster(), list(client.nodes().nodes)
+        problems = client.health().problems if cluster.spec.dashboard.host else ()
     settings = cluster.spec.dashboard
     report: dict[str, Any] = {"enabled": settings.enabled, "urls": [], "managers": []}
+    report["problems"] = [item.cause for item in problems if item.id == ROUTE_ID]
     if settings.enabled:
         managers = [node for node in nodes if node.manager.api_address]
         with ThreadPoolExecutor() as pool:
@@ -109,6 +111,7 @@ def status(flags: InspectFlags) -> None:
                 ["Manager:", f"{item['hostname']}: {item['error'] or 'serving'}"]
                 for item in report["managers"]
             ),
+            *(["Problem:", f"{settings.host} {cause}"] for cause in report["problems"]),
         ]
         render.echo("\n".join(align_rows(rows)[0]))
 

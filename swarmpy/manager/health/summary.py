@@ -7,6 +7,7 @@ from typing import Any
 
 from swarmpy.core.auth.rbac import READ, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, is_built_in, object_permission, resource_of
+from swarmpy.core.cluster.dashboard import dashboard_route
 from swarmpy.core.model.events import format_utc_time, node_name
 from swarmpy.core.model.node import is_down, is_drained, is_incompatible, is_ready
 from swarmpy.core.model.service import is_job
@@ -22,7 +23,8 @@ from swarmpy.manager.health.workloads import (
     service_findings,
     service_states,
 )
-from swarmpy.manager.queries.route_status import problems_of_route
+from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
+from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.monitoring_pb2 import (
     SEVERITY_CRITICAL,
@@ -49,6 +51,7 @@ def health_of(
     summary.add_services(service_states(snapshot.view) if services is None else services)
     summary.add_waiting_workloads()
     summary.add_traffic()
+    summary.add_dashboard()
     summary.add_certificates()
     problems = sorted(
         summary.problems, key=lambda item: (-item.severity, item.kind, item.name, item.reason)
@@ -128,6 +131,21 @@ class _Summary:
                 remedy = f"swarmpy ingress inspect {route.spec.name}"
                 finding = Finding(SEVERITY_WARNING, "RouteProblem", "; ".join(messages), remedy)
                 self._add_for_row([finding], "route", route)
+
+    def add_dashboard(self) -> None:
+        """The route of the dashboard's host is not stored, and is visible with the nodes."""
+        route = dashboard_route(cluster_settings(self._view).dashboard)
+        if route is None or not self._may_list_nodes:
+            return
+        now_s, secret = self._snapshot.now_ms / 1000, route.spec.tls.secret
+        if cause := "; ".join(certificate_problems(self._view, route.spec, now_s)):
+            remedy = (
+                f"store a certificate for this host in the secret {secret}"
+                if secret
+                else "check the host's DNS records and port 443, and the leader's log"
+            )
+            finding = Finding(SEVERITY_WARNING, "RouteProblem", cause, remedy)
+            self._add([finding], "dashboard", route.id, route.spec.matches[0].hosts[0])
 
     def add_certificates(self) -> None:
         """A certificate is visible with a route that uses it, and the CA with the nodes."""

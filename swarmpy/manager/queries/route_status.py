@@ -10,6 +10,7 @@ from swarmpy.core.routes.status import match_keys, routable_ports, route_problem
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.dispatcher.certificates import CHAIN_KEY, PRIVATE_KEY_KEY
+from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service
 from swarmpy.pb.specs_pb2 import SecretSpec, StackSpec
@@ -64,7 +65,7 @@ def certificate_problems(view: View, route: RouteSpec, now_s: float) -> Iterator
             yield f"has no certificate: {problem[0]}"
     for host in dict.fromkeys(host.lower() for match in route.matches for host in match.hosts):
         for row in view.certificates.by("host", host):
-            if row.error and certificates_in_use(view.routes, [row]):
+            if row.error and certificates_in_use(served_routes(view), [row]):
                 yield f"could not get a certificate for {host}: {row.error}"
 
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 import contextlib
 import http.client
 import json
-import socket
 import ssl
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 import pytest
@@ -26,87 +25,17 @@ from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.dashboard.accounts import create_accounts
 from tests.e2e.dashboard.driver import swarmpy_ui
+from tests.e2e.dashboard.https_client import HttpsClient, code_of
 from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
 
 pytestmark = pytest.mark.timeout(300)
 
-PORT, HOST = 9443, "swarm.example"
+HOST = "swarm.example"
 EDITOR = "system:serviceaccount:team:edit"
 STACK = """
 services:
   web: {image: process, entrypoint: [sh, -c, "echo started; exec sleep 3600"]}
 """
-
-
-@dataclass
-class Browser:
-    """Sends what the page would send, and verifies the server against the cluster CA."""
-
-    tls: ssl.SSLContext
-    address: str
-    port: int = PORT
-    name: str = ""
-    source: str = "127.0.0.1"
-    cookie: str = ""
-    csrf: str = ""
-
-    @property
-    def authority(self) -> str:
-        return f"{self.name or self.address}:{self.port}".removesuffix(":443")
-
-    def socket(self) -> socket.socket:
-        return socket.create_connection((self.address, self.port), 60, (self.source, 0))
-
-    def request(self, path: str, body: object = None, **headers: str):
-        """Return the response and its body. A body makes it a POST."""
-        connection = http.client.HTTPConnection(self.authority)
-        sent = {
-            "Host": self.authority,
-            "Origin": f"https://{self.authority}",
-            "Content-Type": "application/json",
-            "Cookie": self.cookie,
-            "X-CSRF-Token": self.csrf,
-        } | {name.replace("_", "-"): value for name, value in headers.items()}
-        with contextlib.closing(connection), self.socket() as plain:
-            connection.sock = self.tls.wrap_socket(plain, server_hostname=self.name or self.address)
-            if body is None:
-                connection.request("GET", path, headers=sent)
-            else:
-                connection.request("POST", path, json.dumps(body), sent)
-            response = connection.getresponse()
-            return response, response.read().decode()
-
-    def status(self, path: str, body: object = None, **headers: str) -> int:
-        try:
-            return self.request(path, body, **headers)[0].status
-        except OSError:
-            return 0
-
-    def log_in(self, **credential: str) -> Browser:
-        response, body = self.request("/auth/login", credential)
-        assert response.status == 200, body
-        cookie = response.headers["Set-Cookie"].partition(";")[0]
-        return replace(self, cookie=cookie, csrf=json.loads(body)["csrf_token"])
-
-    def websocket(self, path: str = "/api/live?", origin: str = ""):
-        return connect(
-            f"wss://{self.authority}{path}&csrf={self.csrf}",
-            sock=self.socket(),
-            ssl=self.tls,
-            origin=origin or f"https://{self.authority}",
-            additional_headers={"Cookie": self.cookie},
-            open_timeout=60,
-        )
-
-    def user(self) -> str | None:
-        """Return the session's user, or None if the server asks for a login."""
-        with self.websocket() as live:
-            try:
-                return json.loads(live.recv(60))["status"]["user"]
-            except ConnectionClosed as closed:
-                code = closed.rcvd.code
-        assert code == 4401
-        return None
 
 
 def close_code(live) -> int:
@@ -140,16 +69,12 @@ def tls(admin: SyncClient) -> ssl.SSLContext:
 
 
 @pytest.fixture
-def browsers(swarm, admin, tls) -> tuple[Browser, Browser]:
+def browsers(swarm, admin, tls) -> tuple[HttpsClient, HttpsClient]:
     """One for each manager, with the dashboard enabled."""
     admin.update_cluster(ClusterSpec(dashboard=DashboardSettings(enabled=True)))
-    both = Browser(tls, swarm.address(1)), Browser(tls, swarm.address(2))
+    both = HttpsClient(tls, swarm.address(1)), HttpsClient(tls, swarm.address(2))
     until(lambda: all(one.status("/") == 200 for one in both), 60, "both managers serve it")
     return both
-
-
-def code_of(url: str) -> str:
-    return urlsplit(url.strip()).fragment.removeprefix("/login?code=")
 
 
 def token(admin: SyncClient, role: str, **options) -> str:
@@ -157,7 +82,7 @@ def token(admin: SyncClient, role: str, **options) -> str:
 
 
 def test_it_is_off_by_default_and_the_cli_enables_and_disables_it(swarm, admin, tls) -> None:
-    browser = Browser(tls, swarm.address(2))
+    browser = HttpsClient(tls, swarm.address(2))
     assert not swarm.json(1, "dashboard", "status")["enabled"]
     with pytest.raises(ConnectionRefusedError):
         browser.socket()
@@ -309,7 +234,7 @@ def test_behind_the_ingress_a_worker_relays_to_a_port_that_accepts_only_nodes(
     swarm, admin, tls
 ) -> None:
     assert swarm.swarmpy(1, "dashboard", "enable", "--host", HOST).stdout == f"https://{HOST}/\n"
-    browser = Browser(tls, swarm.address(3), 443, HOST, source="127.0.0.7")
+    browser = HttpsClient(tls, swarm.address(3), 443, HOST, source="127.0.0.7")
     until(lambda: browser.status("/") == 200, 90, "the worker's router serves it")
     link = admin.create_dashboard_link(token=token(admin, "edit")).urls[0]
     assert link.startswith(f"https://{HOST}/#/login?code=")
@@ -321,7 +246,7 @@ def test_behind_the_ingress_a_worker_relays_to_a_port_that_accepts_only_nodes(
     with contextlib.closing(http.client.HTTPConnection(swarm.address(3), 80)) as plain:
         plain.request("GET", "/", headers={"Host": HOST})
         assert plain.getresponse().headers["Location"] == f"https://{HOST}/"
-    direct = Browser(tls, swarm.address(1))
+    direct = HttpsClient(tls, swarm.address(1))
     assert direct.status("/", Host=HOST) == 0
     identity = swarm.root / "account.pem"
     identity.write_bytes(admin.certify_account("team_edit").pem)
@@ -332,7 +257,7 @@ def test_behind_the_ingress_a_worker_relays_to_a_port_that_accepts_only_nodes(
 
 
 def test_the_kubernetes_api_port_still_serves_the_ui_to_its_clients(swarm, admin, tls) -> None:
-    browser = Browser(tls, swarm.address(1), 6443)
+    browser = HttpsClient(tls, swarm.address(1), 6443)
     bearer = f"Bearer {token(admin, 'view')}"
     assert browser.status("/ui/") == 401
     assert "app.js" in browser.request("/ui/", Authorization=bearer)[1]

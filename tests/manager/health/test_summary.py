@@ -46,6 +46,11 @@ def route(**tls):
     return o.Route(id="r", spec={**spec, "tls": tls})
 
 
+def dashboard(**tls):
+    spec = {"dashboard": {"enabled": True, "host": "a.test", "tls": tls}}
+    return {"clusters": [o.Cluster(id="c1", spec=spec)]}
+
+
 def acme(left, **fields):
     row = o.Certificate(
         id="c", host="a.test", acme=True, chain_pem=b"x", expires_at_ms=NOW + left, **fields
@@ -177,6 +182,14 @@ PROBLEMS = [
     ("CertificateExpired", CRITICAL, "expired", acme(-1)),
     ("CertificateExpiring", WARNING, "expires", {"now": NOW + (20 * 365 - 10) * DAY}),
     ("RouteProblem", WARNING, "secret tls does not exist", {"routes": [route(secret="tls")]}),
+    ("RouteProblem", WARNING, "secret tls does not exist", dashboard(secret="tls")),
+    (
+        "RouteProblem",
+        WARNING,
+        "for a.test: refused",
+        dashboard(acme=True)
+        | {"certificates": [o.Certificate(id="c", host="a.test", acme=True, error="refused")]},
+    ),
 ]
 
 
