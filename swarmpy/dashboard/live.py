@@ -20,7 +20,7 @@ from swarmpy.dashboard.auth import CLOSE_UNAUTHENTICATED, Authenticator, Session
 from swarmpy.dashboard.cache import WatchCache
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Json, Params, Stream, View, ViewContext, error_model
-from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, Unavailable
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, SwarmPyError, Unavailable
 from swarmpy.interfaces.clock import Clock
 from swarmpy.task_group import TaskGroup
 
@@ -31,6 +31,8 @@ REQUEST_MAX_CHARS = 64 * 1024
 HEARTBEAT_S = 2.0
 RULES_REFRESH_S = 10.0
 RETRY_S = 2.0
+DENIED_RETRY_S = 300.0
+"""Every denial is audited. New rules need no retry, because they close the socket."""
 PAUSE_PER_BUSY_S = 4
 """A view pauses this many times as long as it took, which bounds its share of the CPU."""
 PAUSE_MAX_S = 5.0
@@ -147,12 +149,10 @@ class LiveConnection:
             await self._clock.sleep(HEARTBEAT_S)
 
     async def _close_when_rules_change(self) -> None:
-        """A watch does not retract objects that it has sent, so new rules need a new cache."""
+        """A watch neither retracts nor adds objects when rules change, so it must start again."""
         while True:
             with contextlib.suppress(SwarmPyError):
-                await self._cache.until_loaded()
-                namespaces = [row.name for row in self._cache.state.stacks.values()]
-                if await self._permissions.refresh(namespaces):
+                if await self._permissions.have_changed():
                     await self._close(CLOSE_RECONNECT)
                     return
             await self._clock.sleep(RULES_REFRESH_S)
@@ -196,18 +196,21 @@ class LiveConnection:
         sent: dict[str, Any] = {}
         while True:
             version, started_s = self._cache.version(view.tables), self._clock.monotonic()
+            is_denied = False
             try:
                 if view.tables and view.reads_state:
                     await self._cache.until_loaded()
+                    await self._permissions.load()
                     version, started_s = self._cache.version(view.tables), self._clock.monotonic()
                 message = {"id": key, "data": await view.render(self._context(params))}
             except SwarmPyError as error:
                 message = {"id": key, "error": error_model(error)}
+                is_denied = isinstance(error, PermissionDenied)
             busy_s = self._clock.monotonic() - started_s
             if message != sent:
                 await self._send(sent := message)
             pause_s = max(view.throttle_s, min(busy_s * PAUSE_PER_BUSY_S, PAUSE_MAX_S))
-            await self._clock.sleep(pause_s)
+            await self._clock.sleep(DENIED_RETRY_S if is_denied else pause_s)
             refresh_s = RETRY_S if "error" in message else view.refresh_s
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(None if refresh_s is None else refresh_s - pause_s):

@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING, Grant, allows
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule
-
-WATCHED_NAMESPACES_MAX = 20
-"""Users who see more have cluster-wide roles, and those rules are always read."""
 
 
 class Permissions:
@@ -18,11 +13,18 @@ class Permissions:
     def __init__(self, client: Client) -> None:
         self._client = client
         self._is_unrestricted: bool | None = None
+        self._digest = ""
         self._rules: dict[str, list[AccessRule]] = {}
 
-    async def allows(self, question: AccessQuestion) -> bool:
+    async def load(self) -> None:
+        """Record the state that `have_changed` compares with. Later calls do nothing."""
         if self._is_unrestricted is None:
-            self._is_unrestricted = not (await self._client.check_access()).user
+            access = await self._client.check_access()
+            self._is_unrestricted = not access.user
+            self._digest = self._digest or access.rules_digest
+
+    async def allows(self, question: AccessQuestion) -> bool:
+        await self.load()
         if self._is_unrestricted:
             return True
         namespace = question.namespace
@@ -33,14 +35,9 @@ class Permissions:
     async def is_admin(self) -> bool:
         return await self.allows(EVERYTHING)
 
-    async def refresh(self, visible: Sequence[str]) -> bool:
-        """Read the rules again, and return whether any that were read before have changed.
-
-        `visible` are the namespaces whose objects the user has been sent.
-        """
-        if await self.is_admin() and self._is_unrestricted:
+    async def have_changed(self) -> bool:
+        """Return whether the user's rules have changed in any namespace."""
+        await self.load()
+        if self._is_unrestricted:
             return False
-        known = dict(self._rules)
-        for namespace in {*known, *visible[:WATCHED_NAMESPACES_MAX]}:
-            self._rules[namespace] = await self._client.access_rules(namespace)
-        return any(self._rules[namespace] != rules for namespace, rules in known.items())
+        return (await self._client.check_access()).rules_digest != self._digest

@@ -3152,11 +3152,14 @@ class CheckAccessResponse(_message.Message):
     ALLOWED_FIELD_NUMBER: _builtins.int
     MISSING_FIELD_NUMBER: _builtins.int
     RULES_FIELD_NUMBER: _builtins.int
+    RULES_DIGEST_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     """empty: an unrestricted administrator"""
     allowed: _builtins.bool
     missing: _builtins.str
     """the missing permission"""
+    rules_digest: _builtins.str
+    """without a question: changes with the user's rules in any namespace"""
     @_builtins.property
     def rules(self) -> Global___AccessRules:
         """for rules_in; older managers leave it unset"""
@@ -3168,10 +3171,11 @@ class CheckAccessResponse(_message.Message):
         allowed: _builtins.bool = ...,
         missing: _builtins.str = ...,
         rules: Global___AccessRules | None = ...,
+        rules_digest: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["rules", b"rules"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "missing", b"missing", "rules", b"rules", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "missing", b"missing", "rules", b"rules", "rules_digest", b"rules_digest", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -216,7 +216,7 @@ export function ServicePage({ id }: PageProps) {
             tabs={[
               { id: "tasks", label: "Tasks", render: () => <TaskTable service={service.id} /> },
               ...serviceTabs(service),
-              {
+              service.can.get && {
                 id: "history",
                 label: "History",
                 render: () => <History view="service_history" id={service.id} />,

@@ -23,6 +23,7 @@ interface StackRow {
 interface StackDetail extends StackRow {
   objects: Record<keyof typeof OBJECT_LABELS, string[]>;
   can_deploy: boolean;
+  has_history: boolean;
 }
 
 const OBJECT_LABELS = {
@@ -121,7 +122,7 @@ function Stack({ id }: { id: string }) {
                 label: "Services",
                 render: () => <ServiceTable stack={stack.id} />,
               },
-              stack.can_deploy && {
+              stack.has_history && {
                 id: "history",
                 label: "History",
                 render: () => <History view="stack_history" id={stack.id} />,

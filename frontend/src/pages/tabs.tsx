@@ -9,7 +9,7 @@ export interface ServiceRef {
   name: string;
   stack: string;
   containers: string[];
-  can: { logs: boolean; exec: boolean };
+  can: { get: boolean; logs: boolean; exec: boolean };
 }
 
 export interface TaskRef extends ServiceRef {
@@ -32,7 +32,7 @@ function tabsOf(
 ) {
   return [
     can.logs && { id: "logs", label: "Logs", render: render.logs },
-    { id: "graphs", label: "Graphs", render: render.graphs },
+    can.get && { id: "graphs", label: "Graphs", render: render.graphs },
     can.exec && { id: "terminal", label: "Terminal", render: render.terminal },
   ].filter((tab) => tab !== false);
 }

@@ -5,6 +5,7 @@ Source: https://kubernetes.io/docs/reference/access-authn-authz/rbac/
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -80,6 +81,15 @@ class Authorizer:
 
     def allows(self, question: AccessQuestion) -> bool:
         return allows(self.grants, question)
+
+    def digest(self) -> str:
+        """Return a hash of the rules and their namespaces, which does not depend on their order."""
+        rules = {
+            (grant.namespace, rule.SerializeToString(deterministic=True))
+            for grant in self.grants
+            for rule in grant.rules
+        }
+        return hashlib.sha256(repr(sorted(rules)).encode()).hexdigest()
 
     def require(self, questions: Iterable[AccessQuestion]) -> None:
         """Raise PermissionDenied, naming the missing rule, unless every request is allowed."""

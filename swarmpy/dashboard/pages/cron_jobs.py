@@ -109,7 +109,10 @@ async def _offers(ctx: ViewContext, row: CronJob) -> list[Json]:
         AccessQuestion(verb="create", resource="jobs", namespace=namespace),
         confirm="A run starts immediately, even if another one is still running.",
     )
-    return await permitted(ctx, row.spec.name, [] if row.removing else [offer])
+    name = row.spec.name.removeprefix(f"{namespace}_")
+    read = AccessQuestion(verb="get", resource="cronjobs", namespace=namespace, name=name)
+    can_run = not row.removing and await ctx.permissions.allows(read)
+    return await permitted(ctx, row.spec.name, [offer] if can_run else [])
 
 
 async def run_cron_job(client: Client, params: Params) -> Json:

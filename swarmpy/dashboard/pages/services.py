@@ -26,7 +26,7 @@ from swarmpy.core.model.task import has_failed, is_live, is_serving, occupies_sl
 from swarmpy.core.stack.spec_diff import differences
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.endpoints import endpoints_of
-from swarmpy.dashboard.pages.tasks import images_of, is_up_to_date, pod_rights, resources_of
+from swarmpy.dashboard.pages.tasks import images_of, is_up_to_date, resources_of, rights_on
 from swarmpy.dashboard.status import (
     URGENCY,
     Status,
@@ -131,7 +131,7 @@ async def service(ctx: ViewContext) -> Json:
         ],
         "failure": _last_failure(state, tasks) if row["status"].tone in {"bad", "warn"} else None,
         "rollout": _rollout(state, found, tasks),
-        "can": await pod_rights(ctx, row["stack"], spec.name),
+        "can": await rights_on(ctx, resource_of(found), row["stack"], spec.name),
         "can_explain": await ctx.permissions.is_admin(),
         "offers": await permitted(ctx, spec.name, _offers(state, found)),
     }

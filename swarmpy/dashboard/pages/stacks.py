@@ -74,8 +74,12 @@ async def stack(ctx: ViewContext) -> Json:
         for page, table in OBJECT_TABLES.items()
     }
     is_compose = bool(found.source) or not all(row.spec.task.HasField("pod") for row, _ in services)
-    can_deploy = is_compose and await ctx.may_act(EVERYTHING)
-    return {**_row(ctx, found, services), "objects": objects, "can_deploy": can_deploy}
+    return {
+        **_row(ctx, found, services),
+        "objects": objects,
+        "can_deploy": is_compose and await ctx.may_act(EVERYTHING),
+        "has_history": is_compose and await ctx.permissions.is_admin(),
+    }
 
 
 def _changes(ctx: ViewContext, before: StackRevision, after: StackRevision) -> list[list[str]]:

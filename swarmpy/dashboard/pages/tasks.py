@@ -63,11 +63,12 @@ def task_row(state: SwarmState, task: Task) -> Json:
     }
 
 
-async def pod_rights(ctx: ViewContext, stack: str, name: str) -> Json:
-    """Return whether the user may read the logs of, and run commands in, a service or task."""
+async def rights_on(ctx: ViewContext, resource: str, stack: str, name: str) -> Json:
+    """Return which tabs of a service or task the user may open. Graphs and history need `get`."""
     short = name.removeprefix(f"{stack}_")
     question = partial(AccessQuestion, namespace=stack, name=short)
     return {
+        "get": await ctx.permissions.allows(question(verb="get", resource=resource)),
         "logs": await ctx.permissions.allows(question(verb="get", resource="pods/log")),
         "exec": await ctx.may_act(question(verb="create", resource="pods/exec")),
     }
@@ -148,7 +149,7 @@ async def task(ctx: ViewContext) -> Json:
             for item in found.addresses
         ],
         "warnings": list(found.status.warnings),
-        "can": await pod_rights(ctx, stack, found.name),
+        "can": await rights_on(ctx, "pods", stack, found.name),
         "can_explain": await ctx.permissions.is_admin(),
     }
 

@@ -230,6 +230,8 @@ class Accounts:
         allowed = rights.allows(request.question)
         missing = "" if allowed else rule_for(request.question)
         response = CheckAccessResponse(user=rights.user, allowed=allowed, missing=missing)
+        if not request.HasField("question"):
+            response.rules_digest = rights.digest()
         if request.HasField("rules_in"):
             grants = (held for held in rights.grants if held.namespace in {"", request.rules_in})
             response.rules.SetInParent()
