@@ -29,7 +29,6 @@ from swarmpy.errors import (
     Unavailable,
 )
 from swarmpy.pb.control_pb2 import ListNodesRequest
-from swarmpy.pb.control_pb2_grpc import ControlStub
 from swarmpy.rpc import call_metadata, call_warnings
 from swarmpy.rpc.grpc_errors import convert_grpc_errors, is_outcome_unknown
 
@@ -128,7 +127,7 @@ class Connection:
         with suppress(SwarmPyError):
             async with self._connected() as link:
                 with convert_grpc_errors():
-                    listed = await ControlStub(link.channel).ListNodes(
+                    listed = await link.stub.ListNodes(
                         ListNodesRequest(), timeout=DISCOVER_S, metadata=self._metadata
                     )
             found = self.manager_addresses(listed.nodes)
@@ -147,7 +146,7 @@ class Connection:
 
         async def attempt_once() -> A:
             async with self._connected() as link:
-                call = pick(ControlStub(link.channel))
+                call = pick(link.stub)
                 with convert_grpc_errors():
                     sent = call(request, timeout=CALL_S, metadata=self._metadata)
                     return await link.receive(call_warnings.received(sent))
@@ -164,7 +163,7 @@ class Connection:
 
         async def attempt_once() -> A:
             async with self._connected(verified=True) as link:
-                call = pick(ControlStub(link.channel))
+                call = pick(link.stub)
                 with _errors_after_sending():
                     sent = call(request, timeout=CALL_S, metadata=self._metadata)
                     return await link.receive(call_warnings.received(sent))
@@ -206,7 +205,7 @@ class Connection:
     ) -> AsyncGenerator[A, None]:
         async def attempt() -> AsyncGenerator[A, None]:
             async with self._connected(verified=not repeatable) as link:
-                call = begin(ControlStub(link.channel))
+                call = begin(link.stub)
                 items = aiter(call)
                 try:
                     with convert_grpc_errors() if repeatable else _errors_after_sending():

@@ -18,13 +18,18 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TypeVar
+from functools import cached_property
+from typing import TYPE_CHECKING, TypeVar
 
 import grpc
 
 from swarmpy.client.dialing import Dial, reachable
 from swarmpy.errors import DaemonUnreachable, SwarmPyError, Unavailable
+from swarmpy.pb.control_pb2_grpc import ControlStub
 from swarmpy.task_group import TaskGroup
+
+if TYPE_CHECKING:
+    from swarmpy.pb.control_pb2_grpc import ControlAsyncStub
 
 T = TypeVar("T")
 
@@ -61,6 +66,11 @@ class Link:
         self._last_response_at = self._loop.time()
         self._checking = asyncio.Lock()
         self._monitor: asyncio.Task[None] | None = None
+
+    @cached_property
+    def stub(self) -> ControlAsyncStub:
+        """Built once, because the constructor creates an object for every RPC of the service."""
+        return ControlStub(self.channel)
 
     @property
     def is_idle(self) -> bool:

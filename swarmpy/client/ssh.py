@@ -38,7 +38,6 @@ from swarmpy.errors import (
     WrongState,
 )
 from swarmpy.pb.control_pb2 import GetClusterRequest
-from swarmpy.pb.control_pb2_grpc import ControlStub
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.task_group import TaskGroup
 
@@ -414,7 +413,7 @@ class SshConnection(Connection):
         """Check that the host is still a working manager, and of the same swarm."""
         try:
             with convert_grpc_errors():
-                call = ControlStub(link.channel).GetCluster(GetClusterRequest(), timeout=CALL_S)
+                call = link.stub.GetCluster(GetClusterRequest(), timeout=CALL_S)
                 cluster = await call
         except (NoLeader, NotLeader):
             self._reached = True  # an election is worth waiting for
