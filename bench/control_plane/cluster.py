@@ -40,6 +40,8 @@ class Cluster:
                 held, at_s = (await self.reports.readline()).split()
                 if int(held) == count:
                     return float(at_s)
+                if int(held) > count:
+                    raise RuntimeError("agents missed heartbeats, and their tasks were replaced")
 
     async def fill(self, task_count: int) -> None:
         """Create services with this many tasks in total, and wait until all are assigned."""

@@ -26,6 +26,7 @@ from swarmpy.manager.controllers.gossip_keys import GossipKeyRotator
 from swarmpy.manager.controllers.outdated_files import FileVersionReaper
 from swarmpy.manager.controllers.quorum import QuorumReconciler
 from swarmpy.manager.controllers.registry import ORCHESTRATION_CONTROLLERS, PLACEMENT_CONTROLLERS
+from swarmpy.manager.dispatcher.clock_skew import ClockSkewMonitor
 from swarmpy.manager.dispatcher.liveness import LivenessMonitor
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.dispatcher.statuses import StatusBatcher
@@ -54,6 +55,7 @@ class LeaderState:
         self.sessions = SessionRegistry(ctx)
         self.statuses = StatusBatcher(ctx)
         self.liveness = LivenessMonitor(ctx, self.sessions)
+        self.clock_skew = ClockSkewMonitor(ctx)
         self.logs = LogBroker(ctx, self.sessions)
         self.execs = ExecBroker(ctx, self.sessions)
         self.transfers = TransferBroker(ctx, self.sessions)

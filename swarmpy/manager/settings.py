@@ -37,7 +37,7 @@ class ManagerSettings:
     hello_timeout_s: float = 10.0
     """How long a new session may take to send its Hello."""
     agent_clock_skew_s: float = 5.0
-    """Clock skew above which a warning event is recorded for a node."""
+    """Steady clock skew above which a warning event is recorded for a node."""
     join_clock_skew_s: float = 60.0
     """Clock skew above which a join is rejected."""
     join_timeout_s: float = 10.0

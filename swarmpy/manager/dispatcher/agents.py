@@ -131,32 +131,33 @@ class SessionHandler:
         source: str,
     ) -> None:
         async for message in messages:
-            leader_state.liveness.record_message(session.node_id)
-            match message.WhichOneof("message"):
-                case "statuses":
-                    leader_state.statuses.report(session, message.statuses.reports)
-                case "heartbeat":
-                    leader_state.liveness.table_hashes[session.node_id] = (
-                        message.heartbeat.table_hash
-                    )
-                    await leader_state.liveness.check_clock_skew(
-                        session.node_id, message.heartbeat.sent_at_ms
-                    )
-                case "description":
-                    await self._update_description(session.node_id, message.description)
-                case "volumes_removed":
-                    await self._volumes_removed(session.node_id, message.volumes_removed)
-                case "closed_ports":
-                    await self._update_closed_ports(session.node_id, message.closed_ports.ports)
-                case "routes_index":
-                    leader_state.sessions.acknowledge_routes(session.node_id, message.routes_index)
-                case "disk":
-                    await self._update_disk_pressure(session.node_id, message.disk.pressure)
-                case "engine":
-                    await self._update_engine_state(session.node_id, message.engine.silence)
-                case _:
-                    _record_source(message, source)
-                    await self._handle_other(leader_state, session.node_id, message)
+            with leader_state.liveness.handling_message(session.node_id):
+                await self._handle(leader_state, session, message, source)
+
+    async def _handle(
+        self, leader_state: LeaderState, session: Session, message: AgentMessage, source: str
+    ) -> None:
+        match message.WhichOneof("message"):
+            case "statuses":
+                leader_state.statuses.report(session, message.statuses.reports)
+            case "heartbeat":
+                leader_state.liveness.table_hashes[session.node_id] = message.heartbeat.table_hash
+                await leader_state.clock_skew.check(session.node_id, message.heartbeat.sent_at_ms)
+            case "description":
+                await self._update_description(session.node_id, message.description)
+            case "volumes_removed":
+                await self._volumes_removed(session.node_id, message.volumes_removed)
+            case "closed_ports":
+                await self._update_closed_ports(session.node_id, message.closed_ports.ports)
+            case "routes_index":
+                leader_state.sessions.acknowledge_routes(session.node_id, message.routes_index)
+            case "disk":
+                await self._update_disk_pressure(session.node_id, message.disk.pressure)
+            case "engine":
+                await self._update_engine_state(session.node_id, message.engine.silence)
+            case _:
+                _record_source(message, source)
+                await self._handle_other(leader_state, session.node_id, message)
 
     async def _handle_other(
         self, leader_state: LeaderState, node_id: str, message: AgentMessage

@@ -6,7 +6,9 @@ reports many nodes at once, which could be a network partition.
 
 After a leader change, nodes first have to find the new leader, so each gets `takeover_s`, except
 managers that Raft cannot reach. If the leader itself was stalled, every node gets three more
-periods, because its messages could not have been received.
+periods, because its messages could not have been received. An overloaded leader reads messages
+late, so the timeouts also pause while a check is overdue, and while the leader is still handling
+a node's previous message. Otherwise it would replace healthy tasks, which adds to its load.
 
 A node that has announced a restart stays READY until its next session, for at most the restart
 grace period. The announcement is stored, and a new leader begins the period again.
@@ -19,13 +21,14 @@ assignments and applies them once the engine responds.
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 
 import structlog
 
 from swarmpy.core.cluster.restart import RESTART_GRACE_S, Restart, next_restarts
 from swarmpy.errors import Conflict, StorageFull
-from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.context import HEARTBEAT_S, ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.events import node_display_name, record_node_event
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT
@@ -51,35 +54,37 @@ class LivenessMonitor:
         self.table_hashes: dict[str, int] = {}
         """Node id -> the hash of its endpoint table, from its last heartbeat."""
         self._checked_at = ctx.clock.monotonic()
+        self._check_due_at = self._checked_at + HEARTBEAT_S / 2
+        self._overdue_s = 0.0
+        """The total time by which checks have been late."""
+        self._handling: set[str] = set()
         self._receiving_until: dict[str, float] = {}
         self._restarts: Mapping[str, Restart] = {}
-        self._skewed: set[str] = set()
+
+    def _now(self) -> float:
+        """Return the time on which all timeouts run. It stops while a check is overdue."""
+        return min(self._ctx.clock.monotonic(), self._check_due_at) - self._overdue_s
 
     def record_message(self, node_id: str) -> None:
         """Record that a message from a node has just arrived."""
-        self._last_seen_at[node_id] = self._ctx.clock.monotonic()
+        self._last_seen_at[node_id] = self._now()
+
+    @contextmanager
+    def handling_message(self, node_id: str) -> Iterator[None]:
+        """Count a node as alive during a block in which its next messages are not read."""
+        self.record_message(node_id)
+        self._handling.add(node_id)
+        try:
+            yield
+        finally:
+            self._handling.discard(node_id)
+        self.record_message(node_id)
 
     def record_transfer(self, node_id: str, size_bytes: int) -> None:
         """Allow for late heartbeats while a node receives and stores large configs or secrets."""
         if size_bytes > TRANSFER_BYTES_PER_S:
             pause_s = min(size_bytes / TRANSFER_BYTES_PER_S, TRANSFER_MAX_S)
-            self._receiving_until[node_id] = self._ctx.clock.monotonic() + pause_s
-
-    async def check_clock_skew(self, node_id: str, sent_at_ms: int) -> None:
-        """Record one warning event if a node's clock differs too much from this manager's."""
-        skew_s = (sent_at_ms - self._ctx.now_ms) / 1000
-        if abs(skew_s) <= self._ctx.settings.agent_clock_skew_s or node_id in self._skewed:
-            return
-        self._skewed.add(node_id)
-        log.warning("clock_skew", node=node_id, skew_s=skew_s)
-
-        def decide(tx: Transaction) -> None:
-            node = tx.view.nodes.get(node_id)
-            ahead = "ahead of" if skew_s > 0 else "behind"
-            message = f"its clock is {abs(skew_s):.0f} s {ahead} the manager's: run NTP on both"
-            record_node_event(self._ctx, tx, node, "ClockSkew", message, warning=True)
-
-        await self._ctx.write(decide)
+            self._receiving_until[node_id] = self._now() + pause_s
 
     async def run(self) -> None:
         """Store node state changes until cancelled."""
@@ -93,10 +98,12 @@ class LivenessMonitor:
 
     async def check(self, period_s: float) -> None:
         """Compare the stored node states with the heartbeat times, and store the differences."""
-        now = self._ctx.clock.monotonic()
+        started_at = self._ctx.clock.monotonic()
+        was_stalled = started_at - self._checked_at > 2 * period_s
+        self._overdue_s += max(0.0, started_at - self._check_due_at)
+        self._checked_at, self._check_due_at = started_at, started_at + period_s / 2
+        now = self._now()
         nodes = list(self._ctx.store.view.nodes)
-        was_stalled = now - self._checked_at > 2 * period_s
-        self._checked_at = now
         timeout_s = period_s * self._ctx.settings.missed_heartbeats
         if was_stalled:
             self._last_seen_at = {
@@ -153,7 +160,9 @@ class LivenessMonitor:
                 return math.inf
         if node.id in self._restarts and not self._restarts[node.id].is_expired(now):
             return 0.0
-        return 0.0 if node.id in self._receiving_until else now - self._last_seen_at[node.id]
+        if node.id in self._receiving_until or node.id in self._handling:
+            return 0.0
+        return now - self._last_seen_at[node.id]
 
     def _dead_by_gossip(self, nodes: Sequence[Node]) -> frozenset[str]:
         """Return the nodes that gossip is certain are gone, or none if there are too many."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from swarmpy.manager.dispatcher.liveness import state_changes
@@ -20,7 +22,8 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.testing import builders
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
 from tests.manager.fake_agent import Swarm
-from tests.manager.one_manager import put
+from tests.manager.fake_quorum import FakeQuorum
+from tests.manager.one_manager import leader_context, put
 
 PERIOD_S = 2.0
 TAKEOVER_S = ManagerSettings().takeover_s
@@ -100,6 +103,37 @@ async def test_a_stalled_leader_marks_no_node_down(swarm: Swarm) -> None:
     assert state_of(swarm, "w1") == NODE_STATE_READY
     await swarm.clock.advance(4 * PERIOD_S)
     assert state_of(swarm, "w1") == NODE_STATE_DOWN, "the timeout restarts after the stall"
+
+
+async def test_time_by_which_the_leader_runs_late_does_not_count(swarm: Swarm) -> None:
+    await swarm.connect("w1")
+    for _ in range(5):
+        await swarm.clock.jump(1.5 * PERIOD_S)
+    assert state_of(swarm, "w1") == NODE_STATE_READY
+    await swarm.clock.advance(PERIOD_S)
+    assert state_of(swarm, "w1") == NODE_STATE_DOWN, "the time between the delays counts"
+
+
+async def test_a_node_stays_up_while_the_leader_stores_its_report() -> None:
+    quorum = FakeQuorum()
+    ctx = await leader_context(quorum=quorum)
+    await put(ctx.store, nodes=[builders.node("w1")])
+    swarm = Swarm(ctx)
+    try:
+        agent = await swarm.connect("w1")
+        quorum.proposing = slow_commit = asyncio.Event()
+        agent.send(disk={"pressure": "the disk is 95% full"})
+        await swarm.clock.advance(0)
+        quorum.proposing = None
+        for _ in range(5):
+            agent.heartbeat(ctx.now_ms)
+            await swarm.clock.advance(PERIOD_S)
+        assert state_of(swarm, "w1") == NODE_STATE_READY
+        slow_commit.set()
+        await swarm.clock.advance(4 * PERIOD_S)
+        assert event_reasons(swarm, "w1") == ["DiskPressure", "NodeDown"]
+    finally:
+        await swarm.close()
 
 
 @pytest.mark.parametrize(
@@ -186,10 +220,24 @@ async def test_gossip_is_ignored_when_it_reports_many_deaths_at_once(swarm: Swar
     assert state_of(swarm, "w1") == NODE_STATE_DOWN, "the heartbeat timeout still applies"
 
 
-@pytest.mark.parametrize(("skew_ms", "events"), [(4_000, 0), (6_000, 1), (-6_000, 1)])
-async def test_clock_skew_records_one_event(swarm: Swarm, skew_ms: int, events: int) -> None:
+@pytest.mark.parametrize(
+    ("skews_s", "warnings"),
+    [
+        pytest.param([4] * 40, [], id="within the limit"),
+        pytest.param([6] * 40, ["6 s ahead of"], id="ahead"),
+        pytest.param([-6, -6.2] * 20, ["6 s behind"], id="behind"),
+        pytest.param([0, -7, -6, 0] * 10, [], id="some heartbeats are late"),
+        pytest.param([-6, -9, -12, -8] * 10, [], id="all heartbeats are late"),
+    ],
+)
+async def test_only_a_steady_clock_skew_records_an_event(
+    swarm: Swarm, skews_s: list[float], warnings: list[str]
+) -> None:
     agent = await swarm.connect("w1")
-    for _ in range(3):
-        agent.heartbeat(swarm.ctx.now_ms + skew_ms)
-        await swarm.clock.advance(1)
-    assert event_reasons(swarm, "w1").count("ClockSkew") == events
+    for skew_s in skews_s:
+        agent.heartbeat(swarm.ctx.now_ms + round(skew_s * 1000))
+        await swarm.clock.advance(PERIOD_S)
+    events = swarm.ctx.store.view.events.by("object_id", "w1")
+    assert [event.message for event in events if event.reason == "ClockSkew"] == [
+        f"its clock is {warning} the manager's: run NTP on both" for warning in warnings
+    ]

@@ -1,0 +1,59 @@
+"""Warns about nodes whose clock differs from the leader's.
+
+A heartbeat that was delayed looks like one from a clock that is behind. Delays vary and skew does
+not, so only a steady difference is reported.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import structlog
+
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import record_node_event
+from swarmpy.store.transaction import Transaction
+
+log = structlog.get_logger()
+
+STEADY_FOR_S = 30.0
+STEADY_WITHIN_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    skew_s: float
+    since_s: float
+
+
+class ClockSkewMonitor:
+    """Records at most one event per node and leadership term."""
+
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
+        self._observed: dict[str, Observation] = {}
+        self._reported: set[str] = set()
+
+    async def check(self, node_id: str, sent_at_ms: int) -> None:
+        """Compare a heartbeat's time with this manager's clock."""
+        skew_s = (sent_at_ms - self._ctx.now_ms) / 1000
+        if abs(skew_s) <= self._ctx.settings.agent_clock_skew_s or node_id in self._reported:
+            self._observed.pop(node_id, None)
+            return
+        now_s, first = self._ctx.clock.monotonic(), self._observed.get(node_id)
+        if first is None or abs(skew_s - first.skew_s) > STEADY_WITHIN_S:
+            self._observed[node_id] = Observation(skew_s, now_s)
+        elif now_s - first.since_s >= STEADY_FOR_S:
+            self._reported.add(node_id)
+            await self._report(node_id, skew_s)
+
+    async def _report(self, node_id: str, skew_s: float) -> None:
+        log.warning("clock_skew", node=node_id, skew_s=skew_s)
+
+        def decide(tx: Transaction) -> None:
+            node = tx.view.nodes.get(node_id)
+            ahead = "ahead of" if skew_s > 0 else "behind"
+            message = f"its clock is {abs(skew_s):.0f} s {ahead} the manager's: run NTP on both"
+            record_node_event(self._ctx, tx, node, "ClockSkew", message, warning=True)
+
+        await self._ctx.write(decide)
