@@ -23,7 +23,7 @@ RELEASED = Settings(
     generic_resources={"gpu": 2},
 )
 """The settings that the first release saved as node-first-release.json."""
-CURRENT = replace(
+FORMAT_2 = replace(
     RELEASED,
     metrics_tls_port=9324,
     local_addresses=[],
@@ -31,6 +31,7 @@ CURRENT = replace(
     overridden={"http_port": 80, "metrics_tls_port": 0},
     private_address="10.0.0.7",
 )
+CURRENT = replace(FORMAT_2, transfer_port=7951)
 
 
 @pytest.fixture
@@ -124,7 +125,12 @@ def test_state_that_a_newer_version_has_converted_is_refused(settings: Settings)
 
 
 @pytest.mark.parametrize(
-    ("name", "expected"), [("node-first-release.json", RELEASED), ("node-format-2.json", CURRENT)]
+    ("name", "expected"),
+    [
+        ("node-first-release.json", RELEASED),
+        ("node-format-2.json", FORMAT_2),
+        ("node-format-2-transfer-port.json", CURRENT),
+    ],
 )
 def test_golden_files_open(tmp_path: Path, name: str, expected: Settings) -> None:
     shutil.copy(GOLDEN / name, tmp_path / "node.json")
@@ -134,5 +140,6 @@ def test_golden_files_open(tmp_path: Path, name: str, expected: Settings) -> Non
 def test_every_key_of_the_current_format_is_still_written(tmp_path: Path) -> None:
     save(replace(CURRENT, state_dir=tmp_path), LocalDisk())
     written = json.loads((tmp_path / "node.json").read_bytes())
-    golden = json.loads((GOLDEN / "node-format-2.json").read_bytes()) | {"state_dir": str(tmp_path)}
+    golden = json.loads((GOLDEN / "node-format-2-transfer-port.json").read_bytes())
+    golden["state_dir"] = str(tmp_path)
     assert {key: written[key] for key in golden} == golden
