@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 
+from swarmpy import SyncClient
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.command_line import CommandResult
 from tests.e2e.hosts import Host, run
@@ -31,6 +32,16 @@ services:
     image: shop-web:live
     stop_grace_period: 0s
     deploy: {mode: global, update_config: {parallelism: 0, monitor: 0s}}
+"""
+JOURNAL = """
+services:
+  journal:
+    image: journal:1
+    entrypoint: [sh, -c, "echo x >> /data/starts; exec sleep 9999"]
+    stop_grace_period: 0s
+    volumes: ["data:/data"]
+    deploy: {{placement: {{constraints: ["node.id != {avoided}"]}}}}
+volumes: {{data: {{x-swarmpy: {{scope: pinned}}}}}}
 """
 
 
@@ -227,6 +238,50 @@ def test_a_pod_and_a_cron_job_run_a_pushed_image(site: Site) -> None:
         60,
         "the pod runs the latest version",
     )
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("stack", ["moved", "drained"])
+def test_the_target_of_a_volume_move_gets_the_image_before_the_task_stops(
+    site: Site, stack: str
+) -> None:
+    site.create(2 * MB)
+    (site.directory / "version").write_text(stack)
+    site.docker("build", "-t", "journal:1", str(site.directory))
+    site.run("image", "push", "journal:1", "-n", stack)
+    first = site.cluster.hosts[0]
+    hosts = {
+        row["id"]: next(
+            one for one in site.cluster.hosts if one.address == row["status"]["address"]
+        )
+        for row in site.cluster.json(first, "node", "ls")
+    }
+    [image] = site.images(stack)
+    source_id, other_id = image["node_ids"]
+    [target_id] = hosts.keys() - {source_id, other_id}
+    source, target, service = hosts[source_id], hosts[target_id], f"{stack}_journal"
+    (site.directory / "compose.yaml").write_text(JOURNAL.format(avoided=other_id))
+    site.run("node", "update", target_id, "--availability", "pause")
+    site.deploy(stack, stack=stack)
+    site.run("node", "update", target_id, "--availability", "active")
+    assert site.cluster.running_on(first, service) == [source.address]
+    assert f"swarmpy.invalid/{stack}" not in target.docker("images")
+
+    if stack == "moved":
+        result = site.run("volume", "move", f"{stack}_data", target_id)
+    else:
+        result = site.run("node", "drain", "--move-volumes", source_id)
+        site.run("node", "update", source_id, "--availability", "active")
+
+    print(result.stderr + result.stdout)
+    [container] = target.docker("ps", "-q", "--filter", f"name={service}").split()
+    assert target.docker("exec", container, "cat", "/data/starts").split() == ["x", "x"]
+    with SyncClient.connect(f"unix://{site.cluster.state_dir(first)}/swarmpy.sock") as client:
+        stopped_at_ms = client.volume(f"{stack}_data").volume.move.stopped_at_ms
+    layers = list((site.layer_directory(target) / "v1" / stack).glob("*.layer"))
+    assert max(path.stat().st_mtime for path in layers) * 1000 < stopped_at_ms
+    site.run("service", "rm", service)
+    site.run("volume", "rm", f"{stack}_data")
 
 
 def test_a_wrong_architecture_is_reported_before_anything_is_deployed(site: Site) -> None:

@@ -207,4 +207,10 @@ def test_postgres_survives_a_killed_daemon(site, phase, victim):
 
         until(has_ended, 2 * TIMEOUT_S, "the move ends")
         until(lambda: site.cluster.all_ready(site.manager), TIMEOUT_S, "all nodes are ready")
-        print(MovePhase.Name(state.phase), MovePhase.Name(site.volume().move.phase))
+        move = site.volume().move
+        print(MovePhase.Name(state.phase), MovePhase.Name(move.phase), move.error)
+        if move.phase == MOVE_PHASE_COMPLETED:
+            assert site.source_and_target()[0] is target
+        else:
+            assert (victim, site.source_and_target()[0]) == ("target", source), move.error
+            assert "the target node is down" in move.error
