@@ -32,6 +32,7 @@ from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.story import Broken
 from swarmpy.testing.virtual_loop import run
 from swarmpy.testing.volume_moves import FILE, SERVICE, MovingVolume
+from tests.simulation.test_volume_archives import NEW, Site
 
 ON_WORKERS = "node.role == worker"
 
@@ -514,3 +515,55 @@ def test_a_move_survives_the_removal_of_its_source_only_once_it_is_verified(phas
         assert is_verified or "the source node was removed" in scene.row.move.error
 
     simulate(scenario)
+
+
+def has_records(scene, node):
+    """Return whether a node has the data, as a volume or as a staging copy."""
+    data = scene.data(node)
+    staged = (copy.files for copy in data.staging.values())
+    return any(files.get(FILE) for files in (data.files(scene.volume.volume_id), *staged))
+
+
+@pytest.mark.parametrize(
+    ("phase", "outcome"),
+    [
+        ("STOPPING", "restored"),
+        ("COMMITTING", "returns"),
+        ("STARTING", "restored"),
+        ("STARTING", "removed"),
+    ],
+)
+def test_no_copy_is_removed_while_the_node_of_the_volume_is_lost(phase, outcome):
+    async def scenario(scene):
+        swarm, nodes = scene.swarm, [scene.source, scene.target]
+        survivor, owner = nodes if phase == "STARTING" else reversed(nodes)
+        await scene.move_until(pb.MovePhase.Value(f"MOVE_PHASE_{phase}"))
+        for node in (survivor, owner):
+            await swarm.crash(node)
+            await swarm.run_for(20)
+        assert scene.row.node_ids == [owner]
+        assert [copy.state for copy in scene.row.copies] == [pb.COPY_STATE_OBSOLETE]
+        swarm.restart(survivor)
+        await swarm.run_for(20)
+        assert has_records(scene, survivor)
+        if outcome == "returns":
+            swarm.restart(owner)
+            await scene.settles_on(owner)
+            return
+        scene.stop_writing()
+        await scene.call("RemoveNode", api.RemoveNodeRequest(node=owner))
+        await swarm.run_for(10)
+        assert has_records(scene, survivor)
+        if outcome == "restored":
+            await Site(swarm).restore(scene.volume.name, node=survivor, force=True)
+            await swarm.run_for(10)
+            assert scene.data(survivor).files(scene.volume.volume_id) == NEW
+            assert (scene.nodes_running(SERVICE), scene.row.copies) == ([survivor], [])
+        else:
+            request = api.RemoveServiceRequest(service=SERVICE, volumes=True)
+            await scene.call("RemoveService", request)
+            await swarm.run_for(10)
+            assert scene.row is None
+        assert not has_records(scene, survivor)
+
+    simulate(scenario, stateful=True)

@@ -32,6 +32,7 @@ from swarmpy.errors import InUse, WrongState
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
 from swarmpy.pb.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN
+from swarmpy.pb.volume_move_pb2 import COPY_STATE_KEPT, COPY_STATE_OBSOLETE, VolumeCopy
 
 
 def can_be_reattached(volume: Volume) -> bool:
@@ -110,8 +111,7 @@ def reattach(
         others += (owner_id(volume),)  # a move is being undone, and its target keeps its data
     yield SetVolumeNodes(volume.id, node.id, others, now_ms)
     if volume.copies:
-        copies = tuple(copy for copy in volume.copies if copy.node_id != node.id)
-        yield SetVolumeCopies(volume.id, copies)
+        yield SetVolumeCopies(volume.id, tuple(_copies_after_reattach(volume, node)))
     all_tasks = list(tasks)
     yield from stop_waiting(volume, all_tasks)
     for task in _users(volume, all_tasks):
@@ -121,6 +121,20 @@ def reattach(
         yield EndTask(task.id, TASK_STATE_ORPHANED, error)
     message = f"reattached to {_names([node])}; its previous node was {owner_id(volume) or 'none'}"
     yield events.volume_event(volume, "VolumeReattached", message)
+
+
+def _copies_after_reattach(volume: Volume, node: Node) -> Iterator[VolumeCopy]:
+    """The new owner keeps its volume, and only has to remove a move's staging copy."""
+    for copy in volume.copies:
+        if copy.node_id != node.id:
+            yield copy
+        elif copy.state != COPY_STATE_KEPT:
+            yield VolumeCopy(
+                node_id=node.id,
+                hostname=copy.hostname,
+                move_id=copy.move_id,
+                state=COPY_STATE_OBSOLETE,
+            )
 
 
 def stop_waiting(volume: Volume, tasks: Iterable[Task]) -> Iterator[Action]:

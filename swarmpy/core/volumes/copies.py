@@ -10,6 +10,7 @@ reattached to outdated data when that host joins again (allocator/volume_reattac
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from swarmpy.core.allocator.volume_reattach import owner_id
@@ -25,7 +26,7 @@ from swarmpy.core.model.task import (
 from swarmpy.core.model.volumes import is_before_switch
 from swarmpy.core.update.update import DEFAULT_MONITOR_S
 from swarmpy.core.volumes.move_plan import ClusterState
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.volume_move_pb2 import (
     COPY_STATE_INCOMING,
     COPY_STATE_KEPT,
@@ -46,6 +47,16 @@ def changed_copy(
     changed.state = copy.state if state is None else state
     changed.has_volume = copy.has_volume if has_volume is None else has_volume
     return changed
+
+
+def may_remove(volume: Volume, copy: VolumeCopy, find_node: Callable[[str], Node | None]) -> bool:
+    """Return whether a node may now remove an obsolete copy.
+
+    While the volume's own node is away, even an outdated or partial copy may be all that is left.
+    """
+    needed = [copy.node_id] if volume.removing else [copy.node_id, owner_id(volume)]
+    nodes = map(find_node, needed)
+    return copy in volume.copies and all(node is not None and is_ready(node) for node in nodes)
 
 
 def reconcile(volume: Volume, state: ClusterState) -> Decision:

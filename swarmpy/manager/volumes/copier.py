@@ -15,9 +15,9 @@ from typing import Any, Final, TypeAlias
 import structlog
 
 from swarmpy.core.model.events import task_name, volume_event
-from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.task import is_running
 from swarmpy.core.volumes import transfers as kinds
+from swarmpy.core.volumes.copies import may_remove
 from swarmpy.core.volumes.hold import writers
 from swarmpy.core.volumes.move import fail
 from swarmpy.errors import (
@@ -91,7 +91,8 @@ class VolumeCopier:
             yield (move.id, move.phase), _PhaseJob(self._ctx, self._transfers, move).run
         for copy in volume.copies:
             if copy.state == COPY_STATE_OBSOLETE:
-                yield (volume.id, copy.node_id, copy.move_id), partial(self._clean, volume, copy)
+                key = (volume.id, copy.node_id, copy.move_id, copy.has_volume)
+                yield key, partial(self._clean, volume, copy)
 
     async def _clean(self, volume: Volume, copy: VolumeCopy) -> None:
         """Have a node remove a copy, however long the node is away."""
@@ -109,9 +110,13 @@ class VolumeCopier:
                     event = volume_event(row, "VolumeCopyRemoved", message)
                     apply_actions(tx, [event], self._ctx.ids, self._ctx.now_ms)
 
+        def is_due(view: View) -> bool:
+            row = view.volumes.find(volume.id)
+            return row is not None and may_remove(row, copy, view.nodes.find)
+
         delay_s = RETRY_S
         while True:
-            await self._ctx.store.until(partial(_is_ready, copy.node_id), ("nodes",))
+            await self._ctx.store.until(is_due, ("nodes", "volumes"))
             try:
                 await _run_step(self._transfers, copy.node_id, kinds.CLEAN, volume.id, request)
                 await self._ctx.write(forget)
@@ -254,11 +259,6 @@ class _PhaseJob:
                     volume.move.interruptions += self._has_progressed
 
         await self._ctx.write(decide)
-
-
-def _is_ready(node_id: str, view: View) -> bool:
-    node = view.nodes.find(node_id)
-    return node is not None and is_ready(node)
 
 
 async def _run_step(
