@@ -34,6 +34,7 @@ from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
     NODE_STATE_UNKNOWN,
 )
+from swarmpy.pb.volume_move_pb2 import COPY_STATE_KEPT, COPY_STATE_OBSOLETE
 from swarmpy.raft.storage.commands import Voter
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.raft.storage.encryption import Encryption
@@ -42,6 +43,7 @@ from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.security.certificates import Authority
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 
 
 def force_new_cluster(manager: OfflineManager) -> list[str]:
@@ -67,6 +69,7 @@ def _force_new_cluster(manager: OfflineManager) -> list[str]:
     lost = sorted(set(members) - {node_id})
     tx = Transaction(store.view)
     _remove_nodes(tx, lost)
+    _keep_volume_copies(tx, store.view)
     entry = _entry(tx)
     manager.offline.force_new_cluster(node_id, address, entry)
     return lost
@@ -117,6 +120,7 @@ def _initial_snapshot(
         if NODE_ROLE_MANAGER in {node.role, node.spec.role} or node.HasField("manager")
     ]
     _remove_nodes(tx, managers)
+    _keep_volume_copies(tx, store.view)
     for node in store.view.nodes:
         if node.id not in managers:
             with tx.nodes.edit(node.id) as kept:
@@ -150,6 +154,22 @@ def _remove_nodes(tx: Transaction, node_ids: Iterable[str]) -> None:
             if tx.nodes.find(node_id) is not None:
                 tx.nodes.delete(node_id)
             record_node_removal(cluster, node_id)
+
+
+def _keep_volume_copies(tx: Transaction, view: View) -> None:
+    """Make sure that no node removes a volume because of a move that this state records.
+
+    The state may be old, and a later move may have made such a copy the only one. Its node then
+    reports it as a candidate. The records of removed nodes cause no removal, and stay.
+    """
+    for row in view.volumes.by("has_copies", "yes"):
+        with tx.volumes.edit(row.id) as volume:
+            volume.move.phase_complete = False
+            for copy in volume.copies:
+                if tx.nodes.find(copy.node_id) is not None:
+                    copy.has_volume = False
+                    if copy.state == COPY_STATE_KEPT:
+                        copy.state = COPY_STATE_OBSOLETE
 
 
 def _entry(tx: Transaction) -> bytes:

@@ -27,7 +27,7 @@ async def record_inventory(
         row = tx.view.volumes.find(volume_id)
         if row is None or not can_be_reattached(row):
             return
-        left_by_moves = (copy.node_id for copy in row.copies)
+        left_by_moves = (copy.node_id for copy in row.copies if copy.has_volume)
         if node_id in (*row.node_ids, *row.candidate_node_ids, *left_by_moves):
             return
         node, owner = tx.view.nodes.get(node_id), tx.view.nodes.find(owner_id(row))

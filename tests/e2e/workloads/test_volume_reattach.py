@@ -8,6 +8,8 @@ import subprocess
 
 import pytest
 
+from swarmpy import SyncClient
+from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_STARTING
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import docker, local_swarm
 from tests.e2e.loopback import loopback_swarm
@@ -143,4 +145,54 @@ def test_volumes_of_a_forgotten_manager_are_reattached_after_force_new_cluster()
         swarm.swarmpy(2, "leave", "--force", "--state-dir", str(swarm.dir(2)))
         swarm.join(2, "worker")
         until_started(swarm, 2)
+        swarm.stop_supervised(1)
+
+
+def test_restoring_a_backup_from_before_a_move_does_not_remove_the_moved_data():
+    """The backup lists the copy on n2 as obsolete, but the volume has since moved back there."""
+    with loopback_swarm() as swarm:
+
+        def volume():
+            return swarm.json(1, "volume", "inspect", "keep_pinned")["volume"]
+
+        def starts_on(number):
+            paths = swarm.dir(number).glob("runtime/volumes/keep_pinned.*/starts")
+            return [len(path.read_text().split()) for path in paths]
+
+        swarm.init(1)
+        swarm.join(2, "worker")
+        swarm.until_ready(1, managers=1, nodes=2)
+        file = swarm.root / "stack.yaml"
+        stack = STACK.format(image="process", root="$$SWARMPY_FILES", host="")
+        file.write_text(re.sub(r"  row:.*\n", "", stack.replace("hostname == ", "role == worker")))
+        swarm.swarmpy(1, "stack", "deploy", "-c", str(file), "keep", timeout_s=WAIT_S)
+        swarm.join(3, "worker")
+        swarm.until_ready(1, managers=1, nodes=3)
+        with SyncClient.connect(swarm.host(1)) as client:
+            moves = client.follow_volume_move(client.move_volume("keep_pinned", "n3", wait=False))
+            next(move for move in moves if move.phase >= MOVE_PHASE_STARTING)
+            swarm.kill(2)
+            list(moves)
+        assert [copy["state"] for copy in volume()["copies"]] == ["obsolete"]
+        backup = swarm.root / "swarm.bak"
+        printed = swarm.swarmpy(1, "backup", str(backup))
+        key = re.search(r"SWMBAK-\S+", printed.stdout + printed.stderr).group()
+        swarm.start(2)
+        until(lambda: not volume().get("copies"), WAIT_S, "n2 has removed its copy")
+        swarm.swarmpy(1, "volume", "move", "keep_pinned", "n2")
+        until(lambda: not volume().get("copies"), WAIT_S, "n3 has removed its copy")
+        assert (starts_on(2), starts_on(3)) == ([3], [])
+
+        swarm.kill(1)
+        swarm.dir(1).rename(swarm.dir(9))
+        swarm.swarmpy(1, "restore", str(backup), *swarm.flags(1), stdin=key, timeout_s=WAIT_S)
+        swarm.until_ready(1, managers=1, nodes=3)
+        until(lambda: not volume().get("copies"), WAIT_S, "the record of the copy is gone")
+        assert starts_on(2) == [3]
+
+        until(lambda: volume().get("candidate_node_ids"), WAIT_S, "n2 reports the volume")
+        swarm.swarmpy(1, "service", "scale", "keep_one=0")
+        swarm.swarmpy(1, "volume", "reattach", "keep_pinned", "n2")
+        swarm.swarmpy(1, "service", "scale", "keep_one=1")
+        until(lambda: starts_on(2) == [4], WAIT_S, "the task runs on the current data")
         swarm.stop_supervised(1)
