@@ -574,7 +574,7 @@ class Node(_message.Message):
     created_at_ms: _builtins.int
     updated_at_ms: _builtins.int
     role: _types_pb2.NodeRole.ValueType
-    """the role in its certificate"""
+    """the role in its certificate; worker once a demoted node has left the quorum"""
     in_maintenance: _builtins.bool
     """it is drained because its maintenance window is open"""
     @_builtins.property

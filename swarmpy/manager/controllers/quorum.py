@@ -11,7 +11,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import run_periodically
 from swarmpy.manager.events import node_display_name, record_node_event
 from swarmpy.pb.objects_pb2 import Node
-from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -78,11 +78,12 @@ class QuorumReconciler:
         consensus = self._ctx.consensus
         members = consensus.members()
         reachable = consensus.reachable() | {self._ctx.node_id}
-        others_first = sorted(
+        # Removing a reachable member before an unreachable one could lose quorum.
+        in_order = sorted(
             members_to_remove(self._ctx.store.view, members),
-            key=lambda member: member == self._ctx.node_id,
+            key=lambda member: (member in reachable, member == self._ctx.node_id),
         )
-        for member in others_first[:1]:
+        for member in in_order[:1]:
             if not keeps_quorum(members, reachable, [member]):
                 log.warning("quorum_would_be_lost", node=member)
             elif member == self._ctx.node_id:
@@ -94,19 +95,23 @@ class QuorumReconciler:
         await self._record_departures(consensus.members())
 
     async def _record_departures(self, members: Mapping[str, str]) -> None:
-        """Clear `manager` on nodes that have left the quorum, so that their role can change."""
-        left = [
-            node.id
-            for node in self._ctx.store.view.nodes
-            if node.HasField("manager") and node.id not in members
-        ]
+        """Clear `manager` on nodes outside the quorum, and make the demoted ones workers."""
+
+        def has_left(node: Node) -> bool:
+            is_demoted = node.role == NODE_ROLE_MANAGER and node.spec.role == NODE_ROLE_WORKER
+            return (is_demoted or node.HasField("manager")) and node.id not in members
+
+        left = [node.id for node in self._ctx.store.view.nodes if has_left(node)]
         if not left:
             return
 
         def decide(tx: Transaction) -> None:
-            for node_id in left:
-                with tx.nodes.edit(node_id) as node:
+            for row in filter(None, map(tx.view.nodes.find, left)):
+                with tx.nodes.edit(row.id) as node:
                     node.ClearField("manager")
-                record_node_event(self._ctx, tx, node, "ManagerLeft", "left the quorum")
+                    if node.spec.role == NODE_ROLE_WORKER:
+                        node.role = NODE_ROLE_WORKER
+                if row.HasField("manager"):
+                    record_node_event(self._ctx, tx, node, "ManagerLeft", "left the quorum")
 
         await self._ctx.write(decide)

@@ -17,7 +17,7 @@ from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.assignments import file_bytes
 from swarmpy.manager.dispatcher.liveness import set_node_state
-from swarmpy.manager.dispatcher.session import Session
+from swarmpy.manager.dispatcher.session import Session, effective_role
 from swarmpy.manager.dispatcher.version_check import VersionCheck
 from swarmpy.manager.dispatcher.volume_inventory import record_inventory
 from swarmpy.manager.events import node_display_name, record_node_event
@@ -31,7 +31,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     Welcome,
 )
 from swarmpy.pb.objects_pb2 import ClosedPort, Node, NodeDescription
-from swarmpy.pb.types_pb2 import NODE_STATE_READY
+from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.transaction import Transaction
 
@@ -104,7 +104,9 @@ class SessionHandler:
                 node.status.gossip_address = hello.gossip_address
                 node.status.incompatibility = ""
                 node.status.restart_announced_ms = 0
-                node.role = peer.role
+                # A node that was demoted while it was down still has a manager's certificate.
+                is_worker = effective_role(node) == NODE_ROLE_WORKER
+                node.role = NODE_ROLE_WORKER if is_worker else peer.role
                 if hello.HasField("manager") and peer.node_id in self._ctx.consensus.members():
                     node.manager.CopyFrom(hello.manager)
                 has_engine = not node.status.engine_silence

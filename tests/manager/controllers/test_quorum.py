@@ -62,7 +62,17 @@ async def test_a_demoted_manager_leaves_the_quorum_first() -> None:
     assert "m3" not in quorum.addresses
     node = ctx.store.view.nodes.get("m3")
     assert not node.HasField("manager")
-    assert node.role == NODE_ROLE_MANAGER, "until it has another certificate"
+    assert node.role == NODE_ROLE_WORKER, "also if it is down, and gets no new certificate"
+
+
+async def test_of_two_demoted_managers_the_unreachable_one_is_removed_first() -> None:
+    ctx, quorum = await with_managers(3)
+    quorum.unreachable = {"m3"}
+    await demote(ctx, "m3")
+    await demote(ctx, "m2")
+    for _ in range(2):
+        await QuorumReconciler(ctx).run_once()
+    assert set(quorum.addresses) == {"m1"}
 
 
 async def test_a_demoted_leader_transfers_leadership_before_it_is_removed() -> None:

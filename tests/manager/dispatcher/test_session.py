@@ -228,7 +228,7 @@ async def test_a_nodes_hello_is_stored(swarm: Swarm) -> None:
     node = swarm.ctx.store.view.nodes.get("w1")
     assert node.description.hostname == "w1"
     assert node.status.address == "w1"
-    assert node.role == NODE_ROLE_MANAGER, "taken from its certificate"
+    assert node.role == NODE_ROLE_WORKER, "a demoted node returns with a manager's certificate"
 
 
 async def test_a_promoted_node_receives_its_role(swarm: Swarm) -> None:
