@@ -24,15 +24,15 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/local.proto\x12\nswarmpy.v1\"\x10\n\x0eGetLockRequest\"5\n\x0fGetLockResponse\x12\"\n\x04kind\x18\x01 \x01(\x0e\x32\x14.swarmpy.v1.LockKind\"\x1c\n\rUnlockRequest\x12\x0b\n\x03key\x18\x01 \x01(\t\"\x10\n\x0eUnlockResponse\"X\n\rNodeCondition\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x16\n\x0eneeds_operator\x18\x04 \x01(\x08\"\x12\n\x10GetStatusRequest\"Q\n\x11GetStatusResponse\x12\r\n\x05ready\x18\x01 \x01(\x08\x12-\n\nconditions\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.NodeCondition*j\n\x08LockKind\x12\x12\n\x0eLOCK_KIND_NONE\x10\x00\x12\x18\n\x14LOCK_KIND_UNLOCK_KEY\x10\x01\x12\x18\n\x14LOCK_KIND_PASSPHRASE\x10\x02\x12\x16\n\x12LOCK_KIND_NODE_KEY\x10\x03\x32\xd6\x01\n\x05Local\x12\x42\n\x07GetLock\x12\x1a.swarmpy.v1.GetLockRequest\x1a\x1b.swarmpy.v1.GetLockResponse\x12?\n\x06Unlock\x12\x19.swarmpy.v1.UnlockRequest\x1a\x1a.swarmpy.v1.UnlockResponse\x12H\n\tGetStatus\x12\x1c.swarmpy.v1.GetStatusRequest\x1a\x1d.swarmpy.v1.GetStatusResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/local.proto\x12\nswarmpy.v1\"\x10\n\x0eGetLockRequest\"5\n\x0fGetLockResponse\x12\"\n\x04kind\x18\x01 \x01(\x0e\x32\x14.swarmpy.v1.LockKind\"\x1c\n\rUnlockRequest\x12\x0b\n\x03key\x18\x01 \x01(\t\"\x10\n\x0eUnlockResponse\"X\n\rNodeCondition\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x16\n\x0eneeds_operator\x18\x04 \x01(\x08\"\x12\n\x10GetStatusRequest\"\x87\x01\n\x11GetStatusResponse\x12\r\n\x05ready\x18\x01 \x01(\x08\x12-\n\nconditions\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.NodeCondition\x12\x17\n\x0e\x64\x61shboard_port\x18\xa0\x01 \x01(\r\x12\x1b\n\x12\x64\x61shboard_has_host\x18\xa1\x01 \x01(\x08*j\n\x08LockKind\x12\x12\n\x0eLOCK_KIND_NONE\x10\x00\x12\x18\n\x14LOCK_KIND_UNLOCK_KEY\x10\x01\x12\x18\n\x14LOCK_KIND_PASSPHRASE\x10\x02\x12\x16\n\x12LOCK_KIND_NODE_KEY\x10\x03\x32\xd6\x01\n\x05Local\x12\x42\n\x07GetLock\x12\x1a.swarmpy.v1.GetLockRequest\x1a\x1b.swarmpy.v1.GetLockResponse\x12?\n\x06Unlock\x12\x19.swarmpy.v1.UnlockRequest\x1a\x1a.swarmpy.v1.UnlockResponse\x12H\n\tGetStatus\x12\x1c.swarmpy.v1.GetStatusRequest\x1a\x1d.swarmpy.v1.GetStatusResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.local_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_LOCKKIND']._serialized_start=352
-  _globals['_LOCKKIND']._serialized_end=458
+  _globals['_LOCKKIND']._serialized_start=407
+  _globals['_LOCKKIND']._serialized_end=513
   _globals['_GETLOCKREQUEST']._serialized_start=38
   _globals['_GETLOCKREQUEST']._serialized_end=54
   _globals['_GETLOCKRESPONSE']._serialized_start=56
@@ -45,8 +45,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_NODECONDITION']._serialized_end=247
   _globals['_GETSTATUSREQUEST']._serialized_start=249
   _globals['_GETSTATUSREQUEST']._serialized_end=267
-  _globals['_GETSTATUSRESPONSE']._serialized_start=269
-  _globals['_GETSTATUSRESPONSE']._serialized_end=350
-  _globals['_LOCAL']._serialized_start=461
-  _globals['_LOCAL']._serialized_end=675
+  _globals['_GETSTATUSRESPONSE']._serialized_start=270
+  _globals['_GETSTATUSRESPONSE']._serialized_end=405
+  _globals['_LOCAL']._serialized_start=516
+  _globals['_LOCAL']._serialized_end=730
 # @@protoc_insertion_point(module_scope)

@@ -166,8 +166,14 @@ class GetStatusResponse(_message.Message):
 
     READY_FIELD_NUMBER: _builtins.int
     CONDITIONS_FIELD_NUMBER: _builtins.int
+    DASHBOARD_PORT_FIELD_NUMBER: _builtins.int
+    DASHBOARD_HAS_HOST_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     """true if there are no conditions"""
+    dashboard_port: _builtins.int
+    """where this manager is to serve the dashboard; 0: it is disabled"""
+    dashboard_has_host: _builtins.bool
+    """the ingress serves it, so nodes connect to that port"""
     @_builtins.property
     def conditions(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeCondition]:
         """in the order in which to resolve them"""
@@ -177,10 +183,12 @@ class GetStatusResponse(_message.Message):
         *,
         ready: _builtins.bool = ...,
         conditions: _abc.Iterable[Global___NodeCondition] | None = ...,
+        dashboard_port: _builtins.int = ...,
+        dashboard_has_host: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["conditions", b"conditions", "ready", b"ready"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["conditions", b"conditions", "dashboard_has_host", b"dashboard_has_host", "dashboard_port", b"dashboard_port", "ready", b"ready"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -39,7 +39,7 @@ def _print(findings: list[Finding]) -> None:
     width = max((len(finding.name) for finding in findings), default=0)
     for finding in findings:
         render.echo(f"{'✔' if finding.ok else '✘'} {finding.name:{width}}  {finding.what}")
-        if finding.remedy and not finding.ok:
+        if finding.remedy and finding.needs_attention:
             lines = finding.remedy.splitlines()
             if finding.name == "firewall":  # commands, to be copied as they are
                 lines.insert(0, "run as root:")

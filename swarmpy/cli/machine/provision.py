@@ -161,8 +161,9 @@ def _install(host: Host, facts: HostFacts, setup: Setup) -> None:
     script = f'{setup.package.unpack_script()}; sh "$installer" --no-advice {shlex.join(options)}'
     host.run(f'{script} "$wheel"', setup.package.write_archive)
     for finding in json.loads(host.run("swarmpy doctor --format json || [ $? = 1 ]") or "[]"):
-        if not finding["ok"]:  # init and join refuse what is fatal
-            host.report(f"warning: {finding['name']}: {finding['what']}")
+        what = finding["what"].removeprefix("warning: ")
+        if not finding["ok"] or what != finding["what"]:  # init and join refuse what is fatal
+            host.report(f"warning: {finding['name']}: {what}")
             for line in finding["remedy"].splitlines():
                 host.report(f"  {line}")
 

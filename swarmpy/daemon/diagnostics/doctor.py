@@ -16,7 +16,8 @@ from swarmpy.daemon.addresses import address_conditions, is_on_host
 from swarmpy.daemon.bootstrap import running_pid
 from swarmpy.daemon.diagnostics.cluster_checks import incompatibilities, pod_security_warnings
 from swarmpy.daemon.diagnostics.conditions import Reason
-from swarmpy.daemon.diagnostics.firewall import check_firewall
+from swarmpy.daemon.diagnostics.firewall import check_firewall, daemon_sockets
+from swarmpy.daemon.diagnostics.firewall_advice import Port
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
 from swarmpy.daemon.keys.renewal import validity_problem
 from swarmpy.daemon.lifecycle.startup_log import log_location
@@ -51,6 +52,9 @@ PERSISTENCE_HINTS = {
     "nftables": "# to keep these rules after a reboot, also add them to /etc/nftables.conf",
     "iptables": "# to keep these rules after a reboot, also add them to your saved iptables rules",
 }
+PORT_REMEDY = "stop the program using it, or use another port"
+WARNING = "warning: "
+RELAYED = "images and volumes pass through the leader, which is slower"
 EXPIRES_SOON_S = 7 * 86400.0
 SETTLE_S = 5.0
 """How long to wait for a node that has just started, or is in an election."""
@@ -65,9 +69,15 @@ class Finding:
     what: str
     remedy: str = ""
 
+    @property
+    def needs_attention(self) -> bool:
+        """A warning does not fail the command, but its remedy is shown."""
+        return not self.ok or self.what.startswith(WARNING)
+
 
 def check(settings: Settings) -> list[Finding]:
     """Run all checks and return the results in the order in which problems should be fixed."""
+    dashboard = _dashboard(settings)
     return [
         _python(),
         _engine(settings),
@@ -76,10 +86,21 @@ def check(settings: Settings) -> list[Finding]:
         *_dns(settings),
         _data_plane(settings),
         *_overlays(settings),
-        *_host_network(settings),
-        *_node(settings),
+        *_host_network(settings, dashboard),
+        *_node(settings, dashboard),
         *(Finding("pod security", ok=True, what=text) for text in pod_security_warnings(settings)),
     ]
+
+
+def _dashboard(settings: Settings) -> Port | None:
+    """Return the port on which a running manager is to serve the dashboard."""
+    if not is_member(settings.state_dir):
+        return None
+    settings = load(settings.state_dir, LocalDisk())
+    status = wait_until_ready(settings, 0) if is_listening(settings.socket_path) else None
+    if status is None or not status.dashboard_port:
+        return None
+    return Port(status.dashboard_port, is_for_nodes=status.dashboard_has_host)
 
 
 def _python() -> Finding:
@@ -169,7 +190,7 @@ def _overlays(settings: Settings) -> Iterator[Finding]:
             )
 
 
-def _host_network(settings: Settings) -> Iterator[Finding]:
+def _host_network(settings: Settings, dashboard: Port | None) -> Iterator[Finding]:
     """Check the sysctls and the firewall. A host that is not in a swarm may become a manager."""
     is_manager = True
     if is_member(settings.state_dir):
@@ -182,7 +203,7 @@ def _host_network(settings: Settings) -> Iterator[Finding]:
     if not has_net_admin():
         yield Finding("firewall", ok=True, what="not checked: run swarmpy doctor as root")
         return
-    firewalls = check_firewall(settings, is_manager=is_manager)
+    firewalls = check_firewall(settings, is_manager=is_manager, dashboard=dashboard)
     if not firewalls:
         yield Finding("firewall", ok=True, what="this host does not filter incoming connections")
     for tool, advice in firewalls.items():
@@ -191,18 +212,23 @@ def _host_network(settings: Settings) -> Iterator[Finding]:
             continue
         commands = [*advice.commands, *filter(None, [PERSISTENCE_HINTS.get(tool)])]
         what = f"{tool} blocks {', '.join(advice.blocked)}"
-        yield Finding("firewall", ok=False, what=what, remedy="\n".join(commands))
+        if advice.is_optional:
+            what = f"{WARNING}{what}, so {RELAYED}"
+        yield Finding("firewall", advice.is_optional, what, remedy="\n".join(commands))
 
 
-def _node(settings: Settings) -> Iterator[Finding]:
+def _node(settings: Settings, dashboard: Port | None) -> Iterator[Finding]:
     if not is_member(settings.state_dir):
         yield from _ports(settings)
+        yield from _transfer_port(settings)
         yield Finding("node", ok=True, what="not in a swarm yet; run swarmpy init or swarmpy join")
         return
     settings = load(settings.state_dir, LocalDisk())
     daemon = _daemon(settings)
     yield daemon
     yield from _addresses(settings)
+    yield from _transfer_port(settings)
+    yield from _dashboard_port(settings, dashboard)
     readiness = list(_readiness(settings)) if daemon.ok else []  # it may renew meanwhile
     yield _certificate(settings)
     yield from readiness
@@ -240,15 +266,49 @@ def _readiness(settings: Settings) -> Iterator[Finding]:
 
 def _ports(settings: Settings) -> Iterator[Finding]:
     for port in settings.tcp_ports:
-        with socket.socket() as probe:
+        if problem := _bind_error(settings, port):
+            yield Finding(f"port {port}", ok=False, what=problem, remedy=PORT_REMEDY)
+        else:
+            yield Finding(f"port {port}", ok=True, what="free")
+
+
+def _transfer_port(settings: Settings) -> Iterator[Finding]:
+    """Warn if the daemon, which opens the port only for a transfer, could not do so."""
+    port = settings.transfer_port
+    if port and (problem := _conflict(settings, port)):
+        what = f"{WARNING}{problem}, so {RELAYED}"
+        remedy = "stop the program using it, or set another transfer_port"
+        yield Finding(f"port {port}", ok=True, what=what, remedy=remedy)
+    elif port and not is_member(settings.state_dir):
+        yield Finding(f"port {port}", ok=True, what="free")
+
+
+def _dashboard_port(settings: Settings, dashboard: Port | None) -> Iterator[Finding]:
+    if dashboard and (problem := _conflict(settings, dashboard.number)):
+        what = f"{problem}, so this manager does not serve the dashboard"
+        remedy = "stop the program using it, or run swarmpy dashboard enable with another --port"
+        yield Finding(f"port {dashboard.number}", ok=False, what=what, remedy=remedy)
+
+
+def _conflict(settings: Settings, port: int) -> str:
+    """Return why a TCP port cannot be bound, or "" if it can or if the daemon may have bound it."""
+    problem = _bind_error(settings, port)
+    if problem and is_member(settings.state_dir) and is_listening(settings.socket_path):
+        sockets = daemon_sockets(settings)
+        if sockets is None or (port, "tcp") in {entry[1:] for entry in sockets}:
+            return ""
+    return problem
+
+
+def _bind_error(settings: Settings, port: int) -> str:
+    family = socket.AF_INET6 if ":" in settings.listen_address else socket.AF_INET
+    try:
+        with socket.socket(family) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            try:
-                probe.bind((settings.listen_address, port))
-            except OSError as error:
-                yield Finding(f"port {port}", ok=False, what=str(error.strerror),
-                              remedy="stop the program using it, or use another port")  # fmt: skip
-            else:
-                yield Finding(f"port {port}", ok=True, what="free")
+            probe.bind((settings.listen_address, port))
+    except OSError as error:
+        return str(error.strerror)
+    return ""
 
 
 def _daemon(settings: Settings) -> Finding:

@@ -31,6 +31,7 @@ from swarmpy.daemon.diagnostics.firewall_advice import (
 )
 from swarmpy.daemon.diagnostics.packet_filter import parse_iptables, parse_nftables
 from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.lifecycle.processes import listening_pid
 from swarmpy.daemon.roles.backends import needs_overlays
 from swarmpy.daemon.roles.data_plane import installed_data_plane
 from swarmpy.daemon.settings import Settings
@@ -42,7 +43,9 @@ TIMEOUT_S: Final = 20.0
 PROGRAM_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
 
 
-def check_firewall(settings: Settings, *, is_manager: bool) -> dict[str, Advice]:
+def check_firewall(
+    settings: Settings, *, is_manager: bool, dashboard: Port | None
+) -> dict[str, Advice]:
     """Return what each active firewall blocks, by the name of the tool that manages it."""
     host = _host_facts(settings)
     ports: list[Port] = []
@@ -51,16 +54,19 @@ def check_firewall(settings: Settings, *, is_manager: bool) -> dict[str, Advice]
         ports += required_ports(
             settings, host.nodes, is_manager=is_manager, has_tunnels=has_tunnels
         )
+        ports += [dashboard] if dashboard else []
         known = {(port.number, port.protocol) for port in ports}
         ports += [Port(*port) for port in sorted(_proxied_ports(settings) - known)]
     found: dict[str, Advice] = {}
     is_ipv6 = ":" in host.address
     for chain in (*_iptables_filters(is_ipv6), *_nftables_filters(is_ipv6)):
-        advice, before = advise(chain, ports, host), found.get(chain.tool, Advice((), ()))
+        advice = advise(chain, ports, host)
+        before = found.get(chain.tool, Advice((), (), is_optional=True))
         if advice.blocked or is_filtering(chain, host):
             found[chain.tool] = Advice(
                 list(dict.fromkeys([*before.blocked, *advice.blocked])),
                 [*before.commands, *advice.commands],
+                before.is_optional and advice.is_optional,
             )
     return found
 
@@ -96,19 +102,27 @@ def _proxied_ports(settings: Settings) -> set[tuple[int, str]]:
 
     The daemon binds each of them with every data plane.
     """
-    pid, ports = running_pid(settings.state_dir), set[tuple[int, str]]()
-    if not pid or installed_data_plane(settings.state_dir) == "nftables":
-        return ports
+    if installed_data_plane(settings.state_dir) == "nftables":
+        return set()
     addresses = {settings.published_on} if settings.published_on else {"::", "0.0.0.0"}  # noqa: S104
+    sockets = daemon_sockets(settings) or ()
+    return {(port, protocol) for address, port, protocol in sockets if address in addresses}
+
+
+def daemon_sockets(settings: Settings) -> set[tuple[str, int, str]] | None:
+    """Return the address, port and protocol of the daemon's listeners, or None if unknown."""
+    pid = running_pid(settings.state_dir) or listening_pid(settings.socket_path)
+    if not pid:
+        return None
+    sockets = set[tuple[str, int, str]]()
     with contextlib.suppress(psutil.Error):
         process = psutil.Process(pid)  # the supervisor, if there is one
         for owner in (process, *process.children()):
             for sock in owner.net_connections("inet"):
-                if addresses.intersection(sock.laddr[:1]) and not any(sock.raddr):
-                    ports.add(
-                        (sock.laddr.port, "tcp" if sock.type == socket.SOCK_STREAM else "udp")
-                    )
-    return ports
+                if any(sock.laddr) and not any(sock.raddr):
+                    protocol = "tcp" if sock.type == socket.SOCK_STREAM else "udp"
+                    sockets.add((sock.laddr.ip, sock.laddr.port, protocol))
+    return sockets or None
 
 
 def _iptables_filters(is_ipv6: bool) -> Iterator[Filter]:

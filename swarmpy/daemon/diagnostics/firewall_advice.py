@@ -43,6 +43,8 @@ class Port:
     """It must be open to every node; otherwise the administrator chooses the clients."""
     only_from: str = ""
     """The node to open it for. Set for VXLAN, which has no authentication."""
+    is_optional: bool = False
+    """The node works without it, but more slowly."""
 
     def __str__(self) -> str:
         return f"{self.number}/{self.protocol}" + (f" from {self.only_from}" * bool(self.only_from))
@@ -63,12 +65,14 @@ class HostFacts:
 class Advice:
     blocked: Sequence[str]
     commands: Sequence[str]
+    is_optional: bool = False
+    """Only optional ports are blocked."""
 
 
 def required_ports(
     settings: Settings, nodes: Collection[str], *, is_manager: bool, has_tunnels: bool
 ) -> Iterator[Port]:
-    """Yield the ports of docs/operations/ports.md that a node uses, except published ones."""
+    """Yield the ports of docs/operations/ports.md that follow from a node's settings."""
     if is_manager:
         yield Port(settings.cluster_port)
         yield Port(settings.api_port, is_for_nodes=True)
@@ -77,8 +81,10 @@ def required_ports(
     if has_tunnels:
         yield from (Port(VXLAN_PORT, "udp", only_from=node) for node in sorted(nodes))
         yield Port(TUNNEL_PORT, "udp", is_for_nodes=True)
-    optional = (settings.kubernetes_port * is_manager, settings.http_port, settings.https_port)
-    yield from (Port(number) for number in optional if number)
+    if settings.transfer_port:
+        yield Port(settings.transfer_port, is_for_nodes=True, is_optional=True)
+    for_clients = (settings.kubernetes_port * is_manager, settings.http_port, settings.https_port)
+    yield from (Port(number) for number in for_clients if number)
 
 
 def is_filtering(found: Filter, host: HostFacts) -> bool:
@@ -106,7 +112,9 @@ def advise(found: Filter, ports: Sequence[Port], host: HostFacts) -> Advice:
             commands.append(_nft(found, match))
     if commands and found.tool == FIREWALLD:
         commands.append("firewall-cmd --reload")
-    return Advice(list(dict.fromkeys(blocked)), commands)
+    needed = {str(port) for port in ports if not port.is_optional}
+    optional = {str(port) for port in ports} - needed
+    return Advice(list(dict.fromkeys(blocked)), commands, optional.issuperset(blocked))
 
 
 def _packet(port: Port, source: str | None, host: HostFacts) -> Packet:

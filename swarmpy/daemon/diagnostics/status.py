@@ -8,9 +8,11 @@ from contextlib import contextmanager
 import structlog
 
 from swarmpy.agent.session import SessionState
+from swarmpy.core.cluster.dashboard import port_of
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
+from swarmpy.pb.dashboard_pb2 import DashboardSettings
 from swarmpy.pb.local_pb2 import GetStatusResponse, NodeCondition
 
 log = structlog.get_logger()
@@ -32,6 +34,7 @@ class NodeStatus:
         self._sources = list(sources)
         self._session: SessionState | None = None
         self._runtime: Runtime | None = None
+        self._dashboard: Callable[[], DashboardSettings] | None = None
         self._warn_at_s: dict[str, float] = {}
         """By reason, for the conditions that were present at the last check."""
         self._warned: set[str] = set()
@@ -45,6 +48,15 @@ class NodeStatus:
         finally:
             self._sources.remove(source)
 
+    @contextmanager
+    def including_dashboard(self, settings: Callable[[], DashboardSettings]) -> Iterator[None]:
+        """Report a manager's dashboard port, which `doctor` needs even without a leader."""
+        self._dashboard = settings
+        try:
+            yield
+        finally:
+            self._dashboard = None
+
     def watch_agent(self, session: SessionState, runtime: Runtime) -> None:
         self._session, self._runtime = session, runtime
 
@@ -56,7 +68,11 @@ class NodeStatus:
         """Return the node's readiness. Takes a few seconds if the engine hangs."""
         engine = await self._engine()
         found = self._collect(engine)
-        return GetStatusResponse(ready=not found, conditions=found)
+        status = GetStatusResponse(ready=not found, conditions=found)
+        if self._dashboard is not None and (dashboard := self._dashboard()).enabled:
+            status.dashboard_port = port_of(dashboard)
+            status.dashboard_has_host = bool(dashboard.host)
+        return status
 
     async def run(self) -> None:
         """Log conditions until cancelled."""

@@ -34,6 +34,7 @@ from swarmpy.interfaces import Clock, Disk
 from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
+from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.dispatcher_pb2 import Hello, JoinQuorumRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
@@ -165,6 +166,9 @@ class ManagerRole:
             server = await self._transport.serve(api, self._manager.register)
             with (
                 self._node_status.including(self._conditions),
+                self._node_status.including_dashboard(
+                    lambda: cluster_settings(self._store.view).dashboard
+                ),
                 self._exporter.including(self._manager.exporter),
             ):
                 local = await serve_local(settings.socket_path, self._register_local)

@@ -162,6 +162,7 @@ def test_doctor_prints_the_remedy_and_fails_when_a_check_fails(
 ) -> None:
     findings = [
         Finding("disk", True, "12 GB free"),
+        Finding("port", True, "warning: taken", "free it"),
         Finding("engine", False, "no docker", "start it"),
     ]
     monkeypatch.setattr("swarmpy.daemon.diagnostics.doctor.check", lambda _: findings)
@@ -169,6 +170,8 @@ def test_doctor_prints_the_remedy_and_fails_when_a_check_fails(
     assert result.exit_code == 1
     assert [line.split() for line in result.stdout.splitlines()] == [
         ["✔", "disk", "12", "GB", "free"],
+        ["✔", "port", "warning:", "taken"],
+        ["→", "free", "it"],
         ["✘", "engine", "no", "docker"],
         ["→", "start", "it"],
     ]

@@ -140,4 +140,22 @@ def test_firewalld_commands_name_the_zone_of_the_interface():
 def test_a_worker_needs_no_manager_ports_and_none_that_are_disabled():
     settings = Settings(Path("/state"), HOST.address, https_port=0, gossip_port=9000)
     ports = required_ports(settings, HOST.nodes, is_manager=False, has_tunnels=False)
-    assert list(map(str, ports)) == ["9000/tcp", "9000/udp", "80/tcp"]
+    assert list(map(str, ports)) == ["9000/tcp", "9000/udp", "7950/tcp", "80/tcp"]
+
+
+@pytest.mark.parametrize(
+    ("dropped", "transfer_port", "blocked", "is_optional"),
+    [
+        ("7950", 7950, ["7950/tcp"], True),
+        ("80,7950", 7950, ["7950/tcp", "80/tcp"], False),
+        ("80,7950", 0, ["80/tcp"], False),
+        ("80", 80, ["80/tcp"], False),
+    ],
+)
+def test_the_transfer_port_is_optional(dropped, transfer_port, blocked, is_optional):
+    settings = Settings(Path("/state"), HOST.address, transfer_port=transfer_port)
+    ports = list(required_ports(settings, HOST.nodes, is_manager=False, has_tunnels=False))
+    rule = f"-A INPUT -p tcp -m multiport --dports {dropped} -j DROP"
+    table = parse_iptables(f"-P INPUT ACCEPT\n{rule}")
+    advice = advise(Filter("iptables", "input", table, "INPUT"), ports, HOST)
+    assert (advice.blocked, advice.is_optional) == (blocked, is_optional)

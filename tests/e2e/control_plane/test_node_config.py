@@ -1,5 +1,6 @@
 """The configuration file and the log of real daemons."""
 
+import json
 import socket
 import subprocess
 import urllib.request
@@ -59,3 +60,24 @@ def test_the_log_is_rotated_and_followed(swarm):
             follower.terminate()
     assert "end of the filler" in log.with_name("daemon.log.1").read_text()
     assert log.read_text().startswith("{")
+
+
+@pytest.mark.long
+def test_doctor_reports_other_programs_on_the_transfer_and_dashboard_ports(swarm):
+    def port_findings():
+        argv = ("doctor", "--state-dir", str(swarm.dir(1)), "--format", "json")
+        findings = json.loads(swarm.swarmpy(1, *argv, code=None).stdout)
+        return {row["name"]: row["ok"] for row in findings if row["name"].startswith("port ")}
+
+    def is_served():
+        with socket.socket() as probe:
+            return probe.connect_ex((address, 9443)) == 0
+
+    address = swarm.address(1)
+    swarm.init(1)
+    with socket.create_server((address, 7950)), socket.create_server((address, 9443)):
+        assert port_findings() == {"port 7950": True}
+        swarm.swarmpy(1, "dashboard", "enable")
+        assert port_findings() == {"port 7950": True, "port 9443": False}
+    until(is_served, 60, "the manager has opened the port")
+    assert port_findings() == {}

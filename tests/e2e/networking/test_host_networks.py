@@ -283,13 +283,21 @@ def test_the_commands_that_doctor_prints_open_ufw_and_nftables(cluster, tmp_path
             f"ufw allow proto udp from {first.address} to any port 7948",
             f"ufw allow proto udp from {second.address} to any port 7948",
             "ufw allow 7949/udp",
+            "ufw allow 7950/tcp",
             "ufw allow 80/tcp",
             "ufw allow 443/tcp",
         ]
+        third.exec("ufw", "delete", "allow", "7950/tcp")
+        [warning] = firewall_findings(cluster, third)
+        assert (warning["ok"], warning["remedy"]) == (True, "ufw allow 7950/tcp")
+        assert warning["what"].startswith("warning: ufw blocks 7950/tcp, so images and volumes")
         third.exec("ufw", "reload")
+        cluster.swarmpy(second, "dashboard", "enable")
         second.exec("nft", DEFAULT_DROP)
         commands = run_printed_commands(cluster, second, "nft")
         assert "nft 'insert rule inet filter input tcp dport 2377 accept'" in commands
+        assert "nft 'insert rule inet filter input tcp dport 9443 accept'" in commands
+        cluster.swarmpy(second, "dashboard", "disable")
         check_serving(cluster)
         net_doctor(cluster, code=0)
     finally:
