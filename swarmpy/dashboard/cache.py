@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from swarmpy.client.client import Client
 from swarmpy.client.picture import TABLE_OF
 from swarmpy.client.streams import Changes
-from swarmpy.errors import NotFound, SwarmPyError
+from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError
 from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task
 
 T = TypeVar("T")
@@ -127,12 +127,16 @@ class WatchCache:
         self._changed = asyncio.Event()
 
     async def run(self) -> None:
-        """Watch until cancelled. A watch that fails is opened again."""
+        """Watch until the user is denied, and then drop the state. Other failures are retried."""
         while True:
             try:
                 async with aclosing(self._client.watch(TABLES)) as batches:
                     async for changes in batches:
                         await self._apply(changes)
+            except PermissionDenied as error:
+                self.state, self.error, self._is_loaded = SwarmState(), error, False
+                self._notify(TABLES)
+                return
             except SwarmPyError as error:
                 self.error = error
                 self._notify(())

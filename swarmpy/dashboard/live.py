@@ -103,7 +103,7 @@ class LiveConnection:
     async def serve(self) -> None:
         """Serve an accepted socket until it closes."""
         async with TaskGroup() as group:
-            jobs = (self._cache.run(), self._send_heartbeats(), self._close_when_rules_change())
+            jobs = (self._watch(), self._send_heartbeats(), self._close_when_rules_change())
             background = [group.create_task(job) for job in jobs]
             while (request := await self._receive()) is not None:
                 if previous := self._subscriptions.pop(request["id"], None):
@@ -115,6 +115,12 @@ class LiveConnection:
                     self._subscriptions[request["id"]] = group.create_task(self._run(request))
             for task in (*background, *self._subscriptions.values()):
                 task.cancel()
+
+    async def _watch(self) -> None:
+        """A credential that was revoked stays so. The browser tries again only after a while."""
+        await self._cache.run()
+        await self._clock.sleep(DENIED_RETRY_S)
+        await self._close(CLOSE_RECONNECT)
 
     async def _receive(self) -> Json | None:
         """Return the next request, or None once the socket is closed. Close it on invalid input."""
@@ -150,7 +156,7 @@ class LiveConnection:
 
     async def _close_when_rules_change(self) -> None:
         """A watch neither retracts nor adds objects when rules change, so it must start again."""
-        while True:
+        while not isinstance(self._cache.error, PermissionDenied):
             with contextlib.suppress(SwarmPyError):
                 if await self._permissions.have_changed():
                     await self._close(CLOSE_RECONNECT)

@@ -7,11 +7,15 @@ import json
 
 import pytest
 
+from swarmpy.client.client import Client
 from swarmpy.daemon.dashboard.apps import dashboard_app
-from swarmpy.dashboard import live
+from swarmpy.dashboard import cache, live
 from swarmpy.dashboard.pages import VIEWS
+from swarmpy.dashboard.permissions import Permissions
 from swarmpy.manifest.load import load_stack_text
+from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
+from swarmpy.pb.control_pb2 import CheckAccessResponse
 from swarmpy.testing import builders
 from tests.dashboard.tab import labels, names, open_tab
 from tests.manager.one_manager import put
@@ -130,3 +134,33 @@ async def test_no_view_fails_or_has_the_value_of_a_secret(rule) -> None:
         assert ("kind: Secret" in json.dumps(sent)) == (rule != ("list", "pods"))
         for unwanted in ("canary", "Y2FuYXJ5", live.BUG.message):
             assert [item for item in sent if unwanted in json.dumps(item)] == []
+
+
+async def test_a_deleted_account_loses_what_its_tab_had_loaded(tmp_path, monkeypatch) -> None:
+    """Below /ui/ and in `swarmpy ui`, no session closes the socket."""
+    monkeypatch.setattr(cache, "RETRY_S", 0.01)
+    async with tenants(tmp_path) as swarm:
+        await swarm.bind("view", "b")
+        async with open_tab(swarm.ed) as tab:
+            assert names(await tab.open("services")) == ["b_web"]
+            async with swarm.store.update() as tx:
+                [account] = tx.view.accounts
+                tx.accounts.delete(account.id)
+            await swarm.admin.scale("b_web", 2)
+            assert (await tab.next())["kind"] == "PermissionDenied"
+            assert (await tab.open("stacks"))["kind"] == "PermissionDenied"
+            await tab.connection.recv()  # a heartbeat
+            denied = await swarm.admin.audit_entries(AuditQuery(outcome=AUDIT_OUTCOME_DENIED))
+            assert len(denied.entries) < 10, "the watch is not opened again and again"
+
+
+async def test_a_leader_that_cannot_list_rules_gets_each_question() -> None:
+    class OldLeader:
+        async def read(self, _method, request) -> CheckAccessResponse:
+            return CheckAccessResponse(user="ed", allowed=request.question.verb == "get")
+
+    permissions = Permissions(Client(OldLeader()))
+    for verb in ("get", "patch"):
+        question = AccessQuestion(verb=verb, resource="pods", namespace="a")
+        assert await permissions.allows(question) == (verb == "get")
+    assert not await permissions.have_changed()
