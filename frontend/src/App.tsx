@@ -128,11 +128,15 @@ function Banner({ status }: { status: Connection }) {
   const cause =
     status.state === "lost" ? "Connection lost" : capitalize(status.error?.message ?? "");
   if (!cause) return null;
+  const isDenied = status.state !== "lost" && status.error?.kind === "PermissionDenied";
   return (
     <div class="banner" role="alert">
       <Icon of={WifiOff} />
       <span>
-        <strong>{cause}.</strong> Reconnecting. What you see may be out of date.
+        <strong>{cause}.</strong>{" "}
+        {isDenied
+          ? capitalize(status.error?.remedy ?? "")
+          : "Reconnecting. What you see may be out of date."}
       </span>
     </div>
   );

@@ -12,7 +12,9 @@ export const count = (value: number) => value.toLocaleString("en-US");
 export const plural = (value: number, noun: string) =>
   `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
 
-export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
+/** A leading name, such as shop_web.1 or system:admin, keeps its case. */
+export const capitalize = (text: string) =>
+  /^\S*[_:./]\S/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1);
 
 export function duration(ms: number): string {
   const seconds = Math.floor(Math.abs(ms) / 1000);

@@ -46,7 +46,11 @@ interface NodeDetail extends NodeRow {
 /** A node with more tasks than this shows them as squares without names. */
 const NAMED_TASKS_MAX = 8;
 
-const useUsage = () => useView<Record<string, Resources>>("node_usage").data ?? {};
+/** The last sample of a node that is down is outdated. */
+function useUsage() {
+  const samples = useView<Record<string, Resources>>("node_usage").data;
+  return (node: NodeRow) => (node.status[0] === "down" ? undefined : samples?.[node.id]);
+}
 
 function Meters({ node, used }: { node: NodeRow; used?: Resources }) {
   return RESOURCE_KINDS.map((kind) => <Meter key={kind.label} kind={kind} {...node} used={used} />);
@@ -78,7 +82,7 @@ export function NodeMap() {
                   <StatusBadge status={node.status} />
                 </div>
                 <NodeTasks node={node} />
-                <Meters node={node} used={usage[node.id]} />
+                <Meters node={node} used={usage(node)} />
               </li>
             ))}
           </ul>
@@ -120,7 +124,7 @@ export function Nodes() {
     { title: "Tasks", cell: (node) => count(node.task_count) },
     ...RESOURCE_KINDS.map((kind) => ({
       title: kind.label,
-      cell: (node: NodeRow) => <Meter kind={kind} {...node} used={usage[node.id]} />,
+      cell: (node: NodeRow) => <Meter kind={kind} {...node} used={usage(node)} />,
       optional: true,
     })),
     { title: "Version", cell: (node) => node.version, optional: true },
@@ -168,7 +172,7 @@ export function NodePage({ id }: PageProps) {
                 ]}
               />
               <div class="grid">
-                <Meters node={node} used={usage[node.id]} />
+                <Meters node={node} used={usage(node)} />
               </div>
             </div>
           </Card>

@@ -31,6 +31,8 @@ interface Deploy {
 }
 
 const PROBLEMS_FOLDED = 5;
+/** No page shows more about problems of these kinds, or can fix them. */
+const FIXED_IN_CLI = ["certificate", "cluster", "dashboard"];
 
 export function Overview() {
   const health = useView<Health>("health");
@@ -60,6 +62,7 @@ function linkTo({ kind, id, name, namespace, reason }: Problem): string {
     cluster: href(["nodes"], { search: "manager" }),
     "cron job": href(["cronjobs", name]),
     route: href(["routes"], { search: name }),
+    dashboard: href(["routes"]),
     certificate: namespace ? href(["routes"]) : href(["nodes"]),
   };
   return links[kind] ?? href(namespace ? ["stacks", namespace] : ["events"]);
@@ -103,6 +106,9 @@ function HealthSummary({ health }: { health: Live<Health> }) {
                     <span>
                       <strong>{problem.name}</strong> <em>{words(problem.reason)}</em>
                       <span class="cause">{problem.cause}</span>
+                      {FIXED_IN_CLI.includes(problem.kind) && (
+                        <span class="cause">To fix it: {problem.remedy}</span>
+                      )}
                     </span>
                     <Icon of={ChevronRight} />
                   </a>

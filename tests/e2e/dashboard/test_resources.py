@@ -312,6 +312,7 @@ def test_a_view_account_is_offered_nothing_and_refused_everything(browser, clien
         for route, text in (
             ("secrets", "No secrets."),
             ("audit", "may not"),
+            ("nodes", "system:serviceaccount:team:view may not list nodes"),
             ("kubernetes/pods/default/speaker", "may not"),
             ("kubernetes", "1 total"),
         ):

@@ -285,6 +285,7 @@ def test_the_tasks_of_a_dead_node_move(page: Page, swarm) -> None:
     try:
         expect(page.locator(".problems")).to_contain_text("n3 Node down")
         expect(node.locator(".chip.ok")).to_have_count(0)
+        expect(node).not_to_contain_text("used")
         expect(page.locator(".node-map .chip.ok")).to_have_count(5)
         check_page(page, "overview-node-down")
     finally:
