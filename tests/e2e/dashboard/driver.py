@@ -26,12 +26,14 @@ LOOKS = {"light": ("light", DESKTOP), "dark": ("dark", DESKTOP), "phone": ("ligh
 
 
 @contextlib.contextmanager
-def chromium() -> Iterator[Browser]:
+def chromium(*flags: str) -> Iterator[Browser]:
     if (program := shutil.which("chromium")) is None:
         pytest.skip("chromium is not installed: run scripts/install-test-tools")
     expect.set_options(timeout=TIMEOUT_MS)
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=program, args=["--disable-gpu"])
+        browser = playwright.chromium.launch(
+            executable_path=program, args=["--disable-gpu", *flags]
+        )
         try:
             yield browser
         finally:

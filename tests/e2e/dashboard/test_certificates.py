@@ -8,10 +8,12 @@ import time
 from collections.abc import Iterator
 
 import pytest
+from playwright.sync_api import expect
 
 from swarmpy.security.certificates import Authority
 from tests import pebble
 from tests.e2e.cluster import until
+from tests.e2e.dashboard.driver import chromium, go, open_tab
 from tests.e2e.dashboard.https_client import HttpsClient, code_of
 from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
 
@@ -88,3 +90,24 @@ def test_an_acme_failure_is_reported_and_a_working_server_issues_it(swarm, tmp_p
         tls = ssl.create_default_context(cadata=pebble.issuing_root(tmp_path, server))
         assert log_in(swarm, until_served(swarm, tls)).user() == "system:admin"
     assert problems(swarm) == ""
+
+
+@pytest.mark.long
+def test_chromium_logs_in_and_acts_through_the_ingress_over_http_2(swarm) -> None:
+    swarm.swarmpy(1, "dashboard", "enable", "--host", HOST)
+    authority = swarm.swarmpy(1, "swarm", "ca").stdout
+    until_served(swarm, ssl.create_default_context(cadata=authority))
+    link = swarm.swarmpy(1, "dashboard", "login").stdout.strip()
+    with (
+        chromium(f"--host-resolver-rules=MAP {HOST} {swarm.address(2)}") as browser,
+        open_tab(browser, link, ignore_https_errors=True) as page,
+    ):
+        expect(page.get_by_text("Everything is healthy")).to_be_visible()
+        assert page.evaluate("performance.getEntries()[0].nextHopProtocol") == "h2"
+        go(page, "nodes/n1")
+        page.get_by_role("button", name="Drain").click()
+        page.get_by_role("dialog").get_by_role("button", name="Drain").click()
+        page.get_by_role("button", name="Activate").click()
+        expect(page.locator(".title .badge")).to_have_text("ready")
+        page.get_by_role("button", name="Log out").click()
+        expect(page.get_by_label("Account token")).to_be_visible()

@@ -1,4 +1,4 @@
-"""/ui/ on the Kubernetes API port, in Chromium through the real `kubectl proxy`."""
+"""/ui/ in Chromium, through the real `kubectl proxy` and through `swarmpy kubectl proxy`."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from websockets.sync.client import connect
 
 from tests.e2e.dashboard.driver import check_page, go, open_tab
 from tests.e2e.kubernetes.real_clients import tool
+from tests.e2e.kubernetes.test_kubernetes_api import serving
 from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
 
 pytestmark = pytest.mark.timeout(300)
@@ -102,3 +103,14 @@ def test_there_are_no_actions_and_no_terminal_even_for_the_servers_origin(swarm,
     action = "/ui/api/actions/scale_service", '{"id": "shop_web", "replicas": 0}'
     response, body = request(proxy, *action, Origin=origin)
     assert (response.status, b"read-only" in body) == (403, True)
+
+
+def test_the_built_in_proxy_serves_the_whole_dashboard(browser: Browser, swarm) -> None:
+    with (
+        serving(swarm, "kubectl", "proxy", "--port=0") as address,
+        open_tab(browser, f"http://{address}/ui/#/services/shop_web") as page,
+    ):
+        expect(page.get_by_role("button", name="Scale")).to_be_visible()
+        assert json.loads(request(address, "/ui/api/origin-token")[1]) == {"token": ""}
+        with pytest.raises(InvalidStatus, match="403"):
+            connect(f"ws://{address}/ui/api/live?origin_token=", origin="http://other.example")
