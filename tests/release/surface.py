@@ -73,7 +73,8 @@ def describe(path, value):
         for name in members:
             if not name.startswith("_") or name in PUBLIC_DUNDERS:
                 member = getattr(value, name, None)
-                yield f"{path}.{name}", function(member) if inspect.isroutine(member) else {}
+                is_method = inspect.isroutine(member) and callable(member)  # not a cached_property
+                yield f"{path}.{name}", function(member) if is_method else {}
 
 
 def class_attributes(value):
