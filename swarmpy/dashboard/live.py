@@ -32,7 +32,7 @@ HEARTBEAT_S = 2.0
 RULES_REFRESH_S = 10.0
 RETRY_S = 2.0
 DENIED_RETRY_S = 300.0
-"""Every denial is audited. New rules need no retry, because they close the socket."""
+"""Long, because every denial is audited. A change of the user's rules reconnects sooner."""
 PAUSE_PER_BUSY_S = 4
 """A view pauses this many times as long as it took, which bounds its share of the CPU."""
 PAUSE_MAX_S = 5.0
@@ -117,7 +117,7 @@ class LiveConnection:
                 task.cancel()
 
     async def _watch(self) -> None:
-        """A credential that was revoked stays so. The browser tries again only after a while."""
+        """Watch until the credential is refused. Delay the reconnect, as each denial is audited."""
         await self._cache.run()
         await self._clock.sleep(DENIED_RETRY_S)
         await self._close(CLOSE_RECONNECT)

@@ -62,7 +62,7 @@ class LivenessMonitor:
         self._restarts: Mapping[str, Restart] = {}
 
     def _now(self) -> float:
-        """Return the time on which all timeouts run. It stops while a check is overdue."""
+        """Return the monotonic time for timeouts, which pauses while a check is overdue."""
         return min(self._ctx.clock.monotonic(), self._check_due_at) - self._overdue_s
 
     def record_message(self, node_id: str) -> None:

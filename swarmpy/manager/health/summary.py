@@ -133,7 +133,7 @@ class _Summary:
                 self._add_for_row([finding], "route", route)
 
     def add_dashboard(self) -> None:
-        """The route of the dashboard's host is not stored, and is visible with the nodes."""
+        """Report a certificate problem of the dashboard's host to users who may list nodes."""
         route = dashboard_route(cluster_settings(self._view).dashboard)
         if route is None or not self._may_list_nodes:
             return
