@@ -1,4 +1,4 @@
-"""Unpacks the released version from git history, so that tests can run it beside today's code."""
+"""Unpacks the releases from git history, so that tests can run them beside the current code."""
 
 import atexit
 import functools
@@ -10,23 +10,25 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-RELEASE = "cd7383c"
+RELEASES = {"0.1.0": "cd7383c", "0.2.0": "1ce1a172"}
+"""The commit of each release, oldest first."""
+FIRST, *_, LATEST = RELEASES
 NO_HISTORY = "the release is not in this checkout's git history"
 
 
 @functools.cache
-def release_tree() -> Path:
-    """Return a directory with the release's `swarmpy` package. Skips the test without history."""
-    git = ["git", "-C", str(ROOT)]
-    exists = [*git, "cat-file", "-e", f"{RELEASE}^{{commit}}"]
+def release_tree(version: str = FIRST) -> Path:
+    """Return a directory with a release's `swarmpy` package. Skips the test without history."""
+    git, commit = ["git", "-C", str(ROOT)], RELEASES[version]
+    exists = [*git, "cat-file", "-e", f"{commit}^{{commit}}"]
     if (
         not shutil.which("git")
         or subprocess.run(exists, capture_output=True, check=False).returncode
     ):
-        pytest.skip(f"{NO_HISTORY}: commit {RELEASE} needs a full clone")
+        pytest.skip(f"{NO_HISTORY}: commit {commit} needs a full clone")
     tree = Path(tempfile.mkdtemp(prefix="swarmpy-release-"))
     atexit.register(shutil.rmtree, tree, ignore_errors=True)
-    archive = subprocess.run([*git, "archive", RELEASE, "swarmpy"], capture_output=True, check=True)
+    archive = subprocess.run([*git, "archive", commit, "swarmpy"], capture_output=True, check=True)
     subprocess.run(["tar", "-x", "-C", str(tree)], input=archive.stdout, check=True)
     return tree
 

@@ -1,4 +1,4 @@
-"""The release's SDK, CLI and protobuf definitions are a subset of today's.
+"""Each release's SDK, CLI and protobuf definitions are a subset of today's.
 
 REST routes and metrics need running daemons: see tests/e2e/upgrade/test_upgrade.py.
 """
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.release import surface
-from tests.release.checkout import ROOT, environment_for, release_tree
+from tests.release.checkout import RELEASES, ROOT, environment_for, release_tree
 from tests.release.compare import breaking_changes
 
 SAMPLES = {
@@ -42,18 +42,19 @@ def surface_of(tree, wanted=()):
 
 @pytest.fixture(scope="module")
 def released():
-    return surface_of(release_tree())
+    return {version: surface_of(release_tree(version)) for version in RELEASES}
 
 
 @pytest.fixture(scope="module")
 def current(released):
-    return surface_of(ROOT, released["python"])
+    return surface_of(ROOT, {name for one in released.values() for name in one["python"]})
 
 
 @pytest.mark.parametrize("section", SAMPLES)
-def test_released_surface_is_a_subset_of_the_current_one(released, current, section):
-    assert SAMPLES[section] in released[section]
-    assert breaking_changes(released[section], current[section]) == []
+@pytest.mark.parametrize("version", RELEASES)
+def test_released_surface_is_a_subset_of_the_current_one(released, current, version, section):
+    assert SAMPLES[section] in released[version][section]
+    assert breaking_changes(released[version][section], current[section]) == []
 
 
 @pytest.mark.parametrize(
