@@ -1,8 +1,15 @@
 """Versions of the protocols between nodes, and which version two nodes use with each other.
 
 A change that an older node would misread or reject needs a new version here. A node uses the
-highest version that its peer supports too, and is refused if there is none.
-docs/operations/upgrades.md lists what each version added.
+highest version that its peer supports too, so the code for the older version must stay. A node is
+refused if there is none: the leader checks its ranges when it joins and whenever its agent
+connects, and those of gossip and tunnel also against every connected node.
+
+    raft        chosen by TLS ALPN (`swarmpy-raft/N`)
+    dispatcher  both ends list their ranges when the session opens; version 2 adds the agent's
+                report of its volumes, image clean-up and CA rotation
+    gossip      each packet and stream carries its version
+    tunnel      a node announces version 2 by gossip; it adds the tunnels for task ports
 """
 
 from __future__ import annotations
