@@ -2,6 +2,10 @@
 
 The first node on a host gets `swarmpy.service`. A node in another state directory gets a unit with
 a name of its own, and no command touches the unit of another state directory.
+
+`RestartKillSignal` distinguishes a restart from a stop; the main process is a shell script that
+forwards it. With the OOM settings, the kernel kills tasks before the daemon, and a killed process
+does not stop the unit.
 """
 
 from __future__ import annotations
