@@ -1,10 +1,11 @@
-"""Settings for all tests: Hypothesis examples, retries, and skips as failures in CI."""
+"""Settings for all tests: Hypothesis examples, retries, times, and skips as failures in CI."""
 
 from __future__ import annotations
 
 import os
 import signal
 import tempfile
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -38,6 +39,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
             "rerun the files that had a failure in the last run; whole, since tests share fixtures"
         ),
     )
+    parser.addoption(
+        "--slowest-files",
+        type=int,
+        default=0,
+        metavar="N",
+        help="list the N files that took longest, including their fixtures",
+    )
 
 
 def _hide_user_contexts(config: pytest.Config) -> None:
@@ -68,7 +76,20 @@ def _unexpected_skips(reporter: pytest.TerminalReporter) -> list[pytest.TestRepo
     return [one for one in reporter.stats.get("skipped", []) if NO_HISTORY not in str(one.longrepr)]
 
 
+def _seconds_by_file(reporter: pytest.TerminalReporter) -> Counter[str]:
+    seconds: Counter[str] = Counter()
+    for reports in reporter.stats.values():
+        for report in reports:
+            if isinstance(report, pytest.TestReport):
+                seconds[report.fspath] += report.duration
+    return seconds
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    if count := terminalreporter.config.getoption("slowest_files"):
+        terminalreporter.section("slowest files")
+        for file, seconds in _seconds_by_file(terminalreporter).most_common(count):
+            terminalreporter.write_line(f"{seconds:5.0f} s  {file}")
     for test in terminalreporter.config.stash[_RETRIED]:
         terminalreporter.write_line(f"RETRIED after a failure: {test}", yellow=True)
     skipped = _unexpected_skips(terminalreporter)
