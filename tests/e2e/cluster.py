@@ -6,7 +6,7 @@ import json
 import os
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -146,18 +146,13 @@ class Cluster:
 
 
 def until(condition: Callable[[], Any], timeout_s: float, what: str) -> float:
-    """Poll until `condition` is true and return the elapsed seconds. Fails on timeout."""
+    """Poll until `condition` is true and return the elapsed seconds. Fails on timeout.
+
+    Most conditions start a process, so a long wait polls less often.
+    """
     started_at = time.monotonic()
-    for _ in _ticks():
-        if condition():
-            return time.monotonic() - started_at
-        assert time.monotonic() - started_at < timeout_s, (
-            f"timed out after {timeout_s:.0f} s: {what}"
-        )
-    raise AssertionError
-
-
-def _ticks() -> Iterator[None]:
-    while True:
-        yield
-        time.sleep(0.1)
+    while not condition():
+        elapsed_s = time.monotonic() - started_at
+        assert elapsed_s < timeout_s, f"timed out after {timeout_s:.0f} s: {what}"
+        time.sleep(min(max(0.1, elapsed_s / 10), 0.5, timeout_s - elapsed_s))
+    return time.monotonic() - started_at

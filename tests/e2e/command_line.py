@@ -148,6 +148,25 @@ def _prepare(args: list[str], environment: dict[str, str], directory: str) -> No
     random.seed()
 
 
-if __name__ == "__main__":
+def _exit_early(codes: list[int]) -> None:
+    """Exit without finalizing the interpreter, which takes a fork longer than most commands do."""
+    if codes:
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(codes[0])
+
+
+def _main() -> None:
+    codes: list[int] = []
+    atexit.register(_exit_early, codes)  # before the CLI's imports, so it runs after their handlers
     _serve(socket.socket(fileno=int(sys.argv[1])))
-    importlib.import_module("swarmpy.cli.main").main()
+    try:
+        importlib.import_module("swarmpy.cli.main").main()
+    except SystemExit as ended:
+        if isinstance(ended.code, int):
+            codes.append(ended.code)
+        raise
+
+
+if __name__ == "__main__":
+    _main()

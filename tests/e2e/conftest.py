@@ -44,11 +44,6 @@ def make_hosts(image_file: Path) -> Iterator[Callable[[int], list[Host]]]:
         test_hosts.down()
 
 
-@pytest.fixture(scope="module")
-def hosts(make_hosts: Callable[[int], list[Host]]) -> list[Host]:
-    return make_hosts(5)
-
-
 @pytest.fixture
 def swarm() -> Iterator[LoopbackSwarm]:
     """An empty swarm on loopback addresses, without an engine. The test adds the nodes."""

@@ -17,7 +17,8 @@ import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -237,20 +238,26 @@ def up(count: int, images: Sequence[str] = ()) -> list[Host]:
     hosts = [Host(number) for number in range(1, count + 1)]
     for host in hosts:
         host.create_network()
-    for host in hosts:
+
+    def start(host: Host) -> None:
         host.start_engine()
         for image in images:
             host.docker("load", "-q", "-i", image)
+
+    _in_parallel(start, hosts)
     return hosts
 
 
 def down() -> None:
     """Stop and remove every host, including leftovers from earlier runs."""
-    numbers = sorted(int(path.name[1:]) for path in ROOT.glob("h[0-9]*"))
-    for number in numbers:
-        Host(number).remove()
+    _in_parallel(Host.remove, [Host(int(path.name[1:])) for path in ROOT.glob("h[0-9]*")])
     run("ip", "netns", "del", FABRIC, check=False)
     mounted = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]
     for path in sorted((path for path in mounted if path.startswith(f"{ROOT}/")), reverse=True):
         run("umount", "-l", path, check=False)
     shutil.rmtree(ROOT, ignore_errors=True)
+
+
+def _in_parallel(action: Callable[[Host], None], hosts: list[Host]) -> None:
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(action, hosts))

@@ -14,8 +14,8 @@ pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module")
-def cluster(hosts: list[Host]) -> Cluster:
-    return Cluster(hosts)
+def cluster(make_hosts) -> Cluster:
+    return Cluster(make_hosts(5))
 
 
 def containers(host: Host) -> dict[str, str]:

@@ -15,7 +15,7 @@ from tests.e2e.kubernetes.real_clients import tool
 IMAGE = "swarmpy/hello:1"
 SYSTEM_CLI = "/usr/bin/docker"
 """From the docker.io package, which is version 20.10 in Debian 12."""
-CLI_VERSIONS = ("29", "20.10")
+CURRENT_CLI, OLD_CLI = CLI_VERSIONS = ("29", "20.10")
 
 
 @dataclass(frozen=True)
@@ -49,12 +49,12 @@ class DockerCli:
         return json.loads(self(*args))
 
 
-def docker_cli(state_dir: Path, version: str = "29") -> DockerCli:
+def docker_cli(state_dir: Path, version: str = CURRENT_CLI) -> DockerCli:
     """Return a CLI for the socket of the node in `state_dir`."""
     environment = {
         "PATH": os.environ["PATH"],
         "HOME": str(state_dir.parent),
         "DOCKER_HOST": f"unix://{state_dir}/docker.sock",
     }
-    program = tool("SWARMPY_TEST_DOCKER_CLI") if version == "29" else SYSTEM_CLI
+    program = tool("SWARMPY_TEST_DOCKER_CLI") if version == CURRENT_CLI else SYSTEM_CLI
     return DockerCli(program, environment)

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from tests.e2e.cluster import until
-from tests.e2e.dockerapi.docker_cli import CLI_VERSIONS, IMAGE, docker_cli
+from tests.e2e.dockerapi.docker_cli import CURRENT_CLI, IMAGE, OLD_CLI, docker_cli
 from tests.e2e.local_swarm import local_swarm
 
 pytestmark = pytest.mark.engine
@@ -36,7 +36,7 @@ def swarm():
         yield one
 
 
-@pytest.fixture(params=CLI_VERSIONS)
+@pytest.fixture(params=[CURRENT_CLI, pytest.param(OLD_CLI, marks=pytest.mark.long)])
 def docker(request, swarm):
     return docker_cli(swarm.dir(1), request.param)
 

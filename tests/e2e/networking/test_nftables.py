@@ -84,12 +84,12 @@ spec:
 
 
 @pytest.fixture(scope="module")
-def cluster(hosts: list[Host], tmp_path_factory: pytest.TempPathFactory) -> Cluster:
+def cluster(make_hosts, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     """Three nodes running the stack "t".
 
     The hosts drop forwarded traffic by default, and the address pool starts with their own subnet.
     """
-    new_cluster = Cluster(hosts[:3])
+    new_cluster = Cluster(make_hosts(3))
     first, *others = new_cluster.hosts
     new_cluster.init(first, "--default-addr-pool", str(ip_network(LAN).supernet(4)))
     for host in others:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import copy
+import functools
 import json
 from dataclasses import dataclass
 from pathlib import Path
@@ -34,6 +36,11 @@ OBJECTS = Path(__file__).with_name("objects.yaml").read_text()
 
 def manifests(name):
     """Return kind -> manifest, with names that start with `name`."""
+    return copy.deepcopy(_parsed_manifests(name))
+
+
+@functools.cache
+def _parsed_manifests(name):
     return {item["kind"]: item for item in yaml.safe_load_all(OBJECTS.replace("NAME", name))}
 
 
