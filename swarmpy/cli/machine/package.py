@@ -138,7 +138,8 @@ def _wheels_in(directory: Path) -> tuple[Path, ...]:
     if not wheels:
         raise InvalidInput(
             f"--wheelhouse {directory} contains no wheels",
-            remedy="fill it on a machine like the hosts: pip wheel --wheel-dir DIR CHECKOUT",
+            remedy="fill it in a checkout, on a machine like the hosts: "
+            "scripts/with-constraints pip wheel --wheel-dir DIR .",
         )
     return wheels
 

@@ -96,10 +96,14 @@ class Upgrade:
             self.package.write_archive(pipe)
 
         upgrade = f'printf "%s\\n" "$key" | swarmpy upgrade {shlex.join(self.flags)}'
+        options = "--no-compile" if "--no-compile" in self.flags else ""
         if host.facts().has_installation:
-            command = f'{upgrade} "$wheel" >&2'
+            # The host's own installer may be that of 0.2.0, which ignores the pinned versions.
+            command = (
+                f'new=$(sh "$installer" --no-activate {options} "$wheel") && '
+                f'{upgrade} "${{new##*/}}" >&2'
+            )
         else:  # installed with pip, as the first release was
-            options = "--no-compile" if "--no-compile" in self.flags else ""
             command = (
                 f'sh "$installer" --no-advice {options} "$wheel" && '
                 f'PATH="/usr/local/bin:$PATH" && {upgrade} >&2'

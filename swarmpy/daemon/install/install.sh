@@ -3,15 +3,16 @@
 # and changes nothing when the same build is already installed.
 #
 # `swarmpy upgrade` runs this script too, so an older script installs newer packages. From a package
-# it may use only `swarmpy --version`, `swarmpy --help` and the modules named below.
+# it may use only `swarmpy --version`, `swarmpy --help`, and the files and modules named below.
 set -eu
 
 usage() {
     cat <<'EOF'
 Usage: install.sh [OPTION...] [SOURCE]
 
-Install SwarmPy from SOURCE: a checkout, a wheel or a git URL (URL[@REF]).
-The default is the checkout that contains this script.
+Install SwarmPy from SOURCE: a checkout, a wheel, an sdist or a git URL
+(URL[@REF]). The default is the checkout that contains this script. The
+dependencies get the versions that SOURCE pins in swarmpy/constraints.txt.
 
   --prefix DIR    Install into DIR/versions/VERSION. Default: /opt/swarmpy for
                   root, ~/.local/share/swarmpy otherwise.
@@ -112,15 +113,16 @@ classify_source() {
         return
     fi
     case $source in
-    *://*.whl) kind=url ;;
+    *://*.whl | *://*.tar.gz) kind=url ;;
     git+*://*) kind=git ;;
     *://*) kind=git source=git+$source ;;
-    *.whl)
-        [ -f "$source" ] || fail "$source: no such file" "check the path of the wheel" 2
-        kind=wheel source=$(realpath -- "$source")
+    *.whl | *.tar.gz)
+        [ -f "$source" ] || fail "$source: no such file" "check the path of the package" 2
+        case $source in *.whl) kind=wheel ;; *) kind=sdist ;; esac
+        source=$(realpath -- "$source")
         ;;
     *@*:*) kind=git source=git+ssh://${source%%:*}/${source#*:} ;;
-    *) fail "$source is not a checkout, a wheel or a git URL" "see install.sh --help" 2 ;;
+    *) fail "$source is not a checkout, a wheel, an sdist or a git URL" "see install.sh --help" 2 ;;
     esac
 }
 
@@ -180,6 +182,7 @@ install_system_packages() {
 run_pip() { quietly "$work/pip/bin/python" -m pip --disable-pip-version-check --no-input "$@"; }
 
 # Sets `wheel`. pip runs from a temporary environment, so installations contain no pip.
+# The source's pyproject.toml pins its build backend.
 build_wheel() {
     quietly "$python" -m venv "$work/pip" ||
         fail "cannot create a virtual environment in $work" "check the free space, or set TMPDIR"
@@ -193,9 +196,10 @@ build_wheel() {
     wheel=$1
 }
 
-# Sets `version`, and `digest`, which tells different builds of one version apart.
+# Sets `version`, and `digest`, which tells different builds of one version apart. Extracts the
+# wheel's constraints, if it has any, to $work/swarmpy.
 inspect_wheel() {
-    description=$("$python" -I - "$wheel" 2>/dev/null <<'EOF'
+    description=$("$python" -I - "$wheel" "$work" 2>/dev/null <<'EOF'
 import email, hashlib, sys, zipfile
 
 with zipfile.ZipFile(sys.argv[1]) as wheel:
@@ -207,6 +211,10 @@ with zipfile.ZipFile(sys.argv[1]) as wheel:
     for name in names:
         if ".dist-info/" not in name:
             digest.update(name.encode() + hashlib.sha256(wheel.read(name)).digest())
+    if "swarmpy/constraints.txt" in names:
+        wheel.extractall(sys.argv[2], ["swarmpy/constraints.txt", "swarmpy/build-constraints.txt"])
+        # The installer of 0.2.0 ignores the pins, so what it made of this wheel is another build.
+        digest.update(b"pinned")
 print(headers["Version"], digest.hexdigest())
 EOF
     ) || fail "$source is not a package of SwarmPy 0.2.0 or newer" "check the source" 2
@@ -232,16 +240,36 @@ choose_target() {
     fi
 }
 
+# configured NAME: print a setting from the output of `pip config list`, with pip's precedence.
+configured() {
+    for section in :env: install global; do
+        sed -n "s/^$section\\.$1=.\\(..*\\).\$/\\1/p" "$work/output"
+    done | sed 's/\\n/ /g; q'
+}
+
+# Adds the wheel's constraints to the user's own. Older versions of pip apply PIP_CONSTRAINT to
+# builds and have no other setting for them; 26.2 and newer apply only PIP_BUILD_CONSTRAINT.
+apply_constraints() {
+    [ -d "$work/swarmpy" ] || return 0
+    # pip splits the variables at spaces, which a URL does not contain.
+    pins=$("$python" -I -c 'import pathlib, sys; print(pathlib.Path(sys.argv[1]).resolve().as_uri())' "$work/swarmpy")
+    run_pip config list || fail "cannot read pip's configuration" "see the output above"
+    PIP_CONSTRAINT="$(configured constraint) $pins/constraints.txt $pins/build-constraints.txt"
+    PIP_BUILD_CONSTRAINT="$(configured build-constraint) $pins/build-constraints.txt"
+    export PIP_CONSTRAINT PIP_BUILD_CONSTRAINT
+}
+
 starts() { quietly "$target/bin/swarmpy" --version; }
 
 create_environment() {
     step "Installing SwarmPy $version into $target"
+    apply_constraints
     rm -rf "$target"
     incomplete=$target
     quietly "$python" -m venv --without-pip "$target" &&
         run_pip --python "$target/bin/python" install "$wheel" ||
         fail "cannot install SwarmPy $version and its dependencies" \
-            "see the output above; pip needs access to a package index, and 200 MB of free space"
+            "see the output above; pip needs 200 MB of free space, and a package index or wheelhouse with the versions in swarmpy/constraints.txt, which your own constraints must allow"
     starts && quietly "$target/bin/swarmpy" --help ||
         fail "SwarmPy $version does not start; it was not installed" "see the output above"
     [ -z "$compile" ] || compile_ingress
