@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.first_release_pods import is_same_template
-from swarmpy.core.model.kubernetes_object import display_name, object_of
+from swarmpy.core.model.kubernetes_object import FORMAT, display_name, object_of
 from swarmpy.core.stack.services import FIELDS as POLICY_FIELDS
 from swarmpy.errors import AlreadyExists
 from swarmpy.manager.api.objects import apply_request
@@ -27,6 +27,7 @@ from swarmpy.manager.kubernetes.derived import (
     owners_of,
     parts_of,
     request_hash,
+    request_to_apply,
     set_parts,
 )
 from swarmpy.manager.kubernetes.interface import Derivation
@@ -36,6 +37,13 @@ from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
+
+
+def record_format(tx: Transaction) -> None:
+    """Record that the swarm stores Kubernetes objects, in the transaction that adds the first."""
+    if not tx.view.cluster.kubernetes_format:
+        with tx.clusters.edit(tx.view.cluster.id) as cluster:
+            cluster.kubernetes_format = FORMAT
 
 
 def needs_apply(view: View, row: KubernetesObject, derivation: Derivation) -> bool:
@@ -196,8 +204,7 @@ def _keeping_native_state(
     view: View, row: KubernetesObject, derivation: Derivation
 ) -> ApplyObjectsRequest:
     """Return a request that leaves alone what the object does not describe or has not changed."""
-    request = ApplyObjectsRequest()
-    request.CopyFrom(derivation.request or ApplyObjectsRequest())
+    request = request_to_apply(view, row, derivation)
     main = mergeable_spec(request)
     if main is None or not row.field_hashes:
         return request

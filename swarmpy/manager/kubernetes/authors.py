@@ -8,7 +8,10 @@ from swarmpy.manager.auth.admission import CALLER
 from swarmpy.pb.objects_pb2 import KubernetesAuthor, KubernetesObject
 
 MIGRATED: Final = KubernetesAuthor(user="system:migrated")
-"""The author of a migrated object. The real one is unknown, so this user has no permissions."""
+"""The author of a migrated object. The real one is unknown, so this user has no permissions.
+
+That is enough to derive the object again, because only what a derivation adds needs a permission.
+"""
 
 
 def current_author() -> KubernetesAuthor:

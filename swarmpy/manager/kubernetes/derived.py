@@ -136,6 +136,26 @@ def mergeable_spec(request: ApplyObjectsRequest) -> tuple[Part, Any] | None:
     return None
 
 
+def request_to_apply(
+    view: View, row: KubernetesObject, derivation: Derivation
+) -> ApplyObjectsRequest:
+    """Return a copy of a derivation's request that is to be authorized and written.
+
+    While a workload has its migrated pod template, the volumes that the template defines keep their
+    stored specs, apart from the retention. They were rebuilt only approximately, and nobody has
+    asked for that difference or been authorized for it.
+    """
+    request = ApplyObjectsRequest()
+    request.CopyFrom(derivation.request or ApplyObjectsRequest())
+    if row.has_migrated_template and row.template_hash == derivation.template_hash:
+        for spec in (volume for stack in request.stacks for volume in stack.volumes):
+            for stored in native_rows(view, Part("volume", spec.name)):
+                retention = spec.when_deleted, spec.when_scaled
+                spec.CopyFrom(stored.spec)
+                spec.when_deleted, spec.when_scaled = retention
+    return request
+
+
 def request_hash(request: ApplyObjectsRequest) -> str:
     return _hash(request)
 

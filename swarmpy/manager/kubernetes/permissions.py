@@ -17,6 +17,7 @@ from swarmpy.manager.kubernetes.derived import (
     native_rows,
     owned_parts,
     parts_of,
+    request_to_apply,
 )
 from swarmpy.manager.kubernetes.interface import Derivation
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -59,8 +60,7 @@ def derivation_permissions(
     if derivation.request is None:
         return
     owned = set(owned_parts(row))
-    request = ApplyObjectsRequest()
-    request.CopyFrom(derivation.request)
+    request = request_to_apply(view, row, derivation)
     request.ClearField("care")  # each autoscaler and budget was authorized when it was written
     request.ClearField("declared")
     for stack in request.stacks:
