@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 import structlog
 
 from swarmpy import __version__
+from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import EngineUnavailable
 from swarmpy.interfaces import Clock, Overlay, Runtime
@@ -84,6 +85,7 @@ class NodeDescriber:
         description.resources.generic.update(self._generic)
         description.swarmpy_version = __version__
         description.protocols.extend(to_wire(SUPPORTED))
+        description.capabilities.extend(sorted(CAPABILITIES))
         description.no_overlay = self._overlay.unable
         description.encryption = self._overlay.encryption
         description.has_ingress = bool(self._ingress_ports)

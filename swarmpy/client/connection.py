@@ -12,12 +12,19 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 import grpc
 
 from swarmpy.client.dialing import Dial
 from swarmpy.client.link import Link
+from swarmpy.core.cluster.capabilities import (
+    CAPABILITIES,
+    RELEASE_0_2,
+    has_capability,
+    missing_capability,
+)
+from swarmpy.core.model.field_search import has_any
 from swarmpy.errors import (
     DaemonUnreachable,
     EngineUnavailable,
@@ -27,8 +34,9 @@ from swarmpy.errors import (
     SwarmPyError,
     TimedOut,
     Unavailable,
+    WrongState,
 )
-from swarmpy.pb.control_pb2 import ListNodesRequest
+from swarmpy.pb.control_pb2 import GetCapabilitiesRequest, ListNodesRequest
 from swarmpy.rpc import call_metadata, call_warnings
 from swarmpy.rpc.grpc_errors import convert_grpc_errors, is_outcome_unknown
 
@@ -146,6 +154,7 @@ class Connection:
 
         async def attempt_once() -> A:
             async with self._connected() as link:
+                await self._check_capabilities(link, request)
                 call = pick(link.stub)
                 with convert_grpc_errors():
                     sent = call(request, timeout=CALL_S, metadata=self._metadata)
@@ -163,6 +172,7 @@ class Connection:
 
         async def attempt_once() -> A:
             async with self._connected(verified=True) as link:
+                await self._check_capabilities(link, request)
                 call = pick(link.stub)
                 with _errors_after_sending():
                     sent = call(request, timeout=CALL_S, metadata=self._metadata)
@@ -197,6 +207,30 @@ class Connection:
         links, self._links, self._link = self._links, set(), None
         for link in links:
             await link.close()
+
+    async def _check_capabilities(self, link: Link, request: Any) -> None:
+        """Raise WrongState if a request has a field that an older leader would ignore."""
+        needed = [
+            capability
+            for capability in CAPABILITIES.values()
+            if capability.name not in RELEASE_0_2 and has_any(request, capability.fields)
+        ]
+        if not needed:
+            return
+        available: Sequence[str] = ()
+        with suppress(WrongState), convert_grpc_errors():  # release 0.2 does not have the call
+            sent = link.stub.GetCapabilities(
+                GetCapabilitiesRequest(), timeout=CALL_S, metadata=self._metadata
+            )
+            available = (await link.receive(sent)).capabilities
+        for capability in needed:
+            if capability.name not in available:
+                names = [
+                    node.description.hostname or node.id
+                    for node in await self.discover_nodes()
+                    if node.HasField("manager") and not has_capability(node, capability)
+                ]
+                raise missing_capability(names or [f"{link.address} or its leader"], capability)
 
     # --- retries and links
 

@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
+from swarmpy.core.cluster.capabilities import require_known
 from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.bootstrap import PreparedNode
 from swarmpy.daemon.clock import SystemClock
@@ -93,6 +94,7 @@ def prepare_restored(
     store = new_store()
     store.restore([content.state])
     cluster = store.view.cluster
+    require_known(cluster.required_capabilities, "the backup")
     authority = Authority(cluster.ca_certificate_pem, cluster.ca_key_pem)
     identity = first_identity(authority, cluster.id, IdSource(rng).new_id(), clock.now())
     identity = replace(identity, ca_certificate_pem=trusted_roots(cluster))

@@ -36,7 +36,7 @@ from swarmpy.daemon.roles.host_network import HostNetwork
 from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
 from swarmpy.daemon.roles.threads import DnsThread
 from swarmpy.daemon.roles.worker import WorkerRole
-from swarmpy.daemon.settings import Settings
+from swarmpy.daemon.settings import Settings, record_capabilities
 from swarmpy.dataplane.api_relay import TcpApiRelay
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.dns import DnsServer
@@ -466,6 +466,7 @@ class Node:
         # A Raft log left over from an earlier time as a manager must never be used to vote again.
         shutil.rmtree(self._settings.raft_dir, ignore_errors=True)
         self._key_files.delete_raft()
+        record_capabilities(self._settings.state_dir, self._disk, ())
         return WorkerRole(self._settings.socket_path, self._known, self._status)
 
     def _is_manager(self) -> bool:

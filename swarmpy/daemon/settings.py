@@ -7,11 +7,14 @@ import json
 import os
 import re
 import socket
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any
 
 from swarmpy.client.address import API_PORT, default_socket
+from swarmpy.core.cluster.capabilities import RELEASE_0_2, require_known
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.core.validation.errors import NAME
@@ -32,12 +35,15 @@ DOMAIN_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
                          r"(\.[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?)*")  # fmt: skip
 DOMAIN_MAX = 128
 """The maximum length, which leaves room for service and task names in front of the domain."""
-STATE_FORMAT = 2
+STATE_FORMAT = 3
 """The newest format of a state directory that this version can open.
 
 A version that converts the state so that its predecessor cannot open it raises this number, and
 first writes it to `node.json` as `state_format`. Formats 1 and 2 have no such key.
+Format 3 adds the key `capabilities`; see `record_capabilities`.
 """
+REQUIREMENT_KEYS = ("state_format", "capabilities")
+"""The keys of `node.json` that are not settings."""
 REQUIRED_PORTS = ("cluster_port", "api_port", "gossip_port")
 OPTIONAL_PORTS = (
     "http_port",
@@ -300,8 +306,30 @@ def is_member(state_dir: Path) -> bool:
 
 
 def save(settings: Settings, disk: Disk) -> None:
-    text = json.dumps(asdict(settings), default=str, indent=2, sort_keys=True)
-    disk.replace(settings_file(settings.state_dir), text.encode() + b"\n")
+    path = settings_file(settings.state_dir)
+    stored = {}
+    with suppress(FileNotFoundError):
+        stored = json.loads(disk.read(path))
+    kept = {key: stored[key] for key in REQUIREMENT_KEYS if key in stored}
+    _write(path, disk, asdict(settings) | kept)
+
+
+def record_capabilities(state_dir: Path, disk: Disk, required: Iterable[str]) -> None:
+    """Record what a manager's copy of the store uses, so that no version without it starts.
+
+    Release 0.2 checks only the format. That is therefore raised only while the store uses a
+    capability that 0.2 lacks.
+    """
+    path, names = settings_file(state_dir), sorted(set(required) - RELEASE_0_2)
+    stored = json.loads(disk.read(path))
+    if names != stored.get("capabilities", []):
+        values = {key: value for key, value in stored.items() if key not in REQUIREMENT_KEYS}
+        requirements = {"state_format": STATE_FORMAT, "capabilities": names} if names else {}
+        _write(path, disk, values | requirements)
+
+
+def _write(path: Path, disk: Disk, values: Mapping[str, object]) -> None:
+    disk.replace(path, json.dumps(values, default=str, indent=2, sort_keys=True).encode() + b"\n")
 
 
 def load(state_dir: Path, disk: Disk) -> Settings:
@@ -320,6 +348,7 @@ def load(state_dir: Path, disk: Disk) -> Settings:
                 f"and this version reads formats up to {STATE_FORMAT}",
                 remedy="use the newer version; see docs/operations/upgrades.md",
             )
+        require_known(raw.get("capabilities", ()), f"the swarm's state in {state_dir}")
         known = {field.name for field in fields(Settings)}
         values = {name: value for name, value in raw.items() if name in known}
         for name in ("state_dir", "socket_path"):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable
 
-from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
+from swarmpy.core.cluster.capabilities import KUBERNETES_ADDRESS, has_capability
 from swarmpy.errors import WrongState
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.pb.objects_pb2 import Node
@@ -33,7 +33,7 @@ def api_address(nodes: Iterable[Node]) -> str:
     for node in sorted(managers, key=lambda node: node.status.state != NODE_STATE_READY):
         if node.manager.kubernetes_address:
             return node.manager.kubernetes_address
-        if from_wire(node.description.protocols)[DISPATCHER].newest == 1:  # it reports no port
+        if not has_capability(node, KUBERNETES_ADDRESS):
             return join_address(node.status.address, PORT)
     raise WrongState(
         "no manager serves the Kubernetes API", remedy="start one with --kubernetes-port 6443"

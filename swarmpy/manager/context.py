@@ -19,6 +19,7 @@ from swarmpy.manager.auth.admission import admit
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.kubernetes.native_changes import reflect_native_changes
 from swarmpy.manager.settings import ManagerSettings
+from swarmpy.manager.version_gate import VersionGate
 from swarmpy.manager.write_size import check_write_size
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.audit_pb2 import AuditEntry
@@ -108,6 +109,9 @@ class ManagerContext:
     """None: Kubernetes objects cannot be written, and stored ones are not reconciled."""
     _writes: WriteSequencer = field(default_factory=WriteSequencer)
 
+    def __post_init__(self) -> None:
+        self.store.check = VersionGate(self.node_id).check
+
     @property
     def node_id(self) -> str:
         return self.consensus.node_id
@@ -168,6 +172,7 @@ class ManagerContext:
         """Return or raise what `write` would, without committing anything."""
         tx = Transaction(await self.read())
         result = admit(tx, decide)
+        self.store.check(tx)
         check_write_size(tx.view, tx, len(tx.entry("dry run", self.now_ms)))
         return result
 
@@ -180,6 +185,7 @@ class ManagerContext:
         Raises:
             PermissionDenied: admission control rejected the write; see manager/auth/admission.py.
             InvalidInput, WrongState: the write is too large; see manager/write_size.py.
+            WrongState: a manager lacks a capability; see manager/version_gate.py.
             NotLeader, OutcomeUnknown, StorageFull: as `Consensus.propose`.
             Conflict: the data that `decide` read changed during each of ten attempts.
         """
@@ -189,6 +195,7 @@ class ManagerContext:
             result = admit(tx, decide)
             if self.kubernetes is not None:
                 reflect_native_changes(self.kubernetes, tx)
+            self.store.check(tx)
             return result
 
         for _ in range(WRITE_ATTEMPTS - 1):

@@ -20,6 +20,15 @@ from typing import Any
 import grpc
 
 from swarmpy.core.auth.audit import ADMINISTRATOR
+from swarmpy.core.cluster.capabilities import (
+    CAPABILITIES,
+    IMPERSONATION,
+    LARGE_WRITES,
+    has_capability,
+    missing_capability,
+    require_capability,
+)
+from swarmpy.core.model.field_search import can_have, has_any
 from swarmpy.errors import NoLeader, NotLeader, OutcomeUnknown, SwarmPyError
 from swarmpy.interfaces import Transport
 from swarmpy.manager.auth.admission import ACTOR
@@ -33,6 +42,7 @@ from swarmpy.manager.auth.permission import require_control
 from swarmpy.manager.auth.rbac import Subject, authorize_call
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import node_display_name
 from swarmpy.manager.server import (
     Behaviour,
     Context,
@@ -42,7 +52,6 @@ from swarmpy.manager.server import (
     Send,
     invoke,
 )
-from swarmpy.manager.version_gate import STORE_KUBERNETES_OBJECTS, require_upgraded
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, impersonation_in
 from swarmpy.rpc.grpc_errors import error_of, is_outcome_unknown
@@ -119,18 +128,11 @@ class ControlForwarder:
             impersonated = impersonation_in(metadata)
             try:
                 if leader != LOCAL:
-                    is_enabled = any(one.kubernetes_format for one in self._ctx.store.view.clusters)
-                    if method.name == "WriteKubernetesObjects" and not is_enabled:
-                        self._require_upgraded_leader(STORE_KUBERNETES_OBJECTS)
-                    self._check_request_size(request)
+                    self._check_leader(method, request, impersonated)
                     on_behalf = (
                         (FOR_ACCOUNT, account_id),
                         (FOR_CREDENTIAL, certificate.encode()),
-                        *(
-                            ()
-                            if impersonated is None
-                            else [self._impersonation_metadata(impersonated)]
-                        ),
+                        *([] if impersonated is None else [(IMPERSONATE, impersonated.encode())]),
                     )
                     return await self._forward(method, leader, request, caller, context, on_behalf)
                 for presented in (peer.certificate, certificate):
@@ -148,20 +150,29 @@ class ControlForwarder:
                     raise
             await self._ctx.clock.sleep(RETRY_S)
 
-    def _impersonation_metadata(self, impersonated: Impersonation) -> tuple[str, str]:
-        """Return the metadata for the leader. Raises WrongState if the leader would ignore it."""
-        self._require_upgraded_leader("impersonate a user")
-        return IMPERSONATE, impersonated.encode()
-
-    def _check_request_size(self, request: Any) -> None:
-        """Raise WrongState if the leader would not accept a request of this size."""
-        if isinstance(request, bytes) and len(request) > OLD_REQUEST_MAX_BYTES:
+    def _check_leader(
+        self, method: Method, request: Any, impersonated: Impersonation | None
+    ) -> None:
+        """Raise WrongState if the leader would ignore or reject a part of the call."""
+        view = self._ctx.store.view
+        leader = view.nodes.find(self._ctx.consensus.leadership.leader_id or "")
+        if leader is None:
+            return
+        if impersonated is not None:
+            require_capability([leader], IMPERSONATION)
+        if method.streams_request:
+            return
+        if len(request) > OLD_REQUEST_MAX_BYTES:
             operation = f"send a request of more than {OLD_REQUEST_MAX_BYTES >> 20} MiB"
-            self._require_upgraded_leader(operation)
-
-    def _require_upgraded_leader(self, operation: str) -> None:
-        leader = self._ctx.store.view.nodes.find(self._ctx.consensus.leadership.leader_id or "")
-        require_upgraded([] if leader is None else [leader], operation)
+            require_capability([leader], LARGE_WRITES, operation)
+        for capability in CAPABILITIES.values():
+            if (
+                can_have(method.request.DESCRIPTOR, capability.fields)
+                and capability.name not in view.cluster.required_capabilities
+                and not has_capability(leader, capability)
+                and has_any(method.request.FromString(request), capability.fields)
+            ):
+                raise missing_capability([node_display_name(leader)], capability)
 
     async def _serve_locally(
         self, method: Method, request: Any, send: Send, caller: ResponseWriter

@@ -1,91 +1,128 @@
-"""Rejects operations that nodes running the first release do not support."""
+"""Keeps the stored state within the capabilities of all managers.
+
+The first write that uses a capability needs it on every manager, and records it in
+`Cluster.required_capabilities`. From then on such writes are not checked, and a node without it
+cannot become a manager. The record is never removed, because the Raft log and the revisions keep
+data that the tables no longer have.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from typing import Any
 
-from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
-from swarmpy.core.model.kubernetes_object import FORMAT
-from swarmpy.core.model.volumes import is_moving
+from swarmpy.core.cluster.capabilities import (
+    BASE,
+    CAPABILITIES,
+    Capability,
+    capabilities_of,
+    implied_capabilities,
+    missing_capability,
+)
+from swarmpy.core.model.field_search import can_have, has_any
+from swarmpy.core.model.node import is_ready
 from swarmpy.errors import WrongState
 from swarmpy.manager.events import node_display_name
 from swarmpy.pb.objects_pb2 import Node
-from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, ProtocolVersions
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
+from swarmpy.store.tables import SCHEMAS
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
-STORE_KUBERNETES_OBJECTS = "write Kubernetes objects"
 
+class VersionGate:
+    """Checks every transaction that a leader proposes."""
 
-def is_upgraded(protocols: Iterable[ProtocolVersions]) -> bool:
-    """Return whether a node with these protocol versions is newer than the first release."""
-    return from_wire(protocols)[DISPATCHER].newest >= 2
+    def __init__(self, leader_id: str) -> None:
+        self._leader_id = leader_id
+        self._by_table = _capabilities_by_table()
 
+    def check(self, tx: Transaction) -> None:
+        """Record in `tx` the capabilities that it is the first to use.
 
-def require_upgraded(nodes: Iterable[Node], operation: str) -> None:
-    """Raise WrongState unless all of `nodes` have reported dispatcher version 2 or later."""
-    old = sorted(
-        node_display_name(node) for node in nodes if not is_upgraded(node.description.protocols)
-    )
-    if old:
-        raise WrongState(
-            f"cannot {operation}: these nodes run an older version or have never connected: "
-            + ", ".join(old),
-            remedy="upgrade and start them (docs/operations/upgrades.md), "
-            "or remove them: swarmpy node rm",
-        )
+        Raises:
+            WrongState: a manager lacks one of them, or `tx` promotes a node that lacks one which
+                the state uses.
+        """
+        for table in tx.changed_tables():
+            for capability in self._by_table[table]:
+                rows = (row for _, row in tx.table(table).written())
+                if not _is_recorded(tx, capability) and _is_used(capability, table, rows):
+                    self._record(tx, capability)
+            for old, node in tx.nodes.written() if table == "nodes" else ():
+                if old is not None and node.spec.role == NODE_ROLE_MANAGER != old.spec.role:
+                    require_can_manage(tx.view, f"node {node_display_name(node)}", _confirmed(node))
 
-
-def require_upgraded_managers(view: View, leader_id: str, operation: str) -> None:
-    """Raise WrongState if a node that receives the Raft log runs the first release."""
-    require_upgraded(_other_managers(view, leader_id), operation)
-
-
-def can_store_kubernetes_objects(view: View, leader_id: str) -> bool:
-    """Return whether every manager knows their table. One that does not would fail on a row."""
-    return bool(view.cluster.kubernetes_format) or all(
-        is_upgraded(node.description.protocols) for node in _other_managers(view, leader_id)
-    )
-
-
-def enable_kubernetes_objects(tx: Transaction, leader_id: str) -> None:
-    """Record that the swarm stores Kubernetes objects. Raises WrongState if it cannot yet."""
-    if not tx.view.cluster.kubernetes_format:
-        require_upgraded(_other_managers(tx.view, leader_id), STORE_KUBERNETES_OBJECTS)
+    def _record(self, tx: Transaction, capability: Capability) -> None:
+        if lacking := managers_lacking(tx.view, self._leader_id, capability):
+            raise missing_capability(map(node_display_name, lacking), capability)
         with tx.clusters.edit(tx.view.cluster.id) as cluster:
-            cluster.kubernetes_format = FORMAT
+            cluster.required_capabilities.append(capability.name)
 
 
-def require_can_manage(view: View, name: str, protocols: Iterable[ProtocolVersions]) -> None:
-    """Raise WrongState if a node that is to become a manager could not read the swarm's state."""
-    if view.cluster.pushed_images_format and not is_upgraded(protocols):
-        raise WrongState(
-            f"{name} cannot become a manager: it runs an older version or has never connected, "
-            "and this swarm stores pushed images",
-            remedy="upgrade and start it first (docs/operations/upgrades.md)",
-        )
-    is_busy = any(volume.HasField("hold") or is_moving(volume) for volume in view.volumes)
-    if is_busy and not is_upgraded(protocols):
-        raise WrongState(
-            f"{name} cannot become a manager: it runs an older version or has never connected, "
-            "and a volume is being moved, backed up or restored",
-            remedy="upgrade and start it first (docs/operations/upgrades.md)",
-        )
-    has_new_state = view.cluster.kubernetes_format or view.cluster.HasField("acme_external_account")
-    if has_new_state and not is_upgraded(protocols):
-        what = "Kubernetes objects" if view.cluster.kubernetes_format else "its ACME account"
-        raise WrongState(
-            f"{name} cannot become a manager: it runs an older version or has never connected, "
-            f"and this swarm stores {what} in a newer format",
-            remedy="upgrade and start it first (docs/operations/upgrades.md)",
-        )
-
-
-def _other_managers(view: View, leader_id: str) -> list[Node]:
-    """Return the nodes that receive the Raft log or are about to."""
-    return [
+def managers_lacking(view: View, leader_id: str, capability: Capability) -> list[Node]:
+    """Return the nodes that prevent the first use of a capability. The leader has it itself."""
+    lacking = [
         node
         for node in view.nodes
-        if node.id != leader_id
-        and (NODE_ROLE_MANAGER in {node.spec.role, node.role} or node.HasField("manager"))
+        if node.id != leader_id and _gets_raft_log(node) and capability.name not in _confirmed(node)
     ]
+    return [] if lacking and capability.name in required_capabilities(view) else lacking
+
+
+def require_can_manage(view: View, name: str, capabilities: Collection[str]) -> None:
+    """Raise WrongState unless a node with these capabilities can handle the swarm's state."""
+    if missing := sorted(required_capabilities(view).difference(capabilities)):
+        raise WrongState(
+            f"{name} cannot be a manager: it runs an older version or is not connected, and "
+            f"lacks capabilities that this swarm uses: {', '.join(missing)}",
+            remedy="upgrade and start it first (docs/operations/upgrades.md)",
+        )
+
+
+def required_capabilities(view: View) -> set[str]:
+    """Return what the state uses. Release 0.2 recorded nothing, so the rows are searched too."""
+    required = {name for cluster in view.clusters for name in cluster.required_capabilities}
+    for table, capabilities in _capabilities_by_table().items():
+        for capability in capabilities:
+            if capability.name not in required and _is_used(capability, table, view.table(table)):
+                required.add(capability.name)
+    return required
+
+
+def _capabilities_by_table() -> dict[str, list[Capability]]:
+    """Return, for each table, the capabilities that its rows can use and a node can lack."""
+    return {
+        schema.name: [
+            one
+            for one in CAPABILITIES.values()
+            if one is not BASE
+            and (schema.name in one.tables or can_have(schema.row.DESCRIPTOR, one.fields))
+        ]
+        for schema in SCHEMAS
+    }
+
+
+def _is_used(capability: Capability, table: str, rows: Iterable[Any]) -> bool:
+    return any(table in capability.tables or has_any(row, capability.fields) for row in rows)
+
+
+def _is_recorded(tx: Transaction, capability: Capability) -> bool:
+    """Also true for the transaction that creates the swarm, which has no other manager."""
+    clusters = (tx.clusters.find(stored.id) or stored for stored in tx.view.clusters)
+    return all(capability.name in cluster.required_capabilities for cluster in clusters)
+
+
+def _confirmed(node: Node) -> Collection[str]:
+    """Return a node's capabilities, without those that it may have lost since it reported them.
+
+    A node that is down or restarting may come back with an older release, but not with 0.1, which
+    cannot read its key.
+    """
+    is_current = is_ready(node) and not node.status.restart_announced_ms
+    return (capabilities_of if is_current else implied_capabilities)(node.description)
+
+
+def _gets_raft_log(node: Node) -> bool:
+    """Return whether a node is a manager, is about to become one, or is still being demoted."""
+    return NODE_ROLE_MANAGER in {node.spec.role, node.role} or node.HasField("manager")

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from swarmpy.core.cluster.capabilities import LARGE_WRITES, require_capability
 from swarmpy.errors import InvalidInput, WrongState
-from swarmpy.manager.version_gate import require_upgraded
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -32,8 +32,9 @@ def check_write_size(view: View, tx: Transaction, size_bytes: int) -> None:
             f"the change has {_mib(size_bytes)}, expected at most {_mib(WRITE_MAX_BYTES)}",
             remedy="split it into several smaller changes",
         )
-    require_upgraded(
+    require_capability(
         view.nodes.by("manager", "yes"),
+        LARGE_WRITES,
         f"write more than {OLD_WRITE_MAX_BYTES:,} bytes at once (this change has {size_bytes:,})",
     )
     growth_bytes = sum(tx.table(name).growth_bytes() for name in MEASURED_TABLES)
@@ -50,7 +51,7 @@ def check_write_size(view: View, tx: Transaction, size_bytes: int) -> None:
         )
     if stored_bytes > OLD_STORED_MAX_BYTES:
         operation = f"store more than {_mib(OLD_STORED_MAX_BYTES)} of configs, secrets and specs"
-        require_upgraded(view.nodes, operation)
+        require_capability(view.nodes, LARGE_WRITES, operation)
 
 
 def _mib(size_bytes: int) -> str:

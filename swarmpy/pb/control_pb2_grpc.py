@@ -49,6 +49,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.GetClusterRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Cluster.FromString,
                 _registered_method=True)
+        self.GetCapabilities = channel.unary_unary(
+                '/swarmpy.v1.Control/GetCapabilities',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesResponse.FromString,
+                _registered_method=True)
         self.UpdateCluster = channel.unary_unary(
                 '/swarmpy.v1.Control/UpdateCluster',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.UpdateClusterRequest.SerializeToString,
@@ -566,6 +571,13 @@ class ControlServicer:
 
     def GetCluster(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetCapabilities(self, request, context):
+        """Returns the leader's capabilities. A manager without this call has at most those of release 0.2.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -1222,6 +1234,11 @@ def add_ControlServicer_to_server(servicer, server):
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.GetClusterRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_objects__pb2.Cluster.SerializeToString,
             ),
+            'GetCapabilities': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetCapabilities,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesResponse.SerializeToString,
+            ),
             'UpdateCluster': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateCluster,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.UpdateClusterRequest.FromString,
@@ -1760,6 +1777,33 @@ class Control:
             '/swarmpy.v1.Control/GetCluster',
             swarmpy_dot_pb_dot_control__pb2.GetClusterRequest.SerializeToString,
             swarmpy_dot_pb_dot_objects__pb2.Cluster.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetCapabilities(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/GetCapabilities',
+            swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesResponse.FromString,
             options,
             channel_credentials,
             insecure,

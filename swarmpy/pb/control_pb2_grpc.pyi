@@ -44,6 +44,8 @@ class ControlStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ControlAsyncStub: ...
     GetCluster: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetClusterRequest, _objects_pb2.Cluster]
+    GetCapabilities: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetCapabilitiesRequest, _control_pb2.GetCapabilitiesResponse]
+    """Returns the leader's capabilities. A manager without this call has at most those of release 0.2."""
     UpdateCluster: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateClusterRequest, _objects_pb2.Cluster]
     GetUnlockKey: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetUnlockKeyRequest, _control_pb2.UnlockKey]
     RotateUnlockKey: _grpc.UnaryUnaryMultiCallable[_control_pb2.RotateUnlockKeyRequest, _control_pb2.UnlockKey]
@@ -184,6 +186,8 @@ class ControlStub:
 class ControlAsyncStub(ControlStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetCluster: _aio.UnaryUnaryMultiCallable[_control_pb2.GetClusterRequest, _objects_pb2.Cluster]  # type: ignore[assignment]
+    GetCapabilities: _aio.UnaryUnaryMultiCallable[_control_pb2.GetCapabilitiesRequest, _control_pb2.GetCapabilitiesResponse]  # type: ignore[assignment]
+    """Returns the leader's capabilities. A manager without this call has at most those of release 0.2."""
     UpdateCluster: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateClusterRequest, _objects_pb2.Cluster]  # type: ignore[assignment]
     GetUnlockKey: _aio.UnaryUnaryMultiCallable[_control_pb2.GetUnlockKeyRequest, _control_pb2.UnlockKey]  # type: ignore[assignment]
     RotateUnlockKey: _aio.UnaryUnaryMultiCallable[_control_pb2.RotateUnlockKeyRequest, _control_pb2.UnlockKey]  # type: ignore[assignment]
@@ -327,6 +331,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.GetClusterRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_objects_pb2.Cluster, _abc.Awaitable[_objects_pb2.Cluster]]: ...
+
+    @_abc_1.abstractmethod
+    def GetCapabilities(
+        self,
+        request: _control_pb2.GetCapabilitiesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.GetCapabilitiesResponse, _abc.Awaitable[_control_pb2.GetCapabilitiesResponse]]:
+        """Returns the leader's capabilities. A manager without this call has at most those of release 0.2."""
 
     @_abc_1.abstractmethod
     def UpdateCluster(

@@ -56,6 +56,7 @@ class JoinRequest(_message.Message):
     EXPIRED_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
     CSR_SIGNATURE_FIELD_NUMBER: _builtins.int
     PROTOCOLS_FIELD_NUMBER: _builtins.int
+    CAPABILITIES_FIELD_NUMBER: _builtins.int
     token_id: _builtins.str
     secret: _builtins.bytes
     csr_pem: _builtins.bytes
@@ -69,6 +70,10 @@ class JoinRequest(_message.Message):
     def protocols(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.ProtocolVersions]:
         """the joiner's; empty: version 1 of every protocol"""
 
+    @_builtins.property
+    def capabilities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the joiner's, as in NodeDescription"""
+
     def __init__(
         self,
         *,
@@ -79,10 +84,11 @@ class JoinRequest(_message.Message):
         expired_certificate_pem: _builtins.bytes = ...,
         csr_signature: _builtins.bytes = ...,
         protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
+        capabilities: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr_pem", b"csr_pem", "csr_signature", b"csr_signature", "expired_certificate_pem", b"expired_certificate_pem", "now_ms", b"now_ms", "protocols", b"protocols", "secret", b"secret", "token_id", b"token_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "csr_pem", b"csr_pem", "csr_signature", b"csr_signature", "expired_certificate_pem", b"expired_certificate_pem", "now_ms", b"now_ms", "protocols", b"protocols", "secret", b"secret", "token_id", b"token_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

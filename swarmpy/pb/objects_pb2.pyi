@@ -157,6 +157,7 @@ class Cluster(_message.Message):
     REMOVED_NODE_IDS_FIELD_NUMBER: _builtins.int
     GOSSIP_KEYS_FIELD_NUMBER: _builtins.int
     ACME_KEY_PEM_FIELD_NUMBER: _builtins.int
+    REQUIRED_CAPABILITIES_FIELD_NUMBER: _builtins.int
     CA_ROTATION_FIELD_NUMBER: _builtins.int
     KUBERNETES_FORMAT_FIELD_NUMBER: _builtins.int
     PUSHED_IMAGES_FORMAT_FIELD_NUMBER: _builtins.int
@@ -174,7 +175,7 @@ class Cluster(_message.Message):
     acme_key_pem: _builtins.bytes
     """the swarm's ACME account key; never returned by the control API"""
     kubernetes_format: _builtins.int
-    """Set by the first KubernetesObject, to its format. Older managers can then no longer join."""
+    """Set by the first KubernetesObject, to its format."""
     pushed_images_format: _builtins.int
     """the same for the first PushedImage"""
     @_builtins.property
@@ -186,6 +187,10 @@ class Cluster(_message.Message):
     @_builtins.property
     def gossip_keys(self) -> _types_pb2.GossipKeyRing:
         """never returned by the control API"""
+
+    @_builtins.property
+    def required_capabilities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The capabilities that the stored state has used, which every manager therefore needs."""
 
     @_builtins.property
     def ca_rotation(self) -> Global___CaRotation:
@@ -213,6 +218,7 @@ class Cluster(_message.Message):
         removed_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         gossip_keys: _types_pb2.GossipKeyRing | None = ...,
         acme_key_pem: _builtins.bytes = ...,
+        required_capabilities: _abc.Iterable[_builtins.str] | None = ...,
         ca_rotation: Global___CaRotation | None = ...,
         kubernetes_format: _builtins.int = ...,
         pushed_images_format: _builtins.int = ...,
@@ -221,7 +227,7 @@ class Cluster(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -364,6 +370,7 @@ class NodeDescription(_message.Message):
     SUBNETS_FIELD_NUMBER: _builtins.int
     PROTOCOLS_FIELD_NUMBER: _builtins.int
     MISSING_ADDRESSES_FIELD_NUMBER: _builtins.int
+    CAPABILITIES_FIELD_NUMBER: _builtins.int
     METRICS_ADDRESS_FIELD_NUMBER: _builtins.int
     INGRESS_PORTS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
@@ -401,6 +408,10 @@ class NodeDescription(_message.Message):
         """configured addresses that the host had and has lost"""
 
     @_builtins.property
+    def capabilities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """empty: those of release 0.1 or 0.2, according to `protocols`"""
+
+    @_builtins.property
     def ingress_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """it leaves these to a service that publishes them"""
 
@@ -420,12 +431,13 @@ class NodeDescription(_message.Message):
         subnets: _abc.Iterable[Global___NodeSubnet] | None = ...,
         protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
         missing_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        capabilities: _abc.Iterable[_builtins.str] | None = ...,
         metrics_address: _builtins.str = ...,
         ingress_ports: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

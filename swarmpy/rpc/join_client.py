@@ -17,6 +17,7 @@ from typing import Final
 
 from cryptography import x509
 
+from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import (
     InvalidInput,
@@ -154,6 +155,7 @@ async def _run_protocol(
         request.now_ms / 1000,
     )
     request.protocols.extend(to_wire(SUPPORTED))
+    request.capabilities.extend(sorted(CAPABILITIES))
     await write_frame(writer, request)
     response = await read_frame(reader, JoinResponse)
     if response.error:

@@ -47,6 +47,8 @@ class Store:
         self._guard = WriteGuard(self.view) if guarded else None
         self.observers: list[Callable[[Commit], None]] = []
         """Called from `apply` after each commit. Tests use them to check invariants."""
+        self.check: Callable[[Transaction], None] = lambda _tx: None
+        """Gets each transaction once it is decided. It may add to it, and raises to reject it."""
 
     @property
     def index(self) -> int:
@@ -70,10 +72,11 @@ class Store:
         """
         tx = Transaction(self.view)
         yield tx
+        self.check(tx)
         await self.commit(tx)
 
     async def commit(self, tx: Transaction, check_size: SizeCheck | None = None) -> None:
-        """Commit a transaction. Raises the same errors as `update`, and what `check_size` does."""
+        """Commit a transaction that has passed `check`. Raises as `update` and `check_size`."""
         transaction_id = self._ids.new_id()
         entry = tx.entry(transaction_id, int(self._clock.now() * 1000))
         if not entry:

@@ -205,9 +205,10 @@ class Transaction:
         """Return the write set of each changed table."""
         return [writer.write_set() for writer in self._changed()]
 
+    def changed_tables(self) -> list[str]:
+        """Return the names of the tables with changes, in the order of `SCHEMAS`."""
+        writers = vars(self)
+        return [name for name in BY_NAME if name in writers and writers[name].has_changes]
+
     def _changed(self) -> list[TableWriter[Any]]:
-        return [
-            writer
-            for writer in map(vars(self).get, BY_NAME)
-            if writer is not None and writer.has_changes
-        ]
+        return list(map(self.table, self.changed_tables()))

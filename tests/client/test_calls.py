@@ -148,7 +148,8 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert len((await client.ingress()).nodes) == 2
     assert "shop_web" in (await client.explain_url("shop.example/cart")).summary
     methods = {method.name for method in DESCRIPTOR.services_by_name["Control"].methods}
-    assert set(control.calls) == methods
+    # The SDK makes that call by itself; see tests/manager/test_version_gate.py.
+    assert set(control.calls) == methods - {"GetCapabilities"}
 
 
 async def test_a_volume_archive_that_was_damaged_in_transit_is_not_saved(

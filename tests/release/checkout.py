@@ -1,6 +1,6 @@
 """Unpacks the releases from git history, so that tests can run them beside the current code."""
 
-import atexit
+import contextlib
 import functools
 import shutil
 import subprocess
@@ -26,10 +26,17 @@ def release_tree(version: str = FIRST) -> Path:
         or subprocess.run(exists, capture_output=True, check=False).returncode
     ):
         pytest.skip(f"{NO_HISTORY}: commit {commit} needs a full clone")
-    tree = Path(tempfile.mkdtemp(prefix="swarmpy-release-"))
-    atexit.register(shutil.rmtree, tree, ignore_errors=True)
+    tree = ROOT / "build" / "releases" / commit  # kept, so that Python compiles it only once
+    if tree.exists():
+        return tree
+    tree.parent.mkdir(parents=True, exist_ok=True)
     archive = subprocess.run([*git, "archive", commit, "swarmpy"], capture_output=True, check=True)
-    subprocess.run(["tar", "-x", "-C", str(tree)], input=archive.stdout, check=True)
+    with tempfile.TemporaryDirectory(dir=tree.parent) as scratch:
+        unpacked = Path(scratch, commit)
+        unpacked.mkdir()
+        subprocess.run(["tar", "-x", "-C", str(unpacked)], input=archive.stdout, check=True)
+        with contextlib.suppress(OSError):  # another pytest process was faster
+            unpacked.rename(tree)
     return tree
 
 

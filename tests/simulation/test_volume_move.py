@@ -335,7 +335,8 @@ async def test_nodes_of_the_first_release_are_refused(scene):
         async with scene.swarm.stores()["m1"].update() as tx:
             with tx.nodes.edit(node_id) as node:
                 node.description.ClearField("protocols")
-        with pytest.raises(WrongState, match=f"run an older version.*{node_id}"):
+                node.description.ClearField("capabilities")
+        with pytest.raises(WrongState, match=f"capability volume-moves.*{node_id}"):
             await scene.move(node=target)
 
 

@@ -16,8 +16,14 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.local import unlock_key
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import plain
-from swarmpy.core.auth.pod_security import LEVELS, enforces_pod_security
-from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.core.auth.pod_security import LEVELS
+from swarmpy.core.cluster.capabilities import (
+    IMAGE_CLEANUP,
+    POD_SECURITY,
+    has_capability,
+    require_capability,
+)
+from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import ClusterSpec, ImageCleanupPolicy
 
 app = group_app("Manage swarm settings.")
@@ -155,11 +161,7 @@ def _update_settings(
 def _cleanup_policy(client: SyncClient, changes: dict[str, bool | float]) -> ImageCleanupPolicy:
     """Return the current policy with these fields changed. Raises WrongState."""
     managers = [node for node in client.nodes().nodes if node.HasField("manager")]
-    if old := [node.description.hostname for node in managers if not node.description.protocols]:
-        raise WrongState(
-            f"cannot configure image clean-up: manager {old[0]} runs an older version",
-            remedy="upgrade it first (docs/operations/upgrades.md)",
-        )
+    require_capability(managers, IMAGE_CLEANUP)
     policy = client.cluster().spec.image_cleanup
     for name, value in changes.items():
         setattr(policy, name, value)
@@ -182,7 +184,7 @@ def _shared_hosts(client: SyncClient, flags: UpdateFlags) -> list[str]:
 
 def _warn_about_old_managers(client: SyncClient) -> None:
     for node in client.nodes().nodes:
-        if node.HasField("manager") and not enforces_pod_security(node):
+        if node.HasField("manager") and not has_capability(node, POD_SECURITY):
             render.warn(
                 f"manager {node.description.hostname} runs an older version and enforces no "
                 "Pod Security Standard while it is the leader; upgrade it"

@@ -185,11 +185,6 @@ def runs_host_processes(node: Node) -> bool:
     return node.description.engine == "process"
 
 
-def enforces_pod_security(node: Node) -> bool:
-    """Return whether a node's version has these checks. Older versions report no protocols."""
-    return bool(node.description.protocols)
-
-
 def checks_image_user(task: Task) -> bool:
     """Return whether a task relies on its node to verify the user of an image."""
     if task.pod_security != RESTRICTED:

@@ -6,10 +6,12 @@ import asyncio
 import random
 import socket
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 
 import grpc
 import structlog
 
+from swarmpy.core.cluster.capabilities import require_known
 from swarmpy.core.cluster.keyring import KEY_BYTES
 from swarmpy.daemon.bootstrap_state import BootstrapState
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
@@ -26,7 +28,7 @@ from swarmpy.daemon.roles.gossip import GossipComponent, advertise_manager
 from swarmpy.daemon.roles.locked import NotLocked, serve_lock
 from swarmpy.daemon.roles.raft_port import RaftPort
 from swarmpy.daemon.roles.threads import LoopThread
-from swarmpy.daemon.settings import Settings
+from swarmpy.daemon.settings import Settings, record_capabilities
 from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.errors import NoLeader, NotLeader, SwarmPyError
 from swarmpy.ids import IdSource
@@ -217,6 +219,18 @@ class ManagerRole:
             for cluster in self._store.view.clusters:
                 self._removed_ids = self._removed_ids.union(cluster.removed_node_ids)
 
+    async def _record_capabilities(self) -> None:
+        """Raises WrongState if the swarm has begun to use something that this version lacks."""
+        recorded: set[str] = set()
+        async for _ in self._store.watch(("clusters",)):
+            clusters = self._store.view.clusters
+            required = {name for cluster in clusters for name in cluster.required_capabilities}
+            if required != recorded:
+                recorded = required
+                with suppress(OSError):  # a full disk; it is repeated at the next start
+                    record_capabilities(self._settings.state_dir, self._disk, required)
+                require_known(required, "the swarm's state")
+
     async def _run_components(self, bootstrap_state: BootstrapState | None) -> None:
         async with TaskGroup() as group:
             group.create_task(self._raft_loop.run(self._port.run()), name="cluster port")
@@ -227,6 +241,7 @@ class ManagerRole:
             group.create_task(rewrapper.run(), name="keys")
             group.create_task(self._maintain_membership(bootstrap_state), name="enter")
             group.create_task(self._follow_removals(), name="removals")
+            group.create_task(self._record_capabilities(), name="capabilities")
             advertising = advertise_manager(
                 self._neighbours, self._raft, self._settings.api_address
             )

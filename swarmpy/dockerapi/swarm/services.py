@@ -14,7 +14,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from swarmpy.client.client import Client
-from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
+from swarmpy.core.cluster.capabilities import SERVICE_DRY_RUN, has_capability
 from swarmpy.core.container.images import registry_name, registry_of, resolvable_images
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.validation.stack import validate_service
@@ -250,7 +250,7 @@ async def _log_in(
 async def _managers_support_dry_run(client: Client) -> bool:
     """A leader of the first release would ignore the flag and write the service."""
     managers = [node for node in (await client.nodes()).nodes if node.HasField("manager")]
-    return all(from_wire(node.description.protocols)[DISPATCHER].newest >= 2 for node in managers)
+    return all(has_capability(node, SERVICE_DRY_RUN) for node in managers)
 
 
 def parse_registry_auth(header: str, registry: str) -> tuple[str, str] | None:

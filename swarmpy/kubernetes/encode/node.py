@@ -88,7 +88,8 @@ def _node(swarm: ClusterView, node: Node) -> Object:
                 "architecture": description.platform.architecture,
                 "operatingSystem": description.platform.os,
                 "containerRuntimeVersion": "://".join(description.engine.split(" ", 1)),
-                "kubeletVersion": f"v{description.swarmpy_version}",
+                # Clients parse it as a semantic version: v0.3.0-dev0
+                "kubeletVersion": f"v{description.swarmpy_version}".replace(".dev", "-dev"),
             },
         },
     }

@@ -26,7 +26,6 @@ from swarmpy.manager.auth.credential_check import is_trusted
 from swarmpy.manager.auth.rbac import find_account, rights_of_user, user_of
 from swarmpy.manager.auth.service_accounts import account_named, new_claims
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.version_gate import require_upgraded
 from swarmpy.pb.control_pb2 import (
     AccountCredential,
     CertifyAccountRequest,
@@ -256,7 +255,6 @@ class Accounts:
         def decide(tx: Transaction) -> AccountCredential:
             view, now_ms = tx.view, self._ctx.now_ms
             account, found = _find_credential(view, request, now_ms)
-            require_upgraded(view.nodes.by("manager", "yes"), "revoke a credential")
             record = Credential(revoked_at_ms=now_ms)
             record.MergeFrom(found)  # keeps an earlier revocation time
             _store_credentials(

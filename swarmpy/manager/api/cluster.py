@@ -5,6 +5,7 @@ Cluster objects are returned without their private keys.
 
 from __future__ import annotations
 
+from swarmpy.core.cluster.capabilities import CA_ROTATION, CAPABILITIES, require_capability
 from swarmpy.core.cluster.settings import merge_settings
 from swarmpy.core.routes.host_certificates import directory_of
 from swarmpy.core.validation.route import validate_external_account
@@ -13,10 +14,11 @@ from swarmpy.errors import WrongState
 from swarmpy.manager.api.dashboard import change_dashboard
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import Send
-from swarmpy.manager.version_gate import require_upgraded, require_upgraded_managers
 from swarmpy.pb.control_pb2 import (
     BackupChunk,
     GetBackupRequest,
+    GetCapabilitiesRequest,
+    GetCapabilitiesResponse,
     GetClusterRequest,
     GetUnlockKeyRequest,
     RotateCaRequest,
@@ -41,6 +43,9 @@ class Clusters:
 
     async def get_cluster(self, _request: GetClusterRequest) -> Cluster:
         return _redacted((await self._ctx.read()).cluster)
+
+    async def get_capabilities(self, _request: GetCapabilitiesRequest) -> GetCapabilitiesResponse:
+        return GetCapabilitiesResponse(capabilities=sorted(CAPABILITIES))
 
     async def update_cluster(self, request: UpdateClusterRequest) -> Cluster:
         """Apply the fields that the request sets. If autolock is already on, its key is kept."""
@@ -70,8 +75,6 @@ class Clusters:
         old, new = cluster.spec.acme, request.settings.acme
         is_changed = old != new
         if request.HasField("acme_external_account"):
-            # An older manager would return the key, because it does not know the field.
-            require_upgraded_managers(tx.view, self._ctx.node_id, "set an external account")
             is_changed |= cluster.acme_external_account != request.acme_external_account
             cluster.acme_external_account.CopyFrom(request.acme_external_account)
         elif directory_of(old) != directory_of(new):
@@ -115,7 +118,7 @@ class Clusters:
         def decide(tx: Transaction) -> None:
             with tx.clusters.edit(tx.view.cluster.id) as cluster:
                 if not cluster.HasField("ca_rotation"):
-                    require_upgraded(tx.view.nodes, "rotate the CA")
+                    require_capability(tx.view.nodes, CA_ROTATION)
                     cluster.ca_rotation.CopyFrom(self._new_rotation(cluster))
                 if request.pause and cluster.ca_rotation.phase != CA_ROTATION_PHASE_TRUST:
                     raise WrongState(

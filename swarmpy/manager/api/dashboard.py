@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from swarmpy.core.cluster.capabilities import DASHBOARD, require_capability
 from swarmpy.core.cluster.dashboard import dashboard_route, dashboard_urls, port_of
 from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.core.routes.role import is_ingress_node
@@ -14,7 +15,6 @@ from swarmpy.manager.auth.dashboard_tickets import check_ticket, issue_ticket
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.events import node_display_name
 from swarmpy.manager.queries.route_status import certificate_problems
-from swarmpy.manager.version_gate import require_upgraded, require_upgraded_managers
 from swarmpy.pb.dashboard_pb2 import (
     CreateDashboardLinkRequest,
     DashboardLink,
@@ -104,11 +104,12 @@ def change_dashboard(
         _invalidate_tickets(ctx, cluster)
     if not settings.enabled:
         return
-    require_upgraded_managers(view, ctx.node_id, "enable the dashboard")
     _require_free_port(view, port_of(settings))
     if (route := dashboard_route(settings)) is None:
         return
-    require_upgraded(filter(is_ingress_node, view.nodes), "serve the dashboard through the ingress")
+    require_capability(
+        filter(is_ingress_node, view.nodes), DASHBOARD, "serve the dashboard through the ingress"
+    )
     host = settings.host.lower()
     for other in view.routes:
         if any(host == name.lower() for match in other.spec.matches for name in match.hosts):

@@ -21,7 +21,6 @@ from swarmpy.manager.events import node_display_name, record_node_event
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.removal import record_node_removal
-from swarmpy.manager.version_gate import require_can_manage
 from swarmpy.pb.control_pb2 import (
     ExplainNetworkRequest,
     ExplainNetworkResponse,
@@ -138,9 +137,6 @@ class Nodes:
                             node, volumes, tx.view.tasks.by("node_id", node.id)
                         )
                         apply_actions(tx, events, self._ctx.ids, self._ctx.now_ms)
-                if request.role == NODE_ROLE_MANAGER != node.spec.role:
-                    name = f"node {node_display_name(node)}"
-                    require_can_manage(tx.view, name, node.description.protocols)
                 if request.role:
                     node.spec.role = request.role
                 node.spec.name = request.name if request.HasField("name") else node.spec.name

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.core.allocator.volume_reattach import owner_id
+from swarmpy.core.cluster.capabilities import VOLUME_MOVES, has_capability, require_capability
 from swarmpy.core.model.volumes import is_before_switch, is_moving
 from swarmpy.core.volumes.move import begin, cancel
 from swarmpy.core.volumes.move_plan import check_movable, plan_move
@@ -11,7 +12,6 @@ from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.manager.version_gate import is_upgraded, require_upgraded, require_upgraded_managers
 from swarmpy.manager.volumes.controllers import cluster_state, volumes_of
 from swarmpy.pb.volume_move_pb2 import (
     MOVE_PHASE_COMPLETED,
@@ -53,13 +53,13 @@ class VolumeMoves:
                     phase=MOVE_PHASE_COMPLETED,
                 )
             operation = f"move volume {row.spec.name!r}"
-            require_upgraded_managers(view, ctx.node_id, operation)
-            require_upgraded(filter(None, (view.nodes.find(source_id), target)), operation)
+            ends = filter(None, (view.nodes.find(source_id), target))
+            require_capability(ends, VOLUME_MOVES, operation)
             avoided = {source_id, *(find_node(view, node).id for node in request.avoid)}
             targets = [
                 node
                 for node in (view.nodes if target is None else [target])
-                if node.id not in avoided and is_upgraded(node.description.protocols)
+                if node.id not in avoided and has_capability(node, VOLUME_MOVES)
             ]
             state = cluster_state(view, ctx.now_ms)
             plan = plan_move(row, targets, state, force=request.force)

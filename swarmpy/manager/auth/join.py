@@ -23,6 +23,7 @@ import structlog
 
 from swarmpy.core.auth.audit import ANONYMOUS, printable, set_outcome
 from swarmpy.core.auth.ca_rotation import other_root, trusted_roots
+from swarmpy.core.cluster.capabilities import CA_ROTATION, capabilities_of
 from swarmpy.core.cluster.protocol_versions import (
     SUPPORTED,
     from_wire,
@@ -45,7 +46,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.dispatcher.session import effective_role
 from swarmpy.manager.events import node_display_name, record_node_event
-from swarmpy.manager.version_gate import is_upgraded, require_can_manage
+from swarmpy.manager.version_gate import require_can_manage
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.join_pb2 import JoinOffer, JoinRequest, JoinResponse, QuorumMember
@@ -115,9 +116,10 @@ class Enrollment:
         """
         self._check_clock(request)
         is_rotating = self._ctx.store.view.cluster.HasField("ca_rotation")
-        if is_rotating and not is_upgraded(request.protocols):
+        if is_rotating and CA_ROTATION.name not in capabilities_of(request):
             raise WrongState(
-                "the swarm is rotating its CA, which this node's version does not support",
+                "the swarm is rotating its CA, and this node's version lacks the capability "
+                + CA_ROTATION.name,
                 remedy="upgrade this node, or join when the rotation has finished",
             )
         if request.expired_certificate_pem:
@@ -128,8 +130,6 @@ class Enrollment:
         ctx = self._ctx
         node_id = ctx.ids.new_id()
         role = usable_token(ctx.store.view, request, ctx.now_ms).role
-        if role == NODE_ROLE_MANAGER:
-            require_can_manage(ctx.store.view, "the joining node", request.protocols)
         require_compatible(
             protocols_with_leader(is_manager=role == NODE_ROLE_MANAGER),
             ("the joining node", from_wire(request.protocols)),
@@ -138,6 +138,8 @@ class Enrollment:
 
         def decide(tx: Transaction) -> JoinResponse:
             token = usable_token(tx.view, request, ctx.now_ms)
+            if role == NODE_ROLE_MANAGER:
+                require_can_manage(tx.view, "the joining node", capabilities_of(request))
             certificate_pem = sign_node_certificate(ctx, request.csr_pem, node_id, role)
             with tx.join_tokens.edit(token.id) as used:
                 used.uses_left -= 1

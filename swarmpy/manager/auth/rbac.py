@@ -272,6 +272,7 @@ def _on_images(verb: str, namespace: str) -> list[AccessQuestion]:
 
 REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "CheckAccess": lambda _view, _request: (),
+    "GetCapabilities": lambda _view, _request: (),
     "GetHealth": lambda _view, _request: (),  # the handler omits what the caller may not read
     "GetMetricHistory": _for_metric_history,
     # The caller gets a link only for itself, or for a token that it holds.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from swarmpy.core.cluster.capabilities import DISK_USAGE, has_capability
 from swarmpy.core.container.cleanup import (
     Workloads,
     expired_images,
@@ -21,7 +22,6 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.events import node_display_name
-from swarmpy.manager.version_gate import is_upgraded
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.storage_pb2 import (
@@ -168,8 +168,8 @@ class StorageBroker:
 def _unavailable_reason(node: Node) -> str:
     if node.status.state == NODE_STATE_DOWN:
         return "the node is down"
-    if not is_upgraded(node.description.protocols):
-        return "the node runs an older version of swarmpy; upgrade it"
+    if not has_capability(node, DISK_USAGE):
+        return f"the node runs an older version that lacks {DISK_USAGE.name}; upgrade it"
     return ""
 
 

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 
+from swarmpy.core.cluster.capabilities import TRANSFERS, require_capability
 from swarmpy.errors import NotFound, SwarmPyError, TimedOut, Unavailable
 from swarmpy.manager.auth.transfers import require_transfer_allowed
 from swarmpy.manager.cancel_scope import CancelScope
@@ -15,7 +16,6 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.events import node_display_name
 from swarmpy.manager.server import Send
-from swarmpy.manager.version_gate import require_upgraded
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.transfer_pb2 import TransferFrame, TransferRequest
 from swarmpy.rpc.peer import Peer
@@ -48,14 +48,14 @@ class TransferBroker:
 
         Raises:
             NotFound: there is no such node.
-            WrongState: it runs the first release.
+            WrongState: it lacks the capability.
             Unavailable: its agent is not connected.
             TimedOut: its agent did not attach in time.
         """
         node = self._ctx.store.view.nodes.get(node_id)
         if node is None:
             raise NotFound.named("node", node_id)
-        require_upgraded([node], "transfer images or volumes")
+        require_capability([node], TRANSFERS)
         name = f"node {node_display_name(node)}"
         request = TransferRequest(
             id=self._ctx.ids.new_id(), kind=kind, subject=subject, caller_id=caller_id

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import TypeVar, assert_never
 
-from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
+from swarmpy.core.cluster.capabilities import SUB_PATHS, has_capability
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
 from swarmpy.core.model.actions import (
@@ -142,7 +142,7 @@ def _may_ignore_sub_paths(tx: Transaction, task: Task, node_id: str) -> bool:
     has_sub_path = any(mount.sub_path for one in all_containers(task.spec) for mount in one.mounts)
     if node is None or not has_sub_path:
         return False
-    return from_wire(node.description.protocols)[DISPATCHER].newest < 2
+    return not has_capability(node, SUB_PATHS)
 
 
 R = TypeVar("R", Task, Service, Event)

@@ -1,4 +1,4 @@
-"""Rejects the session of a node that has no protocol version in common with the swarm."""
+"""Rejects the session of a node that lacks a common protocol version or a needed capability."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.core.cluster.capabilities import capabilities_of
 from swarmpy.core.cluster.protocol_versions import (
     GOSSIP,
     SUPPORTED,
@@ -21,9 +22,11 @@ from swarmpy.core.cluster.protocol_versions import (
 )
 from swarmpy.errors import WrongState
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.session import effective_role
 from swarmpy.manager.events import record_node_event
+from swarmpy.manager.version_gate import require_can_manage
 from swarmpy.pb.dispatcher_pb2 import Hello
-from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_DOWN
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.transaction import Transaction
 
@@ -48,9 +51,12 @@ class VersionCheck:
         Raises:
             WrongState: the node is incompatible. The reason is stored in its status.
         """
+        view, name = self._ctx.store.view, hello.description.hostname or peer.node_id
         supported = from_wire(hello.description.protocols)
         try:
-            self._check(peer, hello.description.hostname or peer.node_id, supported)
+            self._check(peer, name, supported)
+            if effective_role(view.nodes.get(peer.node_id)) == NODE_ROLE_MANAGER:
+                require_can_manage(view, f"node {name}", capabilities_of(hello.description))
         except WrongState as error:
             await self._record(peer, hello, error.message)
             raise

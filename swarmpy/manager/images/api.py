@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator, Callable
 
+from swarmpy.core.cluster.capabilities import PUSHED_IMAGES, require_capability
 from swarmpy.core.container.cleanup import image_key
 from swarmpy.core.container.pushed_images import (
     CHUNK_BYTES,
@@ -37,7 +38,6 @@ from swarmpy.manager.images.keeper import COPY_ATTEMPTS, can_store, next_frame
 from swarmpy.manager.images.queries import stack_id_of, used_in
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
-from swarmpy.manager.version_gate import require_upgraded, require_upgraded_managers
 from swarmpy.pb.images_pb2 import (
     ImageOffer,
     ListPushedImagesRequest,
@@ -55,7 +55,6 @@ from swarmpy.pb.objects_pb2 import Node
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
-PUSH = "push an image"
 IMAGES_MAX = 2000
 """Per namespace."""
 RESUME = "push again; the layers that arrived are not sent twice"
@@ -74,7 +73,7 @@ class PushedImages:
 
         Raises:
             InvalidInput: the name, the config or a layer is invalid.
-            WrongState: a node runs the first release, or none has an engine.
+            WrongState: a node lacks the capability, or none has an engine.
             CannotBePlaced: no node has the image's platform.
             StorageFull, Unavailable: no node could store it.
         """
@@ -95,14 +94,13 @@ class PushedImages:
         await send(PushImageResponse(result=result))
 
     def _enable(self, tx: Transaction, image: PushedImage) -> None:
-        """Record that the swarm has the table, which managers of the first release cannot read."""
+        """Check the namespace's limit, and record that the swarm has the table."""
         if len(tx.view.pushed_images.by("namespace", image.namespace)) >= IMAGES_MAX:
             raise InvalidInput(
                 f"namespace {image.namespace!r} has {IMAGES_MAX} images, which is the limit",
                 remedy="remove some: swarmpy image rm, or swarmpy system prune",
             )
         if not tx.view.cluster.pushed_images_format:
-            require_upgraded_managers(tx.view, self._ctx.node_id, PUSH)
             with tx.clusters.edit(tx.view.cluster.id) as cluster:
                 cluster.pushed_images_format = FORMAT
 
@@ -217,10 +215,10 @@ def _check_nodes(view: View, image: PushedImage) -> list[str]:
     nodes = list(filter(has_engine, view.nodes))
     if not nodes:
         raise WrongState(
-            f"cannot {PUSH}: no node has a container engine",
+            "cannot push an image: no node has a container engine",
             remedy="add a node that runs Docker",
         )
-    require_upgraded((node for node in nodes if not is_down(node)), PUSH)
+    require_capability((node for node in nodes if not is_down(node)), PUSHED_IMAGES)
     unable = [node for node in nodes if not can_run(node.description.platform, image.platform)]
     built_for = f"image {image.name} is for {platform_name(image.platform)}"
     platforms = sorted({platform_name(node.description.platform) for node in unable})

@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from swarmpy.core.cluster.capabilities import PUSHED_IMAGES, has_capability
 from swarmpy.core.container.pushed_images import (
     copy_candidates,
     has_engine,
@@ -24,7 +25,6 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
 from swarmpy.manager.events import node_display_name
 from swarmpy.manager.images.queries import as_source, expired_ids, stack_id_of
-from swarmpy.manager.version_gate import is_upgraded
 from swarmpy.pb.images_pb2 import ImageCopyReport, ImageSweep, ImageSweepReport
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.store.transaction import Transaction
@@ -45,7 +45,7 @@ COPY_ATTEMPTS = 3
 
 
 def can_store(node: Node) -> bool:
-    return has_engine(node) and is_upgraded(node.description.protocols)
+    return has_engine(node) and has_capability(node, PUSHED_IMAGES)
 
 
 async def next_frame(stream: TransferStream) -> bytes:

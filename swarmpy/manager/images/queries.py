@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
+from swarmpy.core.cluster.capabilities import PUSHED_IMAGES, has_capability
 from swarmpy.core.container.cleanup import MAX_AGE_S, Workloads
 from swarmpy.core.container.images import images_of
 from swarmpy.core.container.pushed_images import (
@@ -22,7 +23,6 @@ from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.model.volumes import is_before_switch
 from swarmpy.core.volumes.hold import writers
-from swarmpy.manager.version_gate import is_upgraded
 from swarmpy.pb.images_pb2 import PushedImage, ResolvedPushedImage
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER, TASK_STATE_RUNNING
@@ -78,7 +78,7 @@ def with_pushed_images(task: Task, view: View) -> Task:
         return task
     assigned, node = Task(), view.nodes.find(task.node_id)
     assigned.CopyFrom(task)
-    if node is not None and not is_upgraded(node.description.protocols):
+    if node is not None and not has_capability(node, PUSHED_IMAGES):
         # The first release would pull a public image of the same name. This way it rejects the
         # task, with the notice in its message.
         for container in all_containers(assigned.spec):

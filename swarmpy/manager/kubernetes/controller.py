@@ -16,6 +16,7 @@ from typing import Final
 import structlog
 
 from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.cluster.capabilities import KUBERNETES_OBJECTS
 from swarmpy.core.model.kubernetes_object import TABLE, display_name
 from swarmpy.errors import (
     Conflict,
@@ -31,6 +32,7 @@ from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
 from swarmpy.manager.kubernetes.apply import NativeChanges, has_finalizers, needs_apply, set_waiting
+from swarmpy.manager.kubernetes.authors import MIGRATED
 from swarmpy.manager.kubernetes.derived import (
     KIND_OF_TABLE,
     TABLE_OF_KIND,
@@ -45,7 +47,7 @@ from swarmpy.manager.kubernetes.permissions import (
     derivation_permissions,
     rights_of_author,
 )
-from swarmpy.manager.version_gate import can_store_kubernetes_objects
+from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.objects_pb2 import KubernetesAuthor, KubernetesObject
 from swarmpy.rpc.call_warnings import handled_by
 from swarmpy.store.transaction import Transaction
@@ -80,7 +82,8 @@ class KubernetesController:
         """Reconcile until cancelled."""
         ctx = self._ctx
         await ctx.store.until(
-            lambda view: can_store_kubernetes_objects(view, ctx.node_id), ("nodes", "clusters")
+            lambda view: not managers_lacking(view, ctx.node_id, KUBERNETES_OBJECTS),
+            ("nodes", "clusters"),
         )
         with ctx.store.watching((TABLE, *TABLE_OF_KIND.values())) as watch, handled_by(_ignore):
             while True:
@@ -294,6 +297,8 @@ def _least_privileged(view: View, row: KubernetesObject) -> KubernetesAuthor:
 
 def _failure_text(row: KubernetesObject, error: SwarmPyError) -> str:
     if isinstance(error, PermissionDenied):
+        if list(row.authors) == [MIGRATED]:
+            return f"{error.message} (it was migrated; apply its manifest again)"
         users = ", ".join(author.user for author in row.authors if author.user)
         if users:
             return (

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from swarmpy.core.cluster.capabilities import KUBERNETES_OBJECTS
 from swarmpy.core.model.kubernetes_object import FORMAT, Object, encode_object, key_of
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.kubernetes.apply import record_format
 from swarmpy.manager.kubernetes.authors import MIGRATED
 from swarmpy.manager.kubernetes.derived import (
     KIND_OF_TABLE,
@@ -23,7 +25,7 @@ from swarmpy.manager.kubernetes.derived import (
     specs_in,
 )
 from swarmpy.manager.kubernetes.interface import KubernetesBackend, ObjectSet
-from swarmpy.manager.version_gate import can_store_kubernetes_objects, enable_kubernetes_objects
+from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.objects_pb2 import KubernetesObject
 from swarmpy.store.transaction import Transaction
 
@@ -43,7 +45,7 @@ def migrate(
     """
     view, objects = tx.view, ObjectSet(tx.view)
     unmigrated = list(backend.unmigrated(view, namespace))
-    if not unmigrated or not can_store_kubernetes_objects(view, ctx.node_id):
+    if not unmigrated or managers_lacking(view, ctx.node_id, KUBERNETES_OBJECTS):
         return 0
     for obj in unmigrated:
         row = _new_row(ctx, backend, obj, objects)
@@ -54,7 +56,7 @@ def migrate(
         if count >= ROWS_MAX or tx.is_full:
             break
         if _adopt(backend, row, objects):
-            enable_kubernetes_objects(tx, ctx.node_id)
+            record_format(tx)
             tx.kubernetes_objects.create(row)
             count += 1
     return count

@@ -30,7 +30,13 @@ from swarmpy.manager.api.stacks import StackChanges
 from swarmpy.manager.auth.admission import admit
 from swarmpy.manager.auth.rbac import required_permissions
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.kubernetes.apply import NativeChanges, has_finalizers, needs_apply, set_waiting
+from swarmpy.manager.kubernetes.apply import (
+    NativeChanges,
+    has_finalizers,
+    needs_apply,
+    record_format,
+    set_waiting,
+)
 from swarmpy.manager.kubernetes.authors import add_author, current_author
 from swarmpy.manager.kubernetes.interface import Derivation, KubernetesBackend, ObjectSet
 from swarmpy.manager.kubernetes.permissions import (
@@ -38,7 +44,6 @@ from swarmpy.manager.kubernetes.permissions import (
     derivation_permissions,
     require_verb,
 )
-from swarmpy.manager.version_gate import enable_kubernetes_objects
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     DeleteObjectsRequest,
@@ -120,7 +125,7 @@ class _Batch:
         writes = self._request.writes
         _reject_duplicates(self._request)
         if any(not write.delete for write in writes):
-            enable_kubernetes_objects(self._tx, self._ctx.node_id)
+            record_format(self._tx)
         outcomes: dict[int, tuple[str, KubernetesObject | None]] = {}
         for index in sorted(range(len(writes)), key=lambda index: _order(writes[index])):
             write = writes[index]

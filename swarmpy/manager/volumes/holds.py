@@ -22,7 +22,6 @@ from swarmpy.core.volumes.hold import check_available, writers
 from swarmpy.errors import SwarmPyError, Unavailable, WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.events import node_display_name
-from swarmpy.manager.version_gate import require_upgraded_managers
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_move_pb2 import VolumeHold
 from swarmpy.store.transaction import Transaction
@@ -48,8 +47,6 @@ class Hold:
 
         def decide(tx: Transaction) -> None:
             row = tx.view.volumes.get(self._volume_id)
-            operation = f"start a {self._purpose} of volume {row.spec.name!r}"
-            require_upgraded_managers(tx.view, self._ctx.node_id, operation)
             check_available(row)
             hold = VolumeHold(
                 owner_id=self.owner_id,

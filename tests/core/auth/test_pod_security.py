@@ -187,7 +187,7 @@ def test_a_task_is_placed_only_on_nodes_that_enforce_its_level(level, engine, is
     node.description.engine = engine
     node.description.ClearField("protocols")
     if not is_released:
-        node.description.protocols.add(protocol="dispatcher")
+        node.description.protocols.add(protocol="dispatcher", min_version=1, max_version=2)
     need = TaskRequirements.of(
         Task(pod_security=level, spec={"containers": [{"run_as_non_root": True}]})
     )

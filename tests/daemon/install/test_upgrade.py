@@ -144,6 +144,8 @@ def test_an_unsafe_upgrade_needs_force(node, change, message):
         ("0.7.0", "1.0.2", True),
         ("", "0.9.0", True),
         ("0.1.0", "0.3.0", False),
+        ("0.2.0", "0.3.0.dev0", True),
+        ("0.1.0", "0.3.0.dev0+1a2b3c4d", False),
         ("0.7.0", "1.1.0", False),
         ("1.0.0", "3.0.0", False),
     ],

@@ -66,7 +66,9 @@ def test_a_host_of_the_first_release_is_upgraded_and_adopted(machines):
     too_old = laptop.swarmpy("node", "ls", SWARMPY_HOST="ssh://root@h2", code=1).stderr
     assert "swarmpy machine upgrade" in too_old
 
-    upgraded = laptop.swarmpy("machine", "upgrade", "root@h2", "--no-compile", "--monitor", "1s")
+    upgrade = ("machine", "upgrade", "root@h2", "--no-compile", "--monitor", "1s")
+    assert "more than one minor version" in laptop.swarmpy(*upgrade, code=1).stderr
+    upgraded = laptop.swarmpy(*upgrade, "--force")
     assert f"runs {__version__} (was 0.1.0)" in upgraded.stderr
     laptop.swarmpy("machine", "init", "root@h2")
     [node] = json.loads(laptop.swarmpy("machine", "ls", "-o", "json").stdout)

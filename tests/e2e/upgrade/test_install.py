@@ -137,7 +137,9 @@ def installed_beside_the_first_release(swarm):
 @pytest.mark.long
 def test_a_host_of_the_first_release_is_moved_to_the_new_layout_and_uninstalled(swarm):
     host, tasks = installed_beside_the_first_release(swarm)
-    assert f"runs {__version__} (was 0.1.0)" in host.swarmpy("upgrade", "--monitor", "1s")
+    assert "this node runs 0.1.0" in host.swarmpy("upgrade", code=1)
+    host.swarmpy("stop", "--state-dir", host.state_dir)
+    assert f"runs {__version__}" in host.swarmpy("upgrade", "--force", "--monitor", "1s")
     assert node_version(host) == __version__
     assert len(tasks) == 1
     assert swarm.task_pids(1) == tasks
@@ -152,13 +154,13 @@ def test_going_back_to_the_first_release_works_until_the_state_is_converted(swar
     [package] = host.prefix.glob("current/lib/*/site-packages/swarmpy")
     early, late = "    tune_gc()\n", '        log.info("node_started"'
     edit(package / "daemon" / "__main__.py", early, "    1 / 0\n")
-    assert "the node runs 0.1.0 again" in host.swarmpy("upgrade", code=4)
+    assert "the node runs 0.1.0 again" in host.swarmpy("upgrade", "--force", code=4)
     swarm.until_ready(1, managers=1, nodes=1)
     assert node_version(host) == "0.1.0"
 
     edit(package / "daemon" / "__main__.py", "    1 / 0\n", early)
     edit(package / "daemon" / "node.py", late, f"        1 / 0\n{late}")
-    assert "going back is impossible" in host.swarmpy("upgrade", code=1)
+    assert "going back is impossible" in host.swarmpy("upgrade", "--force", code=1)
 
     edit(package / "daemon" / "node.py", "        1 / 0\n", "")
     host.swarmpy("upgrade", "--force", "--monitor", "1s")

@@ -1,4 +1,4 @@
-"""Pods of the release survive the upgrade, and the data of their subPaths stays where it is."""
+"""Pods of release 0.1 survive the upgrade, and the data of their subPaths stays where it is."""
 
 import pytest
 

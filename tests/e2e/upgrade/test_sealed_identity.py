@@ -1,4 +1,4 @@
-"""A node of the release seals its TLS key at the first start, and its users keep working."""
+"""A node of release 0.1 seals its TLS key at the first start, and its users keep working."""
 
 import shutil
 

@@ -1,4 +1,4 @@
-"""A worker keeps its task through restarts while its manager still runs the release."""
+"""A worker keeps its task through restarts while its manager still runs release 0.1."""
 
 import contextlib
 import json

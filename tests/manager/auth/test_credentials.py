@@ -14,9 +14,10 @@ from swarmpy.manager.auth.credential_check import (
 )
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import Account, Credential
-from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_UNSPECIFIED
 from swarmpy.rpc.peer import peer_of_certificate
 from swarmpy.security.certificates import new_key_and_csr, read_certificate
+from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, manager_peer, put
 
 
@@ -104,8 +105,8 @@ async def test_an_invalid_request_revokes_nothing(ctx):
     ]:
         with pytest.raises(error):
             await revoke(ctx, **fields)
-    await set_protocols(ctx, [])
-    with pytest.raises(WrongState, match=r"older version.*m1"):
+    await put(ctx.store, nodes=[builders.node("m2", role=NODE_ROLE_MANAGER)])
+    with pytest.raises(WrongState, match=r"capability credential-revocation.*: m2"):
         await revoke(ctx, id=certificate.serial)
     assert await listed(ctx) == {certificate.serial: False}
 

@@ -15,6 +15,7 @@ from swarmpy.agent.images import service
 from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
+from swarmpy.core.cluster.capabilities import RELEASE_0_1
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.container.images import bind_pushed_images
 from swarmpy.core.container.pushed_images import engine_reference
@@ -375,11 +376,11 @@ async def test_nodes_of_the_first_release_get_no_pushed_image(swarm):
     await swarm.deploy()
     await swarm.edit_node("w3", lambda node: node.description.ClearField("protocols"))
 
-    with pytest.raises(WrongState, match="older version or have never connected: w3"):
+    with pytest.raises(WrongState, match=r"capability pushed-images, .*: w3"):
         await swarm.push(TWO)
     assert (await swarm.assign("w3")).spec.containers[0].image == UPGRADE_NOTICE
-    with pytest.raises(WrongState, match="stores pushed images"):
-        require_can_manage(swarm.store.view, "w3", [])
+    with pytest.raises(WrongState, match=r"this swarm uses: .*pushed-images"):
+        require_can_manage(swarm.store.view, "w3", RELEASE_0_1)
 
 
 async def test_nothing_is_stored_while_a_manager_runs_the_first_release(swarm):

@@ -269,5 +269,5 @@ async def test_nothing_is_stored_while_a_manager_is_old():
 
 
 async def test_an_old_node_cannot_become_a_manager_afterwards(swarm):
-    with pytest.raises(WrongState, match="cannot become a manager"):
+    with pytest.raises(WrongState, match="cannot be a manager"):
         await swarm.admin.update_node("w1", role=NODE_ROLE_MANAGER)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from swarmpy.core.auth.pod_security import enforces_pod_security, runs_host_processes
+from swarmpy.core.auth.pod_security import runs_host_processes
+from swarmpy.core.cluster.capabilities import POD_SECURITY, has_capability
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.node_info import NodeInfo
 
@@ -18,7 +19,7 @@ class PodSecurity(Filter):
     def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
         if runs_host_processes(info.node):
             return False
-        return not requirements.checks_image_user or enforces_pod_security(info.node)
+        return not requirements.checks_image_user or has_capability(info.node, POD_SECURITY)
 
     def describe(self, requirements: TaskRequirements) -> str:
         return f"a container engine for the {requirements.pod_security} Pod Security Standard"

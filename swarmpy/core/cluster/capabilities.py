@@ -1,0 +1,153 @@
+"""The registry of capabilities: named features that a node's version either has or lacks.
+
+A feature that an older node would ignore or misread gets an entry here, and its code calls
+`require_capability` for the nodes that take part. The tables and fields that an entry lists need no
+such call. They are checked
+
+- by the leader before it stores them (manager/version_gate.py),
+- by a follower before it forwards a request that has them (manager/forwarding.py), and
+- by the SDK before it sends such a request (client/connection.py).
+
+Names are sent and stored, so a released one never changes. Neither do its tables and fields, which
+older nodes that advertise the name would not know: an extension is a new capability.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
+from swarmpy.errors import WrongState
+from swarmpy.pb.join_pb2 import JoinRequest
+from swarmpy.pb.objects_pb2 import Node, NodeDescription
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Capability:
+    """A feature, and the stored or requested data that a manager without it would mishandle."""
+
+    name: str
+    description: str
+    """What it allows. It follows "cannot" in error messages."""
+    tables: tuple[str, ...] = ()
+    fields: tuple[str, ...] = ()
+    """Each is "Message.field" or "Enum.VALUE", and counts wherever a row or a request has it."""
+
+
+CAPABILITIES: Final[dict[str, Capability]] = {}
+"""Everything that this version has, by name."""
+
+
+def _register(
+    name: str, description: str, *, tables: tuple[str, ...] = (), fields: tuple[str, ...] = ()
+) -> Capability:
+    assert name not in CAPABILITIES, f"capability {name} is registered twice"
+    CAPABILITIES[name] = Capability(name, description, tables, fields)
+    return CAPABILITIES[name]
+
+
+BASE: Final = _register(
+    "base",
+    "run a swarm",
+    tables=(
+        "accounts", "certificates", "clusters", "configs", "cron_jobs", "events", "join_tokens",
+        "load_balancers", "network_policies", "networks", "nodes", "registry_credentials",
+        "revisions", "role_bindings", "roles", "routes", "secrets", "services", "stack_revisions",
+        "stacks", "tasks", "volumes",
+    ),
+)  # fmt: skip
+ACME_EXTERNAL_ACCOUNT: Final = _register(
+    "acme-external-account",
+    "set an ACME external account",
+    # A manager that does not know the field would return its key to clients.
+    fields=("Cluster.acme_external_account", "UpdateClusterRequest.acme_external_account"),
+)
+CA_ROTATION: Final = _register("ca-rotation", "rotate the CA", fields=("Cluster.ca_rotation",))
+CREDENTIAL_REVOCATION: Final = _register(
+    "credential-revocation", "revoke a credential", fields=("Credential.revoked_at_ms",)
+)
+DASHBOARD: Final = _register(
+    "dashboard", "enable the dashboard", fields=("DashboardSettings.enabled",)
+)
+DISK_USAGE: Final = _register("disk-usage", "report disk usage or prune")
+IMAGE_CLEANUP: Final = _register("image-cleanup", "configure image clean-up")
+IMPERSONATION: Final = _register("impersonation", "impersonate a user")
+KUBERNETES_ADDRESS: Final = _register("kubernetes-address", "report the Kubernetes API's address")
+KUBERNETES_OBJECTS: Final = _register(
+    "kubernetes-objects",
+    "write Kubernetes objects",
+    tables=("kubernetes_objects",),
+    fields=("Cluster.kubernetes_format", "WriteKubernetesObjectsRequest.writes"),
+)
+LARGE_WRITES: Final = _register("large-writes", "write or store large objects")
+POD_SECURITY: Final = _register("pod-security", "enforce Pod Security Standards")
+PUSHED_IMAGES: Final = _register(
+    "pushed-images",
+    "push an image",
+    tables=("pushed_images",),
+    fields=("Cluster.pushed_images_format",),
+)
+SERVICE_DRY_RUN: Final = _register("service-dry-run", "check a service without writing it")
+SUB_PATHS: Final = _register("sub-paths", "mount a sub-path of a volume")
+TRANSFERS: Final = _register("transfers", "transfer images or volumes")
+VOLUME_HOLDS: Final = _register(
+    "volume-holds", "back up, restore or hold a volume", fields=("Volume.hold",)
+)
+VOLUME_MOVES: Final = _register("volume-moves", "move a volume", fields=("Volume.move",))
+
+RELEASE_0_1: Final = frozenset({"base"})
+RELEASE_0_2: Final = RELEASE_0_1 | {
+    "acme-external-account", "ca-rotation", "credential-revocation", "dashboard", "disk-usage",
+    "image-cleanup", "impersonation", "kubernetes-address", "kubernetes-objects", "large-writes",
+    "pod-security", "pushed-images", "service-dry-run", "sub-paths", "transfers", "volume-holds",
+    "volume-moves",
+}  # fmt: skip
+"""What the two releases have that advertise nothing. These sets never change."""
+
+
+def capabilities_of(node: NodeDescription | JoinRequest) -> Collection[str]:
+    """Return the names of what a node has. One that has never connected counts as 0.1."""
+    return node.capabilities or implied_capabilities(node)
+
+
+def implied_capabilities(node: NodeDescription | JoinRequest) -> frozenset[str]:
+    """Return what every release with the node's protocol versions has."""
+    return RELEASE_0_2 if from_wire(node.protocols)[DISPATCHER].newest >= 2 else RELEASE_0_1
+
+
+def has_capability(node: Node, capability: Capability) -> bool:
+    return capability.name in capabilities_of(node.description)
+
+
+def require_capability(nodes: Iterable[Node], capability: Capability, operation: str = "") -> None:
+    """Raise WrongState, naming the nodes, unless all have the capability.
+
+    `operation` replaces the capability's description in the message.
+    """
+    if lacking := [node for node in nodes if not has_capability(node, capability)]:
+        names = (node.description.hostname or node.id for node in lacking)
+        raise missing_capability(names, capability, operation)
+
+
+def missing_capability(
+    node_names: Iterable[str], capability: Capability, operation: str = ""
+) -> WrongState:
+    """Return the error for nodes that lack a capability."""
+    return WrongState(
+        f"cannot {operation or capability.description}: these nodes lack the capability "
+        f"{capability.name}, because they run an older version or are not connected: "
+        + ", ".join(sorted(node_names)),
+        remedy="upgrade and start them (docs/operations/upgrades.md), "
+        "or remove them: swarmpy node rm",
+    )
+
+
+def require_known(required: Iterable[str], holder: str) -> None:
+    """Raise WrongState if this version lacks a capability that the state in `holder` uses."""
+    if unknown := sorted(set(required) - CAPABILITIES.keys()):
+        raise WrongState(
+            f"{holder} uses capabilities that this version of SwarmPy lacks: {', '.join(unknown)}",
+            remedy="use the newer version; see docs/operations/upgrades.md",
+        )

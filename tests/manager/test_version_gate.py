@@ -1,0 +1,160 @@
+"""One registry entry keeps a later feature away from managers of release 0.2, on every path."""
+
+import grpc
+import pytest
+
+from swarmpy.client.client import Client
+from swarmpy.client.connection import Connection
+from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_2, Capability
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
+from swarmpy.errors import WrongState
+from swarmpy.manager.api.cluster import Clusters
+from swarmpy.pb.control_pb2 import CreateConfigRequest
+from swarmpy.pb.objects_pb2 import Config, Node, Volume
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NODE_STATE_DOWN
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
+from swarmpy.testing import builders
+from tests.manager.fake_agent import FakeAgent
+from tests.manager.one_manager import hello, leader_context, manager_peer, put
+from tests.manager.stopped_clock import settle
+from tests.manager.two_managers import control, two_managers
+
+LATER = Capability("config-labels", "label a config", fields=("ConfigSpec.labels",))
+"""It pretends that release 0.2 does not know this field."""
+REFUSAL = "cannot label a config: these nodes lack the capability config-labels, .*: "
+NEW = [*RELEASE_0_2, LATER.name]
+
+
+@pytest.fixture(autouse=True)
+def later_feature(monkeypatch):
+    monkeypatch.setitem(CAPABILITIES, LATER.name, LATER)
+
+
+def node(node_id, capabilities=(), role=NODE_ROLE_MANAGER):
+    """Return a ready node, of release 0.2 unless it has capabilities."""
+    row = builders.node(node_id, role=role)
+    row.description.protocols.extend(to_wire(SUPPORTED))
+    row.description.capabilities.extend(capabilities)
+    return row
+
+
+def labelled(config_id="c"):
+    return Config(id=config_id, spec={"name": config_id, "labels": {"a": "b"}})
+
+
+async def leader_with(*nodes):
+    ctx = await leader_context()
+    await put(ctx.store, nodes=nodes)
+    return ctx
+
+
+def promote(node_id):
+    def decide(tx):
+        with tx.nodes.edit(node_id) as row:
+            row.spec.role = NODE_ROLE_MANAGER
+
+    return decide
+
+
+async def test_a_handler_a_plan_and_a_controller_are_refused_while_a_manager_lacks_it():
+    ctx = await leader_with(node("m2"), node("m3", NEW), node("w1", role=NODE_ROLE_WORKER))
+    for write in (ctx.write, ctx.dry_run):
+        with pytest.raises(WrongState, match=REFUSAL + "m2(?!,)"):
+            await write(lambda tx: tx.configs.create(labelled()))
+    with pytest.raises(WrongState, match=REFUSAL):
+        await put(ctx.store, configs=[labelled()])
+    await put(ctx.store, configs=[Config(id="plain")])
+    assert [row.id for row in ctx.store.view.configs] == ["plain"]
+    assert ctx.store.view.cluster.required_capabilities == []
+
+
+@pytest.mark.parametrize("status", [{"state": NODE_STATE_DOWN}, {"restart_announced_ms": 1}])
+async def test_a_manager_that_may_have_been_downgraded_is_believed_only_up_to_0_2(status):
+    absent = node("m2", NEW)
+    absent.status.MergeFrom(type(absent.status)(**status))
+    ctx = await leader_with(absent)
+    with pytest.raises(WrongState, match=REFUSAL + "m2"):
+        await put(ctx.store, configs=[labelled()])
+    await put(ctx.store, volumes=[Volume(id="v", hold={"owner_id": "backup"})])
+    assert ctx.store.view.cluster.required_capabilities == ["volume-holds"]
+
+
+async def test_after_the_first_use_an_absent_manager_prevents_no_write():
+    ctx = await leader_with(node("m2", NEW))
+    await put(ctx.store, configs=[labelled("first"), labelled("second")])
+    await put(ctx.store, nodes=[Node(id="joining", role=NODE_ROLE_MANAGER)])
+    await put(ctx.store, configs=[labelled("third")])
+    assert ctx.store.view.cluster.required_capabilities == [LATER.name]
+
+
+async def test_only_a_node_with_what_the_state_has_used_is_promoted():
+    ctx = await leader_with(node("old", role=NODE_ROLE_WORKER), node("new", NEW, NODE_ROLE_WORKER))
+    await put(ctx.store, configs=[labelled()])
+    await ctx.write(lambda tx: tx.configs.delete("c"))  # the Raft log still has it
+    with pytest.raises(WrongState, match=r"node old cannot be a manager: .* uses: config-labels"):
+        await ctx.write(promote("old"))
+    await ctx.write(promote("new"))
+
+
+async def test_what_release_0_2_stored_counts_although_it_is_not_recorded():
+    ctx = await leader_with(builders.node("first-release"))
+    check, ctx.store.check = ctx.store.check, lambda _tx: None
+    await put(ctx.store, volumes=[Volume(id="v", move={"id": "1"})])
+    ctx.store.check = check
+    with pytest.raises(WrongState, match="this swarm uses: volume-moves"):
+        await ctx.write(promote("first-release"))
+    await put(ctx.store, nodes=[Node(id="joining", role=NODE_ROLE_MANAGER)])
+    await put(ctx.store, volumes=[Volume(id="w", move={"id": "2"})])
+
+
+async def test_a_downgraded_manager_is_marked_incompatible(swarm):
+    store = swarm.ctx.store
+    await put(store, nodes=[node("m9", NEW)])
+    async with store.update() as tx:
+        with tx.clusters.edit("c1") as cluster:
+            cluster.required_capabilities.append(LATER.name)
+    message, agent = hello("m9", manager=True), FakeAgent(manager_peer("m9"))
+    message.description.protocols.extend(to_wire(SUPPORTED))
+    agent.send(hello=message)
+    swarm.run(agent.run_session(swarm.agents, swarm.leader_state))
+    await settle()
+    stored = store.view.nodes.get("m9")
+    assert "this swarm uses: config-labels" in stored.status.incompatibility
+    assert (stored.description.capabilities, agent.received) == ([], [])
+
+
+async def advertise(managers, **capabilities):
+    async with managers.stores["m1"].update() as tx:
+        for node_id, names in capabilities.items():
+            with tx.nodes.edit(node_id) as row:
+                row.description.CopyFrom(node(node_id, names).description)
+
+
+async def test_a_follower_does_not_forward_the_field_to_an_older_leader():
+    async with two_managers() as managers, managers.channel("m2") as channel:
+        await advertise(managers, m1=(), m2=NEW)
+        create = control(channel).CreateConfig
+        await create(CreateConfigRequest(spec={"name": "plain", "data": b"x"}))
+        request = CreateConfigRequest(spec={"name": "new", "data": b"x", "labels": {"a": "b"}})
+        with pytest.raises(WrongState, match=REFUSAL + "m1"), convert_grpc_errors():
+            await create(request)
+        await advertise(managers, m1=NEW)
+        assert (await create(request)).spec.labels == {"a": "b"}
+
+
+async def test_the_sdk_does_not_send_the_field_to_an_older_leader(monkeypatch):
+    async def unimplemented(_self, _request):
+        raise WrongState("the node does not support this call")
+
+    async def create_on_leader():
+        async with two_managers() as managers:
+            await advertise(managers, m1=(), m2=NEW)
+            connection = Connection([managers.addresses["m1"]], grpc.aio.insecure_channel)
+            async with Client(connection) as client:
+                await client.create_config("plain", b"x")
+                return await client.create_config("new", b"x", labels={"a": "b"})
+
+    assert (await create_on_leader()).spec.labels == {"a": "b"}
+    monkeypatch.setattr(Clusters, "get_capabilities", unimplemented)
+    with pytest.raises(WrongState, match=REFUSAL + "m1"):
+        await create_on_leader()

@@ -1,0 +1,99 @@
+"""Whatever is new in a stored row or a request is tied to a capability, or is safe to ignore."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+from google.protobuf.descriptor_pool import DescriptorPool
+
+from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_1, RELEASE_0_2
+from swarmpy.core.model.field_search import PACKAGE_PREFIX, names_in
+from swarmpy.pb import control_pb2
+from swarmpy.store.tables import SCHEMAS
+from tests.release.checkout import environment_for, release_tree
+
+SAFE_TO_IGNORE = {
+    "Cluster.required_capabilities": "0.2 keeps it, and cannot run once it names what 0.2 lacks",
+    "NodeDescription.capabilities": "0.2 replaces the whole description, so it cannot get stale",
+}
+"""New fields and enum values that a manager of release 0.2 may ignore -> why.
+
+Such a manager keeps an unknown field when it edits a row, and drops it when it rebuilds the
+message. It never acts on the field, and returns it to clients without redaction.
+"""
+PRINT_DESCRIPTORS = """
+import sys
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+from swarmpy.pb import control_pb2, transaction_pb2
+files, seen = FileDescriptorSet(), set()
+def add(file):
+    if file not in seen:
+        seen.add(file)
+        for dependency in file.dependencies:
+            add(dependency)
+        file.CopyToProto(files.file.add())
+add(control_pb2.DESCRIPTOR)
+add(transaction_pb2.DESCRIPTOR)
+sys.stdout.buffer.write(files.SerializeToString())
+"""
+CONTROL = control_pb2.DESCRIPTOR.services_by_name["Control"]
+
+
+def descriptors_of(version):
+    environment = {**os.environ, **environment_for(release_tree(version))}
+    output = subprocess.check_output([sys.executable, "-c", PRINT_DESCRIPTORS], env=environment)
+    pool = DescriptorPool()
+    for file in FileDescriptorSet.FromString(output).file:
+        pool.Add(file)
+    return pool
+
+
+@pytest.fixture(scope="module")
+def pools():
+    return {version: descriptors_of(version) for version in ("0.1.0", "0.2.0")}
+
+
+def new_names(pool, covered):
+    """Return what is new in the tables and calls that a release has, except below `covered`."""
+    changes = pool.FindMessageTypeByName(f"{PACKAGE_PREFIX}Changes")
+    methods = pool.FindServiceByName(CONTROL.full_name).methods
+    released = names_in(changes).union(*(names_in(method.input_type) for method in methods))
+    pending = [one.row.DESCRIPTOR for one in SCHEMAS if one.field in changes.fields_by_name]
+    pending += [CONTROL.methods_by_name[method.name].input_type for method in methods]
+    seen, found = set(pending), set()
+    while pending:
+        for field in pending.pop().fields:
+            name = field.full_name.removeprefix(PACKAGE_PREFIX)
+            found.add(name)
+            if name not in released or name in covered:
+                continue
+            if enum := field.enum_type:
+                prefix = enum.full_name.removeprefix(PACKAGE_PREFIX)
+                found.update(f"{prefix}.{value.name}" for value in enum.values)
+            if field.message_type and field.message_type not in seen:
+                seen.add(field.message_type)
+                pending.append(field.message_type)
+    return found - released - covered
+
+
+def test_every_field_since_0_2_is_tied_to_a_new_capability_or_safe_to_ignore(pools):
+    new = [one for one in CAPABILITIES.values() if one.name not in RELEASE_0_2]
+    tied = {name for capability in new for name in capability.fields}
+    assert new_names(pools["0.2.0"], tied) == SAFE_TO_IGNORE.keys(), (
+        "list the field in a new capability (core/cluster/capabilities.py) or in SAFE_TO_IGNORE"
+    )
+
+
+def test_the_walk_finds_new_fields_of_rows_and_requests(pools):
+    found = new_names(pools["0.1.0"], {"Volume.move"})
+    assert {"Volume.hold", "TaskSpec.pod", "UpdateClusterRequest.acme_external_account"} <= found
+    assert not {"Volume.move", "VolumeHold.owner_id", "Volume.spec"} & found
+
+
+@pytest.mark.parametrize(("version", "names"), [("0.1.0", RELEASE_0_1), ("0.2.0", RELEASE_0_2)])
+def test_the_capabilities_of_a_release_have_exactly_its_tables(pools, version, names):
+    fields = pools[version].FindMessageTypeByName(f"{PACKAGE_PREFIX}Changes").fields_by_name
+    released = {schema.name for schema in SCHEMAS if schema.field in fields}
+    assert {table for name in names for table in CAPABILITIES[name].tables} == released
