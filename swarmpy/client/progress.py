@@ -2,39 +2,33 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from swarmpy.client.picture import Picture
-from swarmpy.client.slots import Slot, is_left_over, slots_of
-from swarmpy.core.model.events import task_name, termination_reason
+from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.service import (
-    GLOBAL,
-    GLOBAL_JOB,
-    REPLICATED_JOB,
-    desired_replicas,
+    SETTLED_ROLLOUT_STATES,
     is_job,
-    mode_of,
     recorded_job_status,
     update_pause_reason,
 )
-from swarmpy.core.model.task import has_node, is_terminated
+from swarmpy.core.model.task import is_live, is_terminated
+from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState, is_updated
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
-    ROLLOUT_STATE_COMPLETED,
-    ROLLOUT_STATE_NONE,
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
     ROLLOUT_STATE_UPDATING,
+    Node,
     RolloutState,
     Service,
-    Task,
 )
 from swarmpy.pb.types_pb2 import TaskState
 
 BEFORE = "before: "
 """Prefix of a task's reason when it is the failure of the task's predecessor."""
-_SETTLED = {ROLLOUT_STATE_NONE, ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK}
 _IN_PROGRESS = {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_ROLLING_BACK}
 _COUNT_LABELS = {
     ROLLOUT_STATE_UPDATING: "updated",
@@ -57,7 +51,7 @@ class TaskProgress:
     served: bool
     """The slot has reached its desired state."""
     unplaced: bool
-    """The task is unschedulable, and `reason` explains why."""
+    """The task is unschedulable or its node is down, and `reason` explains which."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,8 +61,9 @@ class ServiceProgress:
     service_id: str
     name: str
     running: int
-    """Number of slots in their desired state; for a job, the number of completed slots."""
+    """Number of updated replicas that are ready; for a job, the number of completed ones."""
     wanted: int
+    """Number of replicas that should be running; for a job, its completions."""
     tasks: tuple[TaskProgress, ...]
     rollout: RolloutState.ValueType
     rollout_message: str
@@ -80,6 +75,8 @@ class ServiceProgress:
     """Why the service is considered unhealthy."""
     done: bool
     is_job: bool
+    completed: int = 0
+    """Number of replicas that have exited with code 0 and are not restarted."""
 
     @property
     def counted(self) -> str:
@@ -135,93 +132,91 @@ def service_progress(
     Failures up to `since_version` are ignored. A rollback counts as a failure only if it replaced
     the requested spec, whose version is `asked_spec_version`.
     """
-    tasks = picture.tasks_of(service.id)
-    slots = slots_of(service, tasks)
-    wanted_slots = [slot for slot in slots if slot.is_wanted]
-    running = sum(slot.is_served for slot in wanted_slots)
-    wanted = _wanted(service, wanted_slots)
-    rollout = service.rollout
+    replicas = Replicas(service, picture.tasks_of(service.id), picture.tables["nodes"])
+    return progress_of(replicas, since_version=since_version, asked_spec_version=asked_spec_version)
+
+
+def progress_of(
+    replicas: Replicas, *, since_version: int, asked_spec_version: int
+) -> ServiceProgress:
+    """Return the same as `service_progress`, for replicas that are already counted."""
+    service, rollout = replicas.service, replicas.service.rollout
+    updated = [replica for replica in replicas.slots if replica.is_updated]
+    ready = sum(replica.state is ReplicaState.READY for replica in updated)
     undone = (
         rollout.state == ROLLOUT_STATE_ROLLED_BACK and service.spec_version != asked_spec_version
     )
-    has_left_over = not _is_updated(service) and any(is_left_over(service, task) for task in tasks)
-    is_paused = service.paused and has_left_over
+    has_outdated = any(is_live(task) and not is_updated(service, task) for task in replicas.tasks)
+    is_paused = service.paused and has_outdated
     ports_ready = service.ports_allocated or not service.spec.endpoint.ports
     return ServiceProgress(
         service_id=service.id,
         name=service.spec.name,
-        running=running,
-        wanted=wanted,
-        tasks=tuple(_task_progress(slot) for slot in wanted_slots),
+        running=replicas.completed if is_job(service) else ready,
+        wanted=replicas.progress[1],
+        completed=replicas.completed,
+        tasks=tuple(_task_progress(replica, replicas.nodes) for replica in updated),
         rollout=ROLLOUT_STATE_PAUSED if is_paused else rollout.state,
         rollout_message=update_pause_reason(service) if is_paused else rollout.message,
         undone=undone,
-        blocked=_blocked(service, slots),
-        failing=_failing(service, slots, since_version),
+        blocked=_blocked(replicas),
+        failing=_failing(replicas, since_version),
         done=(
-            running == wanted == len(wanted_slots)
-            and not has_left_over
+            not replicas.lacks_tasks
+            and (is_job(service) or replicas.occupied <= replicas.size)
+            and all(replica.is_converged for replica in replicas.slots if replica.is_awaited)
+            and not has_outdated
             and ports_ready
-            and rollout.state in _SETTLED
+            and rollout.state in SETTLED_ROLLOUT_STATES
             and not undone
         ),
         is_job=is_job(service),
     )
 
 
-def _is_updated(service: Service) -> bool:
-    """Return whether the newest spec was rolled out. Down or paused nodes catch up later."""
-    is_over = service.rollout.state in _SETTLED - {ROLLOUT_STATE_NONE}
-    return is_over and service.rollout.spec_version == service.spec_version
-
-
-def _failing(service: Service, slots: list[Slot], since_version: int) -> str:
+def _failing(replicas: Replicas, since_version: int) -> str:
     """Return why the service is unhealthy. A job retries, so only its final failure counts."""
+    service = replicas.service
     if is_job(service):
         is_failed = recorded_job_status(service).state == JOB_STATE_FAILED
         return service.job.message if is_failed else ""
-    failures = (reason for slot in slots if (reason := slot.unhealthy(since_version)))
-    return "" if service.rollout.state in _IN_PROGRESS else next(failures, "")
+    if service.rollout.state in _IN_PROGRESS:
+        return ""
+    return next(filter(None, (failure_since(item, since_version) for item in replicas.slots)), "")
 
 
-def _wanted(service: Service, wanted_slots: list[Slot]) -> int:
-    mode = mode_of(service)
-    if (size := desired_replicas(service)) is not None:
-        return size
-    if mode == REPLICATED_JOB:
-        return service.spec.replicated_job.completions
-    return max(1, len(wanted_slots))
+def failure_since(replica: Replica, version: int) -> str:
+    """Return why a replica fails a wait that began at a store version, or ""."""
+    crashes = [] if replica.is_converged else replica.crashes()
+    return replica.failure([task for task in crashes if task.version > version])
 
 
-def _blocked(service: Service, slots: list[Slot]) -> str:
-    if service.allocation_error:
-        return service.allocation_error
-    return "no suitable node" if mode_of(service) in {GLOBAL, GLOBAL_JOB} and not slots else ""
+def _blocked(replicas: Replicas) -> str:
+    has_no_node = replicas.lacks_tasks and not replicas.size
+    return replicas.service.allocation_error or ("no suitable node" if has_no_node else "")
 
 
-def _task_progress(slot: Slot) -> TaskProgress:
-    task = slot.newest
-    unplaced = not has_node(task) and bool(task.pending_reason)
+def _task_progress(replica: Replica, nodes: Mapping[str, Node]) -> TaskProgress:
+    task = replica.task
     return TaskProgress(
         task_id=task.id,
         name=task_name(task),
         state=task.status.state,
-        reason="" if slot.is_served else _reason(task, last_failure=_last_failure(slot)),
+        reason="" if replica.is_converged else _reason(replica, nodes),
         node_id=task.node_id,
-        served=slot.is_served,
-        unplaced=unplaced,
+        served=replica.is_converged,
+        unplaced=replica.state in {ReplicaState.UNSCHEDULABLE, ReplicaState.NODE_DOWN},
     )
 
 
-def _reason(task: Task, last_failure: str) -> str:
-    if task.pending_reason and not has_node(task):
+def _reason(replica: Replica, nodes: Mapping[str, Node]) -> str:
+    task = replica.task
+    if replica.state is ReplicaState.UNSCHEDULABLE:
         return task.pending_reason
+    if replica.state is ReplicaState.NODE_DOWN:
+        return f"the node {node_name(nodes.get(task.node_id), task.node_id)} is down"
     if is_terminated(task):
         return termination_reason(task)
+    crashes = replica.crashes()  # the latest explains why this task is starting
+    last_failure = BEFORE + termination_reason(crashes[-1]) if crashes else ""
     return task.status.error or last_failure or task.status.message
-
-
-def _last_failure(slot: Slot) -> str:
-    """Return the failure of the previous task, which explains why this one is starting."""
-    failures = [task for task in slot.failures() if task != slot.newest]
-    return BEFORE + termination_reason(failures[-1]) if failures else ""

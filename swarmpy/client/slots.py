@@ -1,31 +1,21 @@
-"""Groups a service's tasks into slots. The newest task of the newest spec gives a slot's status.
-
-Tasks that replace each other share a slot. For services without numbered slots, each node is a
-slot.
-"""
+"""Groups the tasks of a service's newest spec into slots. Released API, built on core/status/."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from swarmpy.core.model.events import task_name, termination_reason
-from swarmpy.core.model.pod import crash_loop_message
-from swarmpy.core.model.service import is_current_version, is_job, may_complete
+from swarmpy.client.progress import failure_since
+from swarmpy.core.model.service import is_current_version
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key
 from swarmpy.core.model.task import (
-    has_completed,
-    has_failed,
     is_live,
-    is_ready,
     occupies_slot,
-    should_run,
 )
+from swarmpy.core.status.replicas import FAILURES_ALLOWED, Replica, replica_state
 from swarmpy.pb.objects_pb2 import Service, Task
-from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
 
-FAILURES_ALLOWED = 3
-"""Number of failures of one slot during a wait at which it is considered unhealthy."""
+__all__ = ["FAILURES_ALLOWED", "Slot", "is_left_over", "slots_of"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,36 +37,20 @@ class Slot:
     @property
     def is_served(self) -> bool:
         """Whether the task is running and ready, or has completed where that is allowed."""
-        if is_ready(self.newest):
-            return should_run(self.newest) and not is_job(self.service)
-        return (
-            self.is_wanted
-            and has_completed(self.newest)
-            and may_complete(self.service, self.newest)
-        )
+        return self.is_wanted and self._replica.is_converged
 
     def failures(self, since_version: int = 0) -> list[Task]:
         """Return the tasks that failed or exited unexpectedly after `since_version`."""
-        return [
-            task
-            for task in self.tasks
-            if task.version > since_version
-            and (has_failed(task) or (has_completed(task) and not may_complete(self.service, task)))
-        ]
+        return [task for task in self._replica.crashes() if task.version > since_version]
 
     def unhealthy(self, since_version: int) -> str:
         """Return why the slot is unhealthy (restarts given up, or repeated failures), or ""."""
-        looping = crash_loop_message(self.newest.status.containers)
-        if looping and is_live(self.newest) and self.is_wanted:
-            return f"{task_name(self.newest)}: {looping}"
-        failures = self.failures(since_version)
-        if self.is_served or not failures:
-            return ""
-        given_up = failures[-1] == self.newest and self.newest.desired_state == TASK_STATE_COMPLETE
-        if not given_up and len(failures) < FAILURES_ALLOWED:
-            return ""
-        times = "failed" if len(failures) == 1 else f"failed {len(failures)} times"
-        return f"{task_name(failures[-1])} {times}: {termination_reason(failures[-1])}"
+        return failure_since(self._replica, since_version) if self.is_wanted else ""
+
+    @property
+    def _replica(self) -> Replica:
+        state = replica_state(self.service, self.newest, None)
+        return Replica(self.service, self.newest, self.tasks, state)
 
 
 def slots_of(service: Service, tasks: Iterable[Task]) -> list[Slot]:

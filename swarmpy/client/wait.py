@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.client.picture import Picture
-from swarmpy.client.progress import Progress, ServiceProgress, service_progress
+from swarmpy.client.progress import Progress, ServiceProgress, progress_of
 from swarmpy.client.services import ServiceCalls
 from swarmpy.client.stacks import StackCalls
 from swarmpy.client.streams import Changes, StreamCalls
+from swarmpy.core.status.replicas import Replicas
 from swarmpy.errors import (
     CannotBePlaced,
     InvalidInput,
@@ -24,7 +25,7 @@ from swarmpy.errors import (
     Unhealthy,
 )
 from swarmpy.pb.control_pb2 import DeployStackResponse, GetStackResponse
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Node, Service, Task
 from swarmpy.pb.types_pb2 import TaskState
 
 Asked: TypeAlias = Service | DeployStackResponse | GetStackResponse
@@ -66,7 +67,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
 
         A service has converged when every task of its newest spec has been running (for a job:
         completed) for `steady_s`, its ports are allocated, no task of an older spec remains, and no
-        rollout is in progress.
+        rollout is in progress. The tasks of a global service on down nodes are not awaited.
 
         Raises:
             CannotBePlaced: tasks have been waiting for a node or a port for `unplaced_s`.
@@ -84,7 +85,9 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         if asked is None:
             asked = await (self.service(service) if service else self.stack(stack))
         target = _WaitTarget(asked)
-        watch = self.watch(("services", "tasks"), service=target.service, stack=target.stack)
+        watch = self.watch(
+            ("services", "tasks", "nodes"), service=target.service, stack=target.stack
+        )
         limits = Limits(timeout_s, unplaced_s, steady_s)
         async with (
             aclosing(watch) as changes,
@@ -161,6 +164,7 @@ class _WaitTarget:
         )
         self._known: dict[str, tuple[Service, dict[str, Task], ServiceProgress]] = {}
         """The last progress of each service, after the objects that it was computed from."""
+        self._nodes: dict[str, Node] = {}
         assert is_service or self.stack, "a stack has a name"
 
     def caught_up(self, picture: Picture) -> bool:
@@ -169,6 +173,9 @@ class _WaitTarget:
 
     def progress(self, picture: Picture) -> Progress:
         """Return the current progress. Raises NotFound if one of the services was removed."""
+        if self._nodes != picture.tables["nodes"]:
+            self._nodes = dict(picture.tables["nodes"])
+            self._known.clear()
         tasks_of: defaultdict[str, dict[str, Task]] = defaultdict(dict)
         for task_id, task in picture.tasks.items():
             tasks_of[task.service_id][task_id] = task
@@ -187,10 +194,9 @@ class _WaitTarget:
         known = self._known.get(service.id)
         if known is not None and known[:2] == (service, tasks):
             return known[2]
-        own = Picture()
-        own.tasks.update(tasks)
-        progress = service_progress(
-            service, own, since_version=self._version, asked_spec_version=requested.spec_version
+        replicas = Replicas(service, tasks.values(), self._nodes)
+        progress = progress_of(
+            replicas, since_version=self._version, asked_spec_version=requested.spec_version
         )
         self._known[service.id] = (service, tasks, progress)
         return progress

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from swarmpy.client.client import Client
 from swarmpy.client.picture import TABLE_OF
 from swarmpy.client.streams import Changes
+from swarmpy.core.model.node import is_schedulable
 from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError
 from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task
 
@@ -21,6 +22,11 @@ TABLES = ("nodes", "stacks", "services", "tasks", "routes", "load_balancers", "c
 ROWS_PER_STEP = 500
 """Rows that are processed before the event loop gets a turn."""
 RETRY_S = 1.0
+
+
+def _eligibility(node: Node) -> object:
+    """Return what replica counts depend on: whether a node is down, and which tasks it accepts."""
+    return node.status.state, is_schedulable(node), node.spec
 
 
 class SwarmState:
@@ -35,6 +41,8 @@ class SwarmState:
         self._tasks_by_owner: dict[str, dict[str, Task]] = {}
         """Service or node ID -> its tasks by ID."""
         self._derived: dict[str, dict[Hashable, Any]] = {}
+        self._service_ids: dict[str, str] | None = None
+        """Name -> ID. It is built on demand and dropped when a name appears or disappears."""
 
     def put(self, table: str, row: Any) -> None:
         if table == "tasks":
@@ -44,8 +52,12 @@ class SwarmState:
                 self._derived.pop(owner, None)
         elif table == "nodes":
             old = self.nodes.get(row.id)
-            if old is None or old.status.state != row.status.state:
-                self._derived.clear()  # tasks on a down node do not count as ready
+            if old is None or _eligibility(old) != _eligibility(row):
+                self._derived.clear()
+        elif table == "services":
+            known = self.services.get(row.id)
+            if known is None or known.spec.name != row.spec.name:
+                self._service_ids = None
         self._derived.pop(row.id, None)
         self.tables[table][row.id] = row
 
@@ -54,6 +66,8 @@ class SwarmState:
             self._unlink(row_id)
         elif table == "nodes":
             self._derived.clear()
+        elif table == "services":
+            self._service_ids = None
         self._derived.pop(row_id, None)
         self.tables[table].pop(row_id, None)
 
@@ -89,6 +103,11 @@ class SwarmState:
     def hostname(self, node_id: str) -> str:
         node = self.nodes.get(node_id)
         return (node.description.hostname if node else "") or node_id
+
+    def service_named(self, name: str) -> Service | None:
+        if self._service_ids is None:
+            self._service_ids = {row.spec.name: row.id for row in self.services.values()}
+        return self.services.get(self._service_ids.get(name, ""))
 
     def service(self, ref: str) -> Service:
         """Return the service with this ID or name. Raises NotFound."""

@@ -5,39 +5,26 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Literal, NamedTuple, TypeAlias
 
 from swarmpy.core.container.messages import describe_exit_code
 from swarmpy.core.model.enums import enum_value_name
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.node import is_down, is_drained, is_ready
-from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
+from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.requests import reservations_of
-from swarmpy.core.model.service import (
-    REPLICATED_JOB,
-    desired_replicas,
-    is_job,
-    may_complete,
-    mode_of,
-    recorded_job_status,
-)
 from swarmpy.core.model.task import (
-    has_completed,
     has_failed,
     has_node,
     is_live,
-    is_up,
+    is_unschedulable,
     occupies_slot,
-    should_run,
 )
-from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
+from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.status.service import ServiceLookup, ServiceState, service_status
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.pb.objects_pb2 import (
-    JOB_STATE_COMPLETE,
-    JOB_STATE_FAILED,
-    ROLLOUT_STATE_PAUSED,
-    ROLLOUT_STATE_ROLLING_BACK,
-    ROLLOUT_STATE_UPDATING,
     Node,
     Service,
     Task,
@@ -58,10 +45,21 @@ class Status(NamedTuple):
 
 
 RUNNING = Status("running", "ok")
-_ROLLOUTS = {
-    ROLLOUT_STATE_UPDATING: Status("updating", "info"),
-    ROLLOUT_STATE_ROLLING_BACK: Status("rolling back", "info"),
-    ROLLOUT_STATE_PAUSED: Status("update paused", "warn"),
+_TONES: dict[ServiceState, Tone] = {
+    ServiceState.FAILED: "bad",
+    ServiceState.BLOCKED: "bad",
+    ServiceState.FAILING: "bad",
+    ServiceState.PENDING: "warn",
+    ServiceState.NOT_READY: "warn",
+    ServiceState.UPDATE_PAUSED: "warn",
+    ServiceState.ROLLED_BACK: "warn",
+    ServiceState.UPDATES_PAUSED: "warn",
+    ServiceState.ROLLING_BACK: "info",
+    ServiceState.UPDATING: "info",
+    ServiceState.WAITING: "info",
+    ServiceState.RUNNING: "info",
+    ServiceState.STARTING: "info",
+    ServiceState.HEALTHY: "ok",
 }
 
 
@@ -72,10 +70,6 @@ def name_of_task(state: SwarmState, task: Task) -> str:
 def is_current(task: Task) -> bool:
     """Return whether a task is more than history: it holds its slot, or is still stopping."""
     return occupies_slot(task) or is_live(task)
-
-
-def is_pending(task: Task) -> bool:
-    return bool(task.pending_reason) and not has_node(task) and should_run(task)
 
 
 def task_status(state: SwarmState, task: Task) -> Status:
@@ -105,75 +99,29 @@ def _terminated_status(task: Task) -> Status:
 
 def _starting_status(task: Task) -> Status:
     previous = task.previous
-    if is_pending(task):
+    if is_unschedulable(task):
         return Status("pending", "warn", task.pending_reason)
     if previous.task_id and (previous.error or previous.exit_code):
         return Status("restarting", "bad", previous.error or describe_exit_code(previous.exit_code))
     return Status(_state_name(task), "info", task.status.error or task.status.message)
 
 
-def _unstable_until_ms(task: Task) -> int:
-    """A task in a crash loop runs for part of the time. Return when it counts as stable."""
-    previous = task.previous
-    if previous.restarts < CRASH_LOOP_THRESHOLD:
-        return 0
-    was_stable = previous.ended_at_ms - previous.started_at_ms >= BACKOFF_RESET_MS
-    return 0 if was_stable else task.status.started_at_ms + BACKOFF_RESET_MS
+def replicas_of(state: SwarmState, service: Service) -> Replicas:
+    return state.derived(service, _count_replicas)
 
 
-@dataclass(frozen=True, slots=True)
-class Tally:
-    """What the tasks of a service amount to."""
-
-    ready: int
-    """For a job, the number of completed tasks."""
-    wanted: int
-    worst: Status
-    """Of the tasks that hold a slot."""
-    unstable_until_ms: int
-
-
-def tally_of(state: SwarmState, service: Service) -> Tally:
-    tasks = list(filter(occupies_slot, state.tasks_of(service)))
-    completed = sum(has_completed(task) and may_complete(service, task) for task in tasks)
-    if is_job(service):
-        ready = max(completed, recorded_job_status(service).completions)
-    else:
-        ready = sum(is_up(task, state.nodes.get(task.node_id)) for task in tasks)
-    wanted = desired_replicas(service)
-    if mode_of(service) == REPLICATED_JOB:
-        wanted = service.spec.replicated_job.completions
-    elif wanted is None:
-        wanted = len({task.node_id for task in tasks})
-    worst = worst_of(task_status(state, task) for task in tasks)
-    if not is_job(service) and 0 < wanted <= completed:
-        worst = Status("complete", "neutral")
-    return Tally(ready, wanted, worst, max(map(_unstable_until_ms, tasks), default=0))
+def _count_replicas(state: SwarmState, service: Service) -> Replicas:
+    return Replicas(service, state.tasks_of(service), state.nodes)
 
 
 def worst_of(statuses: Iterable[Status], default: Status = RUNNING) -> Status:
     return min(statuses, key=lambda status: URGENCY[status.tone], default=default)
 
 
-def service_status(state: SwarmState, service: Service, now_ms: int) -> Status:
-    tally = state.derived(service, tally_of)
-    job = recorded_job_status(service)
-    is_unstable = now_ms < tally.unstable_until_ms
-    candidates = (
-        (service.removing, Status("removing", "neutral")),
-        (job.state == JOB_STATE_FAILED, Status("failed", "bad", job.message)),
-        (job.state == JOB_STATE_COMPLETE, Status("complete", "neutral")),
-        (service.allocation_error, Status("blocked", "bad", service.allocation_error)),
-        (tally.worst.tone == "bad" or is_unstable, Status("failing", "bad", tally.worst.reason)),
-        (tally.worst.label in {"pending", "complete"}, tally.worst),
-        (service.paused, Status("updates paused", "warn")),
-        (service.rollout.state in _ROLLOUTS, _ROLLOUTS.get(service.rollout.state, RUNNING)),
-        (is_job(service), Status("running", "info")),
-        (tally.worst.tone == "warn", tally.worst),
-        (tally.ready < tally.wanted, Status("starting", "info", tally.worst.reason)),
-        (not tally.wanted, Status("no replicas", "neutral")),
-    )
-    return next((status for applies, status in candidates if applies), Status("healthy", "ok"))
+def service_badge(state: SwarmState, service: Service, now_ms: int) -> Status:
+    lookup = ServiceLookup(state.service_named, partial(replicas_of, state))
+    status = service_status(service, lookup, now_ms)
+    return Status(status.state.value, _TONES.get(status.state, "neutral"), status.reason)
 
 
 def node_status(node: Node) -> Status:

@@ -989,9 +989,11 @@ class ServiceTally(_message.Message):
     COMPLETED_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     running: _builtins.int
+    """ready replicas"""
     wanted: _builtins.int
+    """replicas that should be running; for a job, its completions"""
     completed: _builtins.int
-    """jobs only: completed slots"""
+    """replicas that exited with code 0 and are not restarted"""
     def __init__(
         self,
         *,
@@ -3494,7 +3496,9 @@ class WatchRequest(_message.Message):
     READS_FIELD_NUMBER: _builtins.int
     KUBERNETES_FIELD_NUMBER: _builtins.int
     service: _builtins.str
-    """restricts the watch to this service and its tasks"""
+    """With `service` or `stack`, nodes are included only if `tables` names them.
+    restricts the watch to this service and its tasks
+    """
     stack: _builtins.str
     """restricts the watch to this stack's services and their tasks"""
     @_builtins.property

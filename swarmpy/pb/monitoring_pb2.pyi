@@ -145,7 +145,7 @@ class HealthTotals(_message.Message):
     services: _builtins.int
     """without jobs"""
     services_healthy: _builtins.int
-    """those without a problem"""
+    """those with all their replicas and no problem"""
     replicas_desired: _builtins.int
     replicas_ready: _builtins.int
     tasks_pending: _builtins.int

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.fault_schedule import FaultSchedule
 from swarmpy.testing.one_at_a_time import declare_data
-from swarmpy.testing.settled import unsettled
+from swarmpy.testing.settled import false_health, unsettled
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.story import Broken
 from swarmpy.testing.ticks import begin_to_tick
@@ -22,6 +22,7 @@ TROUBLE_S = 60.0
 QUIET_S = 60.0
 RUN_S = 5.0
 """Extra wait before the final check, for a cron job run that has only just started."""
+HEALTH_INTERVAL_S = 1.0
 MOVES_EVERY = 4
 """Seeds 3, 7, 11 and so on also move a volume, with additional faults aimed at the moves."""
 
@@ -80,7 +81,10 @@ async def _run_scenario(swarm: Swarm, trouble_s: float, quiet_s: float) -> None:
         workload, faults = Workload(swarm), FaultSchedule(swarm)
         moving = await _moving_volume(swarm)
         async with TaskGroup() as group:
-            watchers = [group.create_task(_raise_on_violation(swarm))]
+            watchers = [
+                group.create_task(_raise_on_violation(swarm)),
+                group.create_task(_check_health(swarm)),
+            ]
             drivers = [
                 group.create_task(workload.run(trouble_s)),
                 group.create_task(faults.run(trouble_s)),
@@ -109,6 +113,19 @@ async def _moving_volume(swarm: Swarm) -> MovingVolume | None:
     moving = MovingVolume(swarm, stateful=bool(turn % 2))
     await moving.create()
     return moving
+
+
+async def _check_health(swarm: Swarm) -> None:
+    """Check the health summary of each state that the leader is seen in, until cancelled."""
+    checked_index = 0
+    while True:
+        await asyncio.sleep(HEALTH_INTERVAL_S)
+        leader = swarm.leader()
+        store = swarm.stores().get(leader.name) if leader else None
+        if leader is not None and store is not None and store.index != checked_index:
+            checked_index = store.index
+            for violation in false_health(store.view, int(leader.clock.now() * 1000)):
+                swarm.story.blame(violation)
 
 
 async def _raise_on_violation(swarm: Swarm) -> None:

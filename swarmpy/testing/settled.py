@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
+from swarmpy.core.model.actions import Action, SetPendingReason
+from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import (
     desired_replicas,
     is_bare,
@@ -15,7 +18,14 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.task import has_completed, is_serving, occupies_slot
 from swarmpy.core.network.routing import LocalNode, routing_table
+from swarmpy.core.status.service import STARTUP_GRACE_MS
+from swarmpy.ids import IdSource
+from swarmpy.interfaces import Clock
 from swarmpy.manager.dispatcher.balancers import compute_endpoints
+from swarmpy.manager.health.snapshot import Snapshot
+from swarmpy.manager.health.summary import health_of
+from swarmpy.manager.leader import CONTROLLERS
+from swarmpy.pb.monitoring_pb2 import Health
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JobState, Service, Task
 from swarmpy.pb.types_pb2 import NODE_STATE_READY, NodeState
 from swarmpy.store.store import Store
@@ -38,10 +48,69 @@ def unsettled(swarm: Swarm, workload: Workload | None = None) -> list[str]:
         *_check_nodes(swarm, store.view),
         *_check_services(store.view),
         *late(store.view, int(leader.clock.now() * 1000)),
+        *unfinished_work(store, leader.clock),
         *_check_containers(swarm, store.view),
         *_check_routes(swarm, store.view),
         *([] if workload is None else _check_acknowledged_writes(workload, store.view)),
     ]
+
+
+def unfinished_work(store: Store, clock: Clock) -> Iterator[str]:
+    """Run every controller on every object, as a new leader would, and describe what it would do.
+
+    In a swarm at rest, an action shows that a change did not wake the controller.
+    """
+    now_ms, ids = round(clock.now() * 1000), IdSource(random.Random(0))
+    for controller_class in CONTROLLERS:
+        controller = controller_class(store, clock, ids)
+        for key in list(controller.keys(store.view)):
+            decided = controller.decide(store.view, key, now_ms).actions
+            if actions := [action for action in decided if not _rewords(store.view, action)]:
+                names = ", ".join(sorted({type(action).__name__ for action in actions}))
+                yield f"{controller_class.__name__} has work left for {key}: {names}"
+
+
+def _rewords(view: View, action: Action) -> bool:
+    """The scheduler does not refresh a pending reason when other tasks use up more resources."""
+    return isinstance(action, SetPendingReason) and bool(
+        view.tasks.get(action.task_id).pending_reason
+    )
+
+
+def false_health(view: View, now_ms: int) -> Iterator[str]:
+    """Describe each service that lacks a replica but is reported as healthy. This holds always.
+
+    If nothing changes during the grace period for starting tasks, it must also have a problem. The
+    replicas are counted here without core/status/, which is what is being checked.
+    """
+    services = [row for row in view.services if not (row.removing or is_job(row))]
+    lacking = {row.id: row.spec.name for row in services if _lacks_a_replica(view, row)}
+    if not lacking:
+        return
+    totals = _health(view, now_ms).totals
+    is_counted = totals.services_healthy > len(services) - len(lacking)
+    if is_counted or totals.replicas_ready >= totals.replicas_desired:
+        yield f"a replica of {', '.join(lacking.values())} is missing, but is reported as healthy"
+    newest_ms = max(row.updated_at_ms for row in (*services, *view.tasks))  # clocks are skewed
+    reported = {item.id for item in _health(view, newest_ms + STARTUP_GRACE_MS).problems}
+    for service_id in lacking.keys() - reported:
+        yield f"a replica of {lacking[service_id]} is missing, and would never be a problem"
+
+
+def _health(view: View, now_ms: int) -> Health:
+    return health_of(Snapshot(view, frozenset(), frozenset(), now_ms))
+
+
+def _lacks_a_replica(view: View, service: Service) -> bool:
+    tasks = list(filter(occupies_slot, view.tasks.by("service_id", service.id)))
+    served = {
+        task.slot or task.node_id
+        for task in tasks
+        if _is_finished(service, task)
+        or (is_serving(task) and not is_down(view.nodes.find(task.node_id)))
+    }
+    size = desired_replicas(service)
+    return len(served) < (len({task.node_id for task in tasks}) if size is None else size)
 
 
 def _check_managers(swarm: Swarm, leader_store: Store) -> Iterator[str]:

@@ -30,6 +30,7 @@ from swarmpy.pb.specs_pb2 import (
     TaskSpec,
 )
 from swarmpy.pb.types_pb2 import (
+    NODE_STATE_DOWN,
     RESTART_CONDITION_ANY,
     RESTART_CONDITION_NONE,
     RESTART_CONDITION_ON_FAILURE,
@@ -46,6 +47,7 @@ from swarmpy.pb.types_pb2 import (
     RestartPolicy,
     TaskState,
 )
+from swarmpy.testing import builders
 
 REQUEST_VERSION = 50
 NEW, PENDING, PREPARING = TASK_STATE_NEW, TASK_STATE_PENDING, TASK_STATE_PREPARING
@@ -196,7 +198,6 @@ CASES = {
         replicas(1),
         [TaskCase(1, COMPLETE, desired=COMPLETE)],
         done=True,
-        running=1,
         restart=RESTART_CONDITION_ON_FAILURE,
     ),
     "a service that keeps ending with code 0 is unhealthy": Case(
@@ -221,7 +222,7 @@ CASES = {
     ),
     "one on every node, one waits for its node to come back": Case(
         GLOBAL_MODE,
-        [TaskCase(0, RUNNING, node="n1"), TaskCase(0, RUNNING, spec=1, node="n2")],
+        [TaskCase(0, RUNNING, node="n1"), TaskCase(0, RUNNING, spec=1, node="down")],
         done=True,
         running=1,
         rolled_out=2,
@@ -251,7 +252,7 @@ def progress_of(row: Case, asked_spec_version: int = 2) -> ServiceProgress:
     service.spec.MergeFrom(row.mode)
     for name, value in row.fields.items():
         setattr(service, name, value)
-    picture = Picture()
+    picture, down = Picture(), builders.node("down", state=NODE_STATE_DOWN)
     tasks = [
         Task(
             id=f"t{number}",
@@ -269,7 +270,7 @@ def progress_of(row: Case, asked_spec_version: int = 2) -> ServiceProgress:
         )
         for number, task in enumerate(row.tasks)
     ]
-    picture.take(Changes(REQUEST_VERSION, True, (service, *tasks), ()))
+    picture.take(Changes(REQUEST_VERSION, True, (service, down, *tasks), ()))
     return service_progress(
         service,
         picture,

@@ -6,7 +6,7 @@ import pytest
 
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.endpoints import endpoints_of
-from swarmpy.dashboard.status import load_of, service_status, tally_of
+from swarmpy.dashboard.status import load_of, replicas_of, service_badge
 from swarmpy.pb.objects_pb2 import Route, Task
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,
@@ -37,7 +37,8 @@ def state_with(**fields) -> SwarmState:
     [
         ({"status": {"state": TASK_STATE_RUNNING}}, "healthy"),
         ({"status": {"state": TASK_STATE_RUNNING, "unready": True}}, "not ready"),
-        ({"status": {"state": TASK_STATE_STARTING}}, "starting"),
+        ({"status": {"state": TASK_STATE_STARTING}, "created_at_ms": NOW_MS}, "starting"),
+        ({"status": {"state": TASK_STATE_STARTING}}, "not ready"),
         ({"status": {"state": TASK_STATE_PENDING}, "pending_reason": "no node"}, "pending"),
         ({"status": {"state": TASK_STATE_FAILED}}, "failing"),
         ({"status": {"state": TASK_STATE_STARTING}, "previous": LOOP}, "failing"),
@@ -52,14 +53,14 @@ def state_with(**fields) -> SwarmState:
     ],
 )
 def test_a_service_has_the_status_of_its_worst_task(fields: dict, expected: str) -> None:
-    assert service_status(state_with(**fields), SERVICE, NOW_MS).label == expected
+    assert service_badge(state_with(**fields), SERVICE, NOW_MS).label == expected
 
 
 def test_cached_summaries_follow_nodes_and_tasks() -> None:
     state = state_with(status={"state": TASK_STATE_RUNNING})
-    assert state.derived(SERVICE, tally_of).ready == 1
+    assert replicas_of(state, SERVICE).ready == 1
     state.put("nodes", down := builders.node(state=NODE_STATE_DOWN))
-    assert state.derived(SERVICE, tally_of).ready == 0
+    assert replicas_of(state, SERVICE).ready == 0
     assert state.derived(down, load_of).tones == {"bad": 1}
     state.remove("tasks", "t1")
     assert state.derived(down, load_of).tasks == []

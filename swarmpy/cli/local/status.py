@@ -83,8 +83,8 @@ def status(
     A worker shows only its own state. With --context, SWARMPY_CONTEXT or a remote SWARMPY_HOST,
     only that swarm is shown. The current context applies only on a host without a node.
 
-    Exit codes: 0 healthy, 4 the node is not ready or the swarm has a problem, 1 the status could
-    not be determined.
+    Exit codes: 0 no problem (replicas may still be starting), 4 the node is not ready or the swarm
+    has a problem, 1 the status could not be determined.
     """
     node, address = None, None
     if state_dir is not None or _shows_local_node():
@@ -100,8 +100,9 @@ def status(
     if output is Format.TABLE:
         _print(node, health)
     else:
+        is_starting = fail_on is FailOn.WARNING and health is not None and _lacks_replicas(health)
         document = {
-            "healthy": not is_unhealthy and failure is None,
+            "healthy": not (is_unhealthy or is_starting) and failure is None,
             "node": node and asdict(node),
             "swarm": health and plain(health),
         }
@@ -219,15 +220,19 @@ def _print(node: LocalNode | None, health: Health | None) -> None:
         if node is not None and node.role == "worker":
             render.echo("Swarm:  run swarmpy status on a manager")
         return
-    verdict = (
-        enum_value_name(Severity.DESCRIPTOR, health.severity) if health.problems else "healthy"
-    )
+    verdict = "starting" if _lacks_replicas(health) else "healthy"
+    if health.problems:
+        verdict = enum_value_name(Severity.DESCRIPTOR, health.severity)
     totals = f" ({_describe_totals(health.totals)})" if health.HasField("totals") else ""
     render.echo(f"Swarm:  {verdict}{totals}")
     for problem in health.problems:
         mark = "✘" if problem.severity == SEVERITY_CRITICAL else "!"
         text = f"{mark} {problem.reason} {problem.kind} {problem.name}: {problem.cause}"
         _print_problem(text, problem.remedy)
+
+
+def _lacks_replicas(health: Health) -> bool:
+    return health.totals.replicas_ready < health.totals.replicas_desired
 
 
 def _describe_totals(totals: HealthTotals) -> str:

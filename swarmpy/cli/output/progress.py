@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import WaitFlags
@@ -86,7 +86,14 @@ def _first_unconverged(service: ServiceProgress) -> TaskProgress | None:
 
 def _counts(service: ServiceProgress) -> str:
     paused = ", paused" if service.rollout == ROLLOUT_STATE_PAUSED else ""
-    return f"{service.name}: {service.running}/{service.wanted} {service.counted}{paused}"
+    counts = f"{service.running}/{service.wanted} {service.counted}{_completed([service])}"
+    return f"{service.name}: {counts}{paused}"
+
+
+def _completed(services: Iterable[ServiceProgress]) -> str:
+    """A job's completed tasks are left out, because its `running` already counts them."""
+    completed = sum(service.completed for service in services if not service.is_job)
+    return f", {completed} completed" if completed else ""
 
 
 def _line(service: ServiceProgress) -> str:
@@ -103,7 +110,8 @@ def _summary(progress: Progress) -> str:
         return "no service to wait for"
     counted = " or ".join(sorted({service.counted for service in progress.services}))
     names = progress.services[0].name if number == 1 else f"{number} services"
-    return f"{names}: {progress.running} of {progress.wanted} tasks {counted}"
+    counts = f"{progress.running} of {progress.wanted} tasks {counted}"
+    return f"{names}: {counts}{_completed(progress.services)}"
 
 
 def _state(state: TaskState.ValueType) -> str:

@@ -26,7 +26,10 @@ def _replicas(row: _Row) -> str:
     tally = row.tally
     if not is_job(row.service):
         paused = " (updates paused)" if update_pause_reason(row.service) else ""
-        return f"{tally.running}/{tally.wanted}{paused}"
+        if tally.completed and not tally.wanted:
+            return f"{tally.completed}/{tally.completed} completed{paused}"
+        completed = f", {tally.completed} completed" if tally.completed else ""
+        return f"{tally.running}/{tally.wanted}{completed}{paused}"
     is_failed = recorded_job_status(row.service).state == JOB_STATE_FAILED
     state = "failed" if is_failed else f"{tally.running} running"
     return f"{tally.completed}/{tally.wanted} completed, {state}"
@@ -61,5 +64,6 @@ def show_services(response: ListServicesResponse, flags: ListFlags) -> None:
             **plain(row.service),
             "running": row.tally.running,
             "wanted": row.tally.wanted,
+            "completed": row.tally.completed,
         },
     )

@@ -20,7 +20,10 @@ from math import ceil, floor
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
+    ROLLOUT_STATE_COMPLETED,
+    ROLLOUT_STATE_NONE,
     ROLLOUT_STATE_PAUSED,
+    ROLLOUT_STATE_ROLLED_BACK,
     JobStatus,
     Service,
     Task,
@@ -189,6 +192,20 @@ def may_complete(service: Service, task: Task) -> bool:
     """Return whether exit code 0 completes this task, as opposed to causing a restart."""
     runs_once = is_job(service) or is_bare(service)
     return runs_once or task.spec.restart.condition != RESTART_CONDITION_ANY
+
+
+SETTLED_ROLLOUT_STATES = frozenset(
+    {ROLLOUT_STATE_NONE, ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK}
+)
+MANUAL_ROLLBACK = "rollback requested"
+"""The message of a rollback that a user started."""
+
+
+def is_rolled_out(service: Service) -> bool:
+    """Return whether an update or a rollback to the current spec has finished."""
+    rollout = service.rollout
+    is_over = rollout.state in {ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK}
+    return is_over and rollout.spec_version == service.spec_version
 
 
 def update_pause_reason(service: Service) -> str:

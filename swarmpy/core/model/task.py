@@ -102,6 +102,11 @@ def has_node(task: Task) -> bool:
     return task.status.state >= TASK_STATE_ASSIGNED
 
 
+def is_unschedulable(task: Task) -> bool:
+    """Return whether the task should run, and the scheduler has found no node for it."""
+    return bool(task.pending_reason) and not has_node(task) and should_run(task)
+
+
 def should_run(task: Task) -> bool:
     """Return whether the task should run, or be replaced if it terminates."""
     return task.desired_state <= TASK_STATE_RUNNING

@@ -35,6 +35,8 @@ from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.pending_reason import nearest_miss, pending_reason, volume_bound_reason
 from swarmpy.core.scheduler.place import is_pending
 from swarmpy.core.scheduler.topology import TopologyIndex
+from swarmpy.core.status.replicas import Replicas, has_finished
+from swarmpy.core.status.service import NO_ELIGIBLE_NODE
 from swarmpy.pb.control_pb2 import Explanation, FilterVerdict, NodeVerdict, TaskExplanation
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import (
@@ -175,7 +177,9 @@ def explain_service(service: Service, state: ExplainInput) -> Explanation:
     """Explain the states of a service's tasks, or why it has none."""
     view = _ClusterView(state)
     own = [task for task in state.tasks if task.service_id == service.id]
-    kept = sorted((task for task in own if occupies_slot(task)), key=view.is_up)
+    kept = sorted(  # those that need an explanation come first
+        filter(occupies_slot, own), key=lambda task: (has_finished(service, task), view.is_up(task))
+    )
     tasks = [_explain(task, view) for task in kept[:MAX_TASKS_EXPLAINED]]
     summary = _summary(service, kept, tasks, view)
     if pause_reason := update_pause_reason(service):
@@ -196,16 +200,24 @@ def _summary(
         return f"{name} is waiting for its ports: {service.allocation_error}"
     if not kept:
         return f"{name} has no tasks: {_no_tasks_reason(service, state)}"
-    running = sum(map(view.is_up, kept))
-    if is_stateful(service) and running == len(kept) < service.spec.stateful.replicas:
-        wanted = service.spec.stateful.replicas
-        return f"{name} has {running} of {wanted} tasks up; the next starts when these are ready"
-    if running == len(kept):
-        closed = "".join(f"; {text}" for text in closed_ports(service, state.nodes))
-        notes = closed + _vip_note(service)
-        return f"{name} is running: {running} of {len(kept)} tasks are up{notes}"
-    first = explained[0]
-    return f"{name} has {running} of {len(kept)} tasks up; {task_name(first.task)} {first.summary}"
+    replicas = Replicas(service, kept, {node.id: node for node in state.nodes})
+    return _replicas_summary(replicas, explained[0], view)
+
+
+def _replicas_summary(replicas: Replicas, first: TaskExplanation, view: _ClusterView) -> str:
+    service, name = replicas.service, replicas.service.spec.name
+    ready, desired = replicas.ready, replicas.desired
+    completed = f", and {replicas.completed} completed" if replicas.completed else ""
+    if replicas.completed and not desired:
+        return f"{name} has completed"
+    if not (view.is_up(first.task) or has_finished(service, first.task)):
+        detail = f"{task_name(first.task)} {first.summary}"
+        return f"{name} has {ready} of {desired} tasks up{completed}; {detail}"
+    if is_stateful(service) and ready < desired:
+        return f"{name} has {ready} of {desired} tasks up; the next starts when these are ready"
+    closed = "".join(f"; {text}" for text in closed_ports(service, view.state.nodes))
+    notes = closed + _vip_note(service)
+    return f"{name} is running: {ready} of {desired} tasks are up{completed}{notes}"
 
 
 def _vip_note(service: Service) -> str:
@@ -236,7 +248,7 @@ def _no_tasks_reason(service: Service, state: ExplainInput) -> str:
     if is_bare(service) and any(task.service_id == service.id for task in state.tasks):
         return "it is a bare pod whose task was stopped; only a new version gets a new task"
     if mode in {"global", "global_job"}:
-        return "no ready, active node satisfies its constraints and tolerations"
+        return NO_ELIGIBLE_NODE
     return "they will be created as soon as its ports are allocated"
 
 

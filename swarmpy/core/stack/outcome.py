@@ -16,20 +16,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from swarmpy.core.model.events import format_ms_as_seconds, task_name, termination_reason
-from swarmpy.core.model.node import is_down
+from swarmpy.core.model.events import format_ms_as_seconds, task_name
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.service import (
-    desired_replicas,
-    is_below_partition,
+    SETTLED_ROLLOUT_STATES,
     is_job,
-    may_complete,
     recorded_job_status,
 )
-from swarmpy.core.model.slots import Slot, occupied_slots
-from swarmpy.core.model.task import has_completed, has_failed, is_ready, readiness_since_ms
-from swarmpy.core.orchestrator.task_factory import is_current
-from swarmpy.core.update.update import SETTLED_ROLLOUT_STATES, deadline_ms
+from swarmpy.core.model.task import readiness_since_ms
+from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
+from swarmpy.core.update.update import deadline_ms
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
@@ -38,7 +34,6 @@ from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_SUCCEEDED,
     REVISION_OUTCOME_SUPERSEDED,
     REVISION_OUTCOME_UNKNOWN,
-    ROLLOUT_STATE_COMPLETED,
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
@@ -49,10 +44,7 @@ from swarmpy.pb.objects_pb2 import (
     StackRevision,
     Task,
 )
-from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
 
-FAILURES_ALLOWED = 3
-"""A slot with this many failed tasks fails the revision, as it fails `stack deploy`."""
 STEADY_MS = 250
 """How long a task must be ready. It is less than `stack deploy` waits, so that the outcome is
 recorded when that command returns."""
@@ -172,58 +164,32 @@ class _ServiceEvaluator:
         return Verdict(REVISION_OUTCOME_IN_PROGRESS, f"job {name} had not completed")
 
     def _tasks(self) -> Verdict:
-        slots = [
-            slot
-            for slot in occupied_slots(self.state.tasks[self.service.id]).values()
-            if not is_down(self.state.nodes.get(slot.node_id))
-        ]
-        verdicts = [self._slot(slot) for slot in slots]
-        desired = desired_replicas(self.service)
-        if len(slots) < (1 if desired is None else desired):
-            verdicts.append(self._waiting(self.service.allocation_error or "tasks are missing"))
+        service = self.service
+        replicas = Replicas(service, self.state.tasks[service.id], self.state.nodes)
+        verdicts = [self._replica(replica) for replica in replicas.slots if replica.is_awaited]
+        if replicas.lacks_tasks:
+            verdicts.append(self._waiting(service.allocation_error or "tasks are missing"))
         return _worst(verdicts)
 
-    def _slot(self, slot: Slot) -> Verdict:
-        service, task = self.service, slot.holders[-1]
-        failures = [other for other in slot.tasks if self._has_crashed(other)]
-        is_exempt = is_below_partition(service, slot.number) or self._was_rolled_out()
-        if not is_current(service, task) and not is_exempt:
+    def _replica(self, replica: Replica) -> Verdict:
+        task, since_ms = replica.task, self.revision.created_at_ms
+        if not replica.is_updated:
             return self._waiting(f"{task_name(task)} is not updated")
-        if has_completed(task) and may_complete(service, task):
+        if replica.state is ReplicaState.COMPLETED:
             return SUCCEEDED
-        return self._task(task, failures)
-
-    def _task(self, task: Task, failures: Sequence[Task]) -> Verdict:
-        """Evaluate a task that should be running. `failures` are its slot's crashed tasks."""
+        crashes = [other for other in replica.crashes() if other.updated_at_ms >= since_ms]
         steady_at_ms = None
-        if is_ready(task):
-            steady_at_ms = readiness_since_ms(task) + (RECOVERY_MS if failures else STEADY_MS)
+        if replica.state is ReplicaState.READY:
+            steady_at_ms = readiness_since_ms(task) + (RECOVERY_MS if crashes else STEADY_MS)
             if self.is_final or steady_at_ms <= self.now_ms:
                 return SUCCEEDED
-        if looping := crash_loop_message(task.status.containers):
-            return Verdict(REVISION_OUTCOME_FAILED, f"{task_name(task)}: {looping}", None, True)
-        is_abandoned = task.desired_state == TASK_STATE_COMPLETE
-        if is_abandoned or len(failures) >= FAILURES_ALLOWED:
-            last = failures[-1] if failures else task
-            message = f"{task_name(last)} does not stay running: {termination_reason(last)}"
-            return Verdict(REVISION_OUTCOME_FAILED, message, steady_at_ms, bool(failures))
+        has_crashes = bool(crashes or crash_loop_message(task.status.containers))
+        if failure := replica.failure(crashes):
+            return Verdict(REVISION_OUTCOME_FAILED, failure, steady_at_ms, has_crashes)
         reason = task.pending_reason or f"{task_name(task)} is not ready"
         if steady_at_ms is not None:
-            return Verdict(REVISION_OUTCOME_IN_PROGRESS, reason, steady_at_ms, bool(failures))
-        return self._waiting(reason, has_crashes=bool(failures))
-
-    def _was_rolled_out(self) -> bool:
-        """Return whether the update has completed. It skips paused nodes."""
-        rollout = self.service.rollout
-        is_current_one = rollout.spec_version == self.service.spec_version
-        return is_current_one and rollout.state == ROLLOUT_STATE_COMPLETED
-
-    def _has_crashed(self, task: Task) -> bool:
-        """Return whether a task of this revision terminated although it should run."""
-        if task.spec_version != self.service.spec_version:
-            return False
-        ended = has_failed(task) or (has_completed(task) and not may_complete(self.service, task))
-        return ended and task.updated_at_ms >= self.revision.created_at_ms
+            return Verdict(REVISION_OUTCOME_IN_PROGRESS, reason, steady_at_ms, has_crashes)
+        return self._waiting(reason, has_crashes=has_crashes)
 
     def _waiting(self, reason: str, *, has_crashes: bool = False) -> Verdict:
         """Return "in progress" until the service's progress deadline, and "failed" after it."""

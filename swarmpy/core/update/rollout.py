@@ -34,6 +34,7 @@ from swarmpy.core.model.actions import (
     SetRollout,
     batch_steps,
 )
+from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES
 from swarmpy.core.model.slots import slot_key
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.orchestrator.stop_first import start_steps
@@ -41,7 +42,7 @@ from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current
 from swarmpy.core.update.progress import UpdateProgress
 from swarmpy.core.update.status import complete_update, fail_update
 from swarmpy.core.update.strategies import has_budgets, next_batch, within_budgets
-from swarmpy.core.update.update import SETTLED_ROLLOUT_STATES, Update, current_update
+from swarmpy.core.update.update import Update, current_update
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 

@@ -10,11 +10,11 @@ from collections.abc import Iterable, Sequence
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, SetRollout
 from swarmpy.core.model.pod import crash_loop_message
-from swarmpy.core.model.service import recorded_job_status
+from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, recorded_job_status
 from swarmpy.core.model.task import has_completed, has_failed, is_ready, occupies_slot
 from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.core.update.progress import UpdateProgress, UpdateStage
-from swarmpy.core.update.update import SETTLED_ROLLOUT_STATES, Update
+from swarmpy.core.update.update import Update
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
     ROLLOUT_STATE_COMPLETED,

@@ -6,14 +6,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import is_below_partition, is_stateful
+from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, is_below_partition, is_stateful
 from swarmpy.core.model.slots import Slot, slot_key
 from swarmpy.core.update.progress import ProgressCriteria, UpdateProgress, UpdateStage, progress_of
 from swarmpy.pb.objects_pb2 import (
-    ROLLOUT_STATE_COMPLETED,
-    ROLLOUT_STATE_NONE,
     ROLLOUT_STATE_PAUSED,
-    ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
     ROLLOUT_STATE_UPDATING,
     Node,
@@ -33,9 +30,6 @@ DEFAULT_PROGRESS_DEADLINE_S = 600.0
 
 A longer deadline allows large images on slow links, but detects unschedulable tasks later.
 """
-SETTLED_ROLLOUT_STATES = frozenset(
-    {ROLLOUT_STATE_NONE, ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK}
-)
 
 
 @dataclass(frozen=True, slots=True)

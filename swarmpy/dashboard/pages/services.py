@@ -31,8 +31,8 @@ from swarmpy.dashboard.status import (
     URGENCY,
     Status,
     name_of_task,
-    service_status,
-    tally_of,
+    replicas_of,
+    service_badge,
     task_status,
 )
 from swarmpy.dashboard.views import (
@@ -71,15 +71,15 @@ def _kind(service: Service) -> str:
 
 
 def service_row(ctx: ViewContext, service: Service) -> Json:
-    tally = ctx.state.derived(service, tally_of)
+    ready, wanted = replicas_of(ctx.state, service).progress
     return {
         "id": service.id,
         "name": service.spec.name,
         "stack": ctx.state.stack_name(service),
         "kind": _kind(service),
-        "status": service_status(ctx.state, service, ctx.now_ms),
-        "ready": tally.ready,
-        "wanted": tally.wanted,
+        "status": service_badge(ctx.state, service, ctx.now_ms),
+        "ready": ready,
+        "wanted": wanted,
         "images": images_of(service.spec.task),
         "endpoints": endpoints_of(ctx.state, service),
     }
@@ -89,7 +89,7 @@ async def with_statuses(ctx: ViewContext) -> list[tuple[Service, Status]]:
     """Return all services except the runs of cron jobs, each with its status."""
     now_ms = ctx.now_ms
     return await map_in_steps(
-        lambda row: (row, service_status(ctx.state, row, now_ms)),
+        lambda row: (row, service_badge(ctx.state, row, now_ms)),
         (row for row in ctx.state.services.values() if not row.cron_job_id),
         step=20,
     )
@@ -226,7 +226,7 @@ def _offers(state: SwarmState, service: Service) -> Iterator[Offer]:
             number=(
                 "replicas",
                 "Completions" if is_job(service) else "Replicas",
-                state.derived(service, tally_of).wanted,
+                replicas_of(state, service).size,
             ),
         )
     effect = "The job runs again." if is_job(service) else "A rolling update replaces every task."

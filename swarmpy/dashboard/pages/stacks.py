@@ -8,7 +8,7 @@ from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.service import is_job
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
-from swarmpy.dashboard.status import Status, tally_of, worst_of
+from swarmpy.dashboard.status import Status, replicas_of, worst_of
 from swarmpy.dashboard.views import Json, Offer, Params, View, ViewContext, paged, permitted
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import (
@@ -40,7 +40,7 @@ NAMES_MAX = 30
 
 
 def _row(ctx: ViewContext, stack: Stack, services: list[tuple[Service, Status]]) -> Json:
-    tallies = [ctx.state.derived(row, tally_of) for row, _ in services if not is_job(row)]
+    counts = [replicas_of(ctx.state, row) for row, _ in services if not is_job(row)]
     statuses = sorted((status for _, status in services), key=lambda item: item.tone == "neutral")
     status = worst_of(statuses, Status("no services", "neutral"))
     return {
@@ -48,8 +48,8 @@ def _row(ctx: ViewContext, stack: Stack, services: list[tuple[Service, Status]])
         "name": stack.name,
         "status": Status("removing", "neutral") if stack.removing else status._replace(reason=""),
         "services": len(services),
-        "ready": sum(tally.ready for tally in tallies),
-        "wanted": sum(tally.wanted for tally in tallies),
+        "ready": sum(replicas.ready for replicas in counts),
+        "wanted": sum(replicas.desired for replicas in counts),
         "created_at_ms": stack.created_at_ms,
     }
 

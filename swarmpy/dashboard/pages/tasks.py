@@ -11,12 +11,11 @@ from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.requests import reservations_of
 from swarmpy.core.model.service import is_current_version
-from swarmpy.core.model.task import restart_count, since_ms
+from swarmpy.core.model.task import is_unschedulable, restart_count, since_ms
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.status import (
     URGENCY,
     is_current,
-    is_pending,
     name_of_task,
     task_status,
 )
@@ -135,7 +134,7 @@ async def task(ctx: ViewContext) -> Json:
             }
             for item in found.status.containers
         ],
-        "pending": is_pending(found),
+        "pending": is_unschedulable(found),
         "running": found.status.state == TASK_STATE_RUNNING,
         "started": bool(found.status.started_at_ms or found.status.exited),
         "previous_id": found.previous.task_id if found.previous.task_id in state.tasks else "",
@@ -175,9 +174,9 @@ async def placement(ctx: ViewContext) -> Json:
     if not explanation.tasks:
         return {"summary": explanation.summary, "task": None}
     first = next(
-        (item for item in explanation.tasks if is_pending(item.task)), explanation.tasks[0]
+        (item for item in explanation.tasks if is_unschedulable(item.task)), explanation.tasks[0]
     )
-    assigned_id = first.task.node_id if not is_pending(first.task) else ""
+    assigned_id = first.task.node_id if not is_unschedulable(first.task) else ""
     nodes = [
         {
             "id": node.node_id,

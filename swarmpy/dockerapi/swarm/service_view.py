@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache, lru_cache
 
-from swarmpy.core.model.service import is_current_version, is_job, mode_of
+from swarmpy.core.model.service import MANUAL_ROLLBACK, is_current_version, is_job, mode_of
 from swarmpy.core.model.task import has_completed, is_live, occupies_slot, since_ms
 from swarmpy.dockerapi.swarm.exchange import encode, encoded_meta, timestamp
 from swarmpy.dockerapi.swarm.from_native import PROTOCOLS, ports_of
@@ -19,7 +19,6 @@ from swarmpy.dockerapi.swarm.schema import Json
 from swarmpy.dockerapi.swarm.snapshot import Snapshot
 from swarmpy.dockerapi.swarm.stored import read_spec
 from swarmpy.dockerapi.swarm.to_native import NANOSECONDS
-from swarmpy.manager.api.service_changes import MANUAL_ROLLBACK
 from swarmpy.pb import objects_pb2 as objects
 from swarmpy.pb import types_pb2 as types
 from swarmpy.pb.objects_pb2 import Service, Task
@@ -156,6 +155,13 @@ def update_status(service: Service) -> Json:
 
 
 def _service_status(service: Service, tasks: Iterable[Task]) -> Json:
+    """Count tasks as Docker Swarm does, which deliberately differs from core/status/replicas.py.
+
+    - Every task in the state RUNNING counts: also one that is not ready, is being stopped, is on a
+      down node, or shares its slot with another.
+    - A replica that has completed is still desired, and only a job reports completed tasks.
+    - A replicated job desires its parallelism, and a global service the tasks that it has.
+    """
     running = desired = completed = 0
     is_a_job = is_job(service)
     for task in tasks:

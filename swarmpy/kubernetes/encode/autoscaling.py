@@ -8,9 +8,10 @@ from swarmpy.core.model.service import API_VERSION, desired_replicas, kind_of, r
 from swarmpy.core.model.slots import occupied_slots
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, field_text, spec_column, status_column
+from swarmpy.kubernetes.encode.counts import ReplicaCounts
 from swarmpy.kubernetes.encode.kind import Column
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty
-from swarmpy.kubernetes.encode.workload import ReplicaCounts, budget
+from swarmpy.kubernetes.encode.workload import budget
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import AutoscaleConfig
 

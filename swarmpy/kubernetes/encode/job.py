@@ -7,8 +7,8 @@ from typing import Any
 
 from swarmpy.core.model.job_status import DEADLINE_ERROR
 from swarmpy.core.model.service import JOB, active_runs, recorded_job_status
-from swarmpy.core.model.task import has_completed, has_failed, is_live, is_ready
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.counts import job_counts
 from swarmpy.kubernetes.encode.metadata import (
     int_if_whole,
     metadata,
@@ -29,9 +29,6 @@ def jobs(swarm: ClusterView) -> Iterator[Object]:
 
 
 def job(swarm: ClusterView, service: Service) -> Object:
-    tasks = [
-        task for task in swarm.tasks_of(service.id) if task.job_iteration == service.job_iteration
-    ]
     run = recorded_job_status(service)
     mode, limits = service.spec.replicated_job, service.spec.job
     spec = omit_empty(
@@ -44,10 +41,7 @@ def job(swarm: ClusterView, service: Service) -> Object:
     if limits.HasField("ttl_after_finish_s"):
         spec["ttlSecondsAfterFinished"] = int_if_whole(limits.ttl_after_finish_s)
     status = omit_empty(
-        active=sum(map(is_live, tasks)),
-        ready=sum(map(is_ready, tasks)),
-        succeeded=len({task.slot or task.node_id for task in tasks if has_completed(task)}),
-        failed=sum(map(has_failed, tasks)),
+        **job_counts(swarm, service),
         startTime=timestamp(run.started_at_ms),
         completionTime=timestamp(run.ended_at_ms) if run.state == JOB_STATE_COMPLETE else None,
         conditions=_conditions(run),

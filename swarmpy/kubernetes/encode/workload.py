@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION
 from swarmpy.core.model.service import API_VERSION, DEPLOYMENT, desired_replicas, kind_of
-from swarmpy.core.model.task import is_ready, is_up, should_run
+from swarmpy.core.model.task import is_ready, should_run
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object, replica_set_id
+from swarmpy.kubernetes.encode.counts import ReplicaCounts
 from swarmpy.kubernetes.encode.metadata import (
     int_if_whole,
     metadata,
@@ -27,25 +27,6 @@ from swarmpy.kubernetes.encode.pod_spec import PodTemplate
 from swarmpy.kubernetes.encode.stored import REVISION
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Revision, Service
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST, Budget, UpdateConfig
-
-
-@dataclass(frozen=True, slots=True)
-class ReplicaCounts:
-    """Counts of a service's tasks whose desired state is running."""
-
-    total: int
-    ready: int
-    updated: int
-    """Tasks that have the current spec version."""
-
-    @classmethod
-    def of(cls, swarm: ClusterView, service: Service) -> ReplicaCounts:
-        desired = [task for task in swarm.tasks_of(service.id) if should_run(task)]
-        return cls(
-            total=len(desired),
-            ready=sum(is_up(task, swarm.node(task.node_id)) for task in desired),
-            updated=sum(task.spec_version == service.spec_version for task in desired),
-        )
 
 
 def services_of(swarm: ClusterView, kind: str) -> Iterator[Service]:
@@ -102,7 +83,7 @@ def workload_lister(
 
 
 def _deployment(swarm: ClusterView, service: Service, count: ReplicaCounts) -> Object:
-    desired = desired_replicas(service) or 0
+    desired = count.desired
     spec = {
         "replicas": desired,
         "strategy": _strategy(service.spec.update),
@@ -179,19 +160,12 @@ def replicated(swarm: ClusterView, service: Service, count: ReplicaCounts) -> Ob
     """Return a standalone ReplicaSet or ReplicationController."""
     status = {"replicas": count.total, "readyReplicas": count.ready}
     status |= {"availableReplicas": count.ready, "fullyLabeledReplicas": count.total}
-    return workload(swarm, service, {"replicas": desired_replicas(service) or 0}, status)
+    return workload(swarm, service, {"replicas": count.desired}, status)
 
 
 def _daemon_set(swarm: ClusterView, service: Service, count: ReplicaCounts) -> Object:
-    from swarmpy.core.orchestrator.eviction import is_eligible_node  # noqa: PLC0415
-
-    occupied = {task.node_id for task in swarm.tasks_of(service.id) if should_run(task)}
-    eligible = {
-        node.id for node in swarm.rows("nodes") if is_eligible_node(service.spec.task, node)
-    }
     status = {
-        # Accounts that cannot list nodes do not see their labels and taints.
-        "desiredNumberScheduled": len(occupied or eligible),
+        "desiredNumberScheduled": count.desired,
         "currentNumberScheduled": count.total,
         "updatedNumberScheduled": count.updated,
         "numberMisscheduled": 0,

@@ -18,7 +18,7 @@ from swarmpy.core.container.images import (
     set_pins,
 )
 from swarmpy.core.model.events import port_name
-from swarmpy.core.model.service import is_job, with_current_scale
+from swarmpy.core.model.service import MANUAL_ROLLBACK, is_job, with_current_scale
 from swarmpy.core.routes.takeover import takeover_notice
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
@@ -36,7 +36,6 @@ from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.table import Table
 from swarmpy.store.view import View
 
-MANUAL_ROLLBACK = "rollback requested"
 """The rollout message of a rollback that no failure caused."""
 
 

@@ -5,25 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarmpy.core.container.images import changed_digests, validate_digests
-from swarmpy.core.model.job_status import is_slot_complete
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import (
-    REPLICATED_JOB,
     can_be_scaled,
-    desired_replicas,
     is_bare,
-    is_current_version,
-    is_job,
     is_stateful,
-    mode_of,
     resize,
 )
-from swarmpy.core.model.slots import slots_of
-from swarmpy.core.model.task import is_up, should_run
 from swarmpy.core.orchestrator.depends_on import reject_dependency_cycle
 from swarmpy.core.stack.plan import NameIndex, resolve_references
 from swarmpy.core.stack.services import reject_if_removing
 from swarmpy.core.stack.volumes import reject_invalid_slot_mounts
+from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.validation.errors import REPLICAS_MAX
 from swarmpy.core.validation.stack import validate_service, validate_service_update
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, WrongState
@@ -40,6 +33,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.kubernetes.derived import Part, owners_of
 from swarmpy.manager.queries.service_revisions import record_revision
+from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_state import dependencies_of, relevant_files
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
@@ -52,35 +46,18 @@ from swarmpy.pb.control_pb2 import (
     ServiceTally,
     UpdateServiceRequest,
 )
-from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
-def tally_of(view: View, service: Service) -> ServiceTally:
-    """Count a service's running and desired tasks. A service being removed desires none."""
-    tasks = view.tasks.by("service_id", service.id)
-    if service.removing:
-        wanted = 0
-    elif (size := desired_replicas(service)) is not None:
-        wanted = size
-    elif mode_of(service) == REPLICATED_JOB:
-        wanted = service.spec.replicated_job.completions
-    else:
-        wanted = len({task.node_id for task in tasks if should_run(task)})
+def _tally(replicas: Replicas) -> ServiceTally:
     return ServiceTally(
-        service_id=service.id,
-        running=sum(is_up(task, view.nodes.find(task.node_id)) for task in tasks),
-        wanted=wanted,
-        completed=_completed(service, tasks) if is_job(service) else 0,
-    )
-
-
-def _completed(service: Service, tasks: list[Task]) -> int:
-    return sum(
-        is_slot_complete(slot)
-        for slot in slots_of(task for task in tasks if is_current_version(service, task))
+        service_id=replicas.service.id,
+        running=replicas.ready,
+        wanted=replicas.progress[1],
+        completed=replicas.completed,
     )
 
 
@@ -186,7 +163,7 @@ class Services:
             services = view.services.by("stack_id", view.stacks.resolve(request.stack).id)
         else:
             services = list(view.services)
-        tallies = [tally_of(view, service) for service in services]
+        tallies = map(_tally, map(service_lookup(view).replicas_of, services))
         return ListServicesResponse(services=services, tallies=tallies)
 
     async def get_service(self, request: GetServiceRequest) -> Service:

@@ -13,6 +13,7 @@ from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
+from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import Clash, InUse, NotFound
 from swarmpy.manager.api import cron_jobs
@@ -23,7 +24,6 @@ from swarmpy.manager.api.service_changes import (
     set_spec,
     warn_of_takeover,
 )
-from swarmpy.manager.api.services import tally_of
 from swarmpy.manager.api.volumes import remove_stack_volumes
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
@@ -31,6 +31,7 @@ from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.route_status import validate_route_certificates
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_revisions import record_revision
+from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_state import PRUNE_ALL, Pruning, current_state
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -314,7 +315,8 @@ class Stacks:
 
     async def list_stacks(self, _request: ListStacksRequest) -> ListStacksResponse:
         view = await self._ctx.read()
-        return ListStacksResponse(stacks=[_summary(view, stack) for stack in view.stacks])
+        lookup = service_lookup(view)
+        return ListStacksResponse(stacks=[_summary(view, stack, lookup) for stack in view.stacks])
 
     async def get_stack(self, request: GetStackRequest) -> GetStackResponse:
         view = await self._ctx.read()
@@ -348,12 +350,12 @@ def _check_index(name: str, index: int, expected: int) -> None:
         )
 
 
-def _summary(view: View, stack: Stack) -> StackSummary:
+def _summary(view: View, stack: Stack, lookup: ServiceLookup) -> StackSummary:
     services = view.services.by("stack_id", stack.id)
-    tallies = [tally_of(view, service) for service in services]
+    counts = list(map(lookup.replicas_of, services))
     return StackSummary(
         stack=stack,
         services=len(services),
-        tasks_running=sum(tally.running for tally in tallies),
-        tasks_wanted=sum(max(0, tally.wanted - tally.completed) for tally in tallies),
+        tasks_running=sum(replicas.ready for replicas in counts),
+        tasks_wanted=sum(replicas.desired for replicas in counts),
     )

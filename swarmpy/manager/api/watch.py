@@ -105,6 +105,7 @@ class WatchFilter:
         if request.service:
             self._services.add(view.services.resolve(request.service).id)
         self._is_filtered = bool(request.stack or request.service)
+        self._names_nodes = "nodes" in request.tables
 
     def batch(self, view: View, index: int, commit: Commit) -> WatchBatch | None:
         """Return the changes of a commit that match this watch, or None if there are none."""
@@ -154,6 +155,8 @@ class WatchFilter:
                 return self._matches_service(view, row.service_id)
             case "stacks":
                 return bool(row.id == self._stack_id)
+            case "nodes":
+                return self._names_nodes
             case "events":
                 task = view.tasks.find(row.object_id)
                 service_id = row.object_id if task is None else task.service_id

@@ -22,7 +22,7 @@ from swarmpy.core.model.task import (
     awaits_restart,
     has_released_slot,
     is_being_stopped,
-    just_terminated,
+    is_terminated,
 )
 from swarmpy.core.model.volumes import is_bound
 from swarmpy.core.orchestrator.cron import reconcile as reconcile_cron
@@ -121,8 +121,9 @@ class JobController(SlotController):
         return self.service_ids if change.table == "nodes" else affected
 
     def is_affected_by(self, changes: Sequence[RowChange]) -> bool:
+        """A task's end matters, and so does the restart controller's later decision about it."""
         return super().is_affected_by(changes) or any(
-            just_terminated(old, new) for _, _, old, new in changes
+            new is None or is_terminated(new) for _, _, _, new in changes
         )
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:

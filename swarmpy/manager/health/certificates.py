@@ -9,9 +9,9 @@ from typing import Final
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.routes.host_certificates import hosts_to_certify
+from swarmpy.core.status.problem import Problem
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.dispatcher.certificates import CHAIN_KEY
-from swarmpy.manager.health.workloads import Finding
 from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import Route
@@ -81,14 +81,14 @@ def _expiry_ms(pem: bytes) -> int:
         return 0
 
 
-def certificate_findings(state: CertificateState, now_ms: int) -> Iterator[Finding]:
+def expiry_problems(state: CertificateState, now_ms: int) -> Iterator[Problem]:
     """Yield a problem if a certificate expires soon, unless its renewal is not overdue yet."""
     left_ms, when = state.expires_at_ms - now_ms, format_utc_time(state.expires_at_ms)
     detail = f"; renewal failed: {state.error}" if state.error else ""
     if left_ms <= 0:
-        yield Finding(
+        yield Problem(
             SEVERITY_CRITICAL, "CertificateExpired", f"expired {when}{detail}", state.remedy
         )
     elif left_ms < WARNING_MS and now_ms > state.renew_at_ms + HOUR_MS:
         severity = SEVERITY_CRITICAL if left_ms < CRITICAL_MS else SEVERITY_WARNING
-        yield Finding(severity, "CertificateExpiring", f"expires {when}{detail}", state.remedy)
+        yield Problem(severity, "CertificateExpiring", f"expires {when}{detail}", state.remedy)

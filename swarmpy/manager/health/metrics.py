@@ -12,12 +12,14 @@ from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.service import is_job, recorded_job_status
 from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.task import restart_count
+from swarmpy.core.status.cron_job import cron_job_status
+from swarmpy.core.status.replicas import Replicas
 from swarmpy.interfaces import Consensus
 from swarmpy.manager.auth.rbac import namespace_of
 from swarmpy.manager.health.certificates import certificate_states
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.health.summary import health_of
-from swarmpy.manager.health.workloads import ServiceState, cron_results, service_states
+from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.observe.metrics import gauge
 from swarmpy.pb.monitoring_pb2 import Health, Severity
 from swarmpy.pb.objects_pb2 import JobState, RolloutState
@@ -39,7 +41,7 @@ class RestartCounter:
         self._slots: dict[str, dict[SlotKey, int]] = {}
         self._totals: dict[str, int] = {}
 
-    def update(self, services: Sequence[ServiceState]) -> dict[str, int]:
+    def update(self, services: Sequence[Replicas]) -> dict[str, int]:
         """Return the totals by service id. Services that are not listed are forgotten."""
         slots, totals = {}, {}
         for state in services:
@@ -76,9 +78,9 @@ def raft_metrics(consensus: Consensus, applied_index: int) -> list[Metric]:
 
 def cluster_metrics(snapshot: Snapshot, restarts: RestartCounter) -> Iterator[Metric]:
     """Yield the metrics of the whole swarm. Only the leader exports them."""
-    view, services = snapshot.view, list(service_states(snapshot.view))
+    view, services = snapshot.view, service_statuses(snapshot.view, snapshot.now_ms)
     yield from _node_metrics(view)
-    yield from _service_metrics(view, services, restarts)
+    yield from _service_metrics(view, [status.replicas for status in services], restarts)
     yield from _cron_job_metrics(view)
     yield gauge(
         "certificate_expiry_timestamp_seconds",
@@ -127,7 +129,7 @@ def _node_metrics(view: View) -> Iterator[Metric]:
 
 
 def _service_metrics(
-    view: View, states: Sequence[ServiceState], restarts: RestartCounter
+    view: View, states: Sequence[Replicas], restarts: RestartCounter
 ) -> Iterator[Metric]:
     """The runs of cron jobs are left out, because each would add new time series."""
     labelled = [
@@ -144,7 +146,7 @@ def _service_metrics(
     )
     yield gauge(
         "service_replicas_ready",
-        "Tasks that are ready, on nodes that are not down.",
+        "Replicas that are ready, on nodes that are not down.",
         SERVICE,
         ((labels, state.ready) for labels, state in services),
     )
@@ -186,7 +188,11 @@ def _service_metrics(
 def _cron_job_metrics(view: View) -> Iterator[Metric]:
     names = ("namespace", "cron_job")
     rows = [
-        ((namespace_of(view, row), row.spec.name), row, cron_results(view, row))
+        (
+            (namespace_of(view, row), row.spec.name),
+            row,
+            cron_job_status(row, view.services.by("cron_job_id", row.id)),
+        )
         for row in view.cron_jobs
         if not row.removing
     ]

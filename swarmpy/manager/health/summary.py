@@ -12,19 +12,15 @@ from swarmpy.core.model.events import format_utc_time, node_name
 from swarmpy.core.model.node import is_down, is_drained, is_incompatible, is_ready
 from swarmpy.core.model.service import is_job
 from swarmpy.core.network.node_problems import address_problems, closed_port_problems
+from swarmpy.core.status.cron_job import cron_job_status
+from swarmpy.core.status.problem import Problem
+from swarmpy.core.status.service import STARTUP_GRACE_MS, ServiceStatus
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
-from swarmpy.manager.health.certificates import certificate_findings, certificate_states
+from swarmpy.manager.health.certificates import certificate_states, expiry_problems
 from swarmpy.manager.health.snapshot import Snapshot
-from swarmpy.manager.health.workloads import (
-    STARTUP_GRACE_MS,
-    Finding,
-    ServiceState,
-    cron_job_findings,
-    service_findings,
-    service_states,
-)
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
+from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.monitoring_pb2 import (
     SEVERITY_CRITICAL,
@@ -40,15 +36,17 @@ from swarmpy.pb.objects_pb2 import Node
 def health_of(
     snapshot: Snapshot,
     rights: Authorizer | None = None,
-    services: Sequence[ServiceState] | None = None,
+    services: Sequence[ServiceStatus] | None = None,
 ) -> Health:
     """Return the health of the objects that `rights` may read; of all objects if it is None.
 
-    A caller that already has the snapshot's `service_states` can pass them as `services`.
+    A caller that already has the snapshot's `service_statuses` can pass them as `services`.
     """
     summary = _Summary(snapshot, rights)
     summary.add_nodes()
-    summary.add_services(service_states(snapshot.view) if services is None else services)
+    if services is None:
+        services = service_statuses(snapshot.view, snapshot.now_ms)
+    summary.add_services(services)
     summary.add_waiting_workloads()
     summary.add_traffic()
     summary.add_dashboard()
@@ -81,29 +79,29 @@ class _Summary:
         self.totals.managers = len(snapshot.managers)
         self.totals.managers_reachable = len(snapshot.reachable)
         for cluster in self._view.clusters:
-            self._add(_quorum_findings(snapshot), "cluster", cluster.id, "swarm")
+            self._add(_quorum_problems(snapshot), "cluster", cluster.id, "swarm")
         for node in self._view.nodes:
             self.totals.nodes += 1
             self.totals.nodes_ready += is_ready(node)
-            self._add(_node_findings(node), "node", node.id, node_name(node, node.id))
+            self._add(_node_problems(node), "node", node.id, node_name(node, node.id))
 
-    def add_services(self, states: Iterable[ServiceState]) -> None:
+    def add_services(self, statuses: Iterable[ServiceStatus]) -> None:
         totals = self.totals
-        for state in states:
-            service = state.service
+        for status in statuses:
+            service, replicas = status.service, status.replicas
             if not self._may_read(resource_of(service), service):
                 continue
-            findings = list(service_findings(self._view, state, self._snapshot.now_ms))
-            self._add_for_row(findings, "service", service)
-            totals.tasks_pending += len(state.pending)
+            self._add_for_row(status.problems, "service", service)
+            totals.tasks_pending += len(replicas.pending)
             if not is_job(service):
                 totals.services += 1
-                totals.services_healthy += not findings
-                totals.replicas_desired += state.desired
-                totals.replicas_ready += min(state.ready, state.desired)
+                totals.services_healthy += status.is_healthy
+                totals.replicas_desired += replicas.desired
+                totals.replicas_ready += min(replicas.ready, replicas.desired)
         for cron_job in self._view.cron_jobs:
             if self._may_read("cronjobs", cron_job):
-                self._add_for_row(cron_job_findings(self._view, cron_job), "cron job", cron_job)
+                runs = self._view.services.by("cron_job_id", cron_job.id)
+                self._add_for_row(cron_job_status(cron_job, runs).problems, "cron job", cron_job)
 
     def add_waiting_workloads(self) -> None:
         """Add the Kubernetes workloads that have not taken effect, and so may have no service."""
@@ -117,20 +115,20 @@ class _Summary:
                 and self._allows(object_permission(verb, row) for verb in READ)
             ):
                 remedy = f"swarmpy describe {row.resource} {row.name} -n {row.namespace}"
-                finding = Finding(SEVERITY_WARNING, "WorkloadWaiting", row.waiting, remedy)
-                self._add([finding], row.kind, row.id, f"{row.namespace}_{row.name}", row.namespace)
+                problem = Problem(SEVERITY_WARNING, "WorkloadWaiting", row.waiting, remedy)
+                self._add([problem], row.kind, row.id, f"{row.namespace}_{row.name}", row.namespace)
 
     def add_traffic(self) -> None:
         for balancer in self._view.load_balancers:
             if (error := balancer.allocation_error) and self._may_read("services", balancer):
                 remedy = "free the port or address, or change the load balancer"
-                finding = Finding(SEVERITY_WARNING, "AllocationFailed", error, remedy)
-                self._add_for_row([finding], "load balancer", balancer)
+                problem = Problem(SEVERITY_WARNING, "AllocationFailed", error, remedy)
+                self._add_for_row([problem], "load balancer", balancer)
         for route in filter(lambda route: self._may_read("ingresses", route), self._view.routes):
             if messages := problems_of_route(self._view, route, self._snapshot.now_ms / 1000):
                 remedy = f"swarmpy ingress inspect {route.spec.name}"
-                finding = Finding(SEVERITY_WARNING, "RouteProblem", "; ".join(messages), remedy)
-                self._add_for_row([finding], "route", route)
+                problem = Problem(SEVERITY_WARNING, "RouteProblem", "; ".join(messages), remedy)
+                self._add_for_row([problem], "route", route)
 
     def add_dashboard(self) -> None:
         """Report a certificate problem of the dashboard's host to users who may list nodes."""
@@ -144,8 +142,8 @@ class _Summary:
                 if secret
                 else "check the host's DNS records and port 443, and the leader's log"
             )
-            finding = Finding(SEVERITY_WARNING, "RouteProblem", cause, remedy)
-            self._add([finding], "dashboard", route.id, route.spec.matches[0].hosts[0])
+            problem = Problem(SEVERITY_WARNING, "RouteProblem", cause, remedy)
+            self._add([problem], "dashboard", route.id, route.spec.matches[0].hosts[0])
 
     def add_certificates(self) -> None:
         """A certificate is visible with a route that uses it, and the CA with the nodes."""
@@ -153,8 +151,8 @@ class _Summary:
             routes = [route for route in state.routes if self._may_read("ingresses", route)]
             if routes or (not state.routes and self._may_list_nodes):
                 namespace = namespace_of(self._view, routes[0]) if routes else ""
-                findings = certificate_findings(state, self._snapshot.now_ms)
-                self._add(findings, "certificate", state.id, state.name, namespace)
+                problems = expiry_problems(state, self._snapshot.now_ms)
+                self._add(problems, "certificate", state.id, state.name, namespace)
 
     def _may_read(self, resource: str, row: Any) -> bool:
         return self._allows(permission_for(self._view, verb, resource, row) for verb in READ)
@@ -162,19 +160,19 @@ class _Summary:
     def _allows(self, alternatives: Iterable[AccessQuestion]) -> bool:
         return self._rights is None or any(map(self._rights.allows, alternatives))
 
-    def _add_for_row(self, findings: Iterable[Finding], kind: str, row: Any) -> None:
-        self._add(findings, kind, row.id, row.spec.name, namespace_of(self._view, row))
+    def _add_for_row(self, problems: Iterable[Problem], kind: str, row: Any) -> None:
+        self._add(problems, kind, row.id, row.spec.name, namespace_of(self._view, row))
 
     def _add(
-        self, findings: Iterable[Finding], kind: str, row_id: str, name: str, namespace: str = ""
+        self, problems: Iterable[Problem], kind: str, row_id: str, name: str, namespace: str = ""
     ) -> None:
         self.problems += (
             HealthProblem(kind=kind, id=row_id, name=name, namespace=namespace, **item._asdict())
-            for item in findings
+            for item in problems
         )
 
 
-def _quorum_findings(snapshot: Snapshot) -> Iterator[Finding]:
+def _quorum_problems(snapshot: Snapshot) -> Iterator[Problem]:
     missing = snapshot.managers - snapshot.reachable
     if not missing:
         return
@@ -186,30 +184,30 @@ def _quorum_findings(snapshot: Snapshot) -> Iterator[Finding]:
     )
     remedy = "start or unlock these managers, or replace them: swarmpy node demote NODE"
     if len(snapshot.reachable) <= needed:
-        yield Finding(SEVERITY_CRITICAL, "QuorumAtRisk", cause, remedy)
+        yield Problem(SEVERITY_CRITICAL, "QuorumAtRisk", cause, remedy)
     else:
-        yield Finding(SEVERITY_WARNING, "ManagerUnreachable", cause, remedy)
+        yield Problem(SEVERITY_WARNING, "ManagerUnreachable", cause, remedy)
 
 
-def _node_findings(node: Node) -> Iterator[Finding]:
+def _node_problems(node: Node) -> Iterator[Problem]:
     """Yield a node's problems. A drained node may be down, because that is planned maintenance."""
     status, name = node.status, node_name(node, node.id)
     if is_incompatible(node):
         remedy = "upgrade it; see docs/operations/upgrades.md"
-        yield Finding(SEVERITY_CRITICAL, "NodeIncompatible", status.incompatibility, remedy)
+        yield Problem(SEVERITY_CRITICAL, "NodeIncompatible", status.incompatibility, remedy)
     elif is_down(node) and not is_drained(node):
         cause = f"down since {format_utc_time(status.since_ms)}"
         remedy = f"run swarmpy status on that host; if it is gone: swarmpy node rm {name}"
         detail = f": {status.message}" if status.message else ""
-        yield Finding(SEVERITY_CRITICAL, "NodeDown", cause + detail, remedy)
+        yield Problem(SEVERITY_CRITICAL, "NodeDown", cause + detail, remedy)
     if is_down(node):
         return  # the other fields are outdated
     if status.engine_silence:
         remedy = "restart the container engine on that host"
-        yield Finding(SEVERITY_CRITICAL, "EngineUnavailable", status.engine_silence, remedy)
+        yield Problem(SEVERITY_CRITICAL, "EngineUnavailable", status.engine_silence, remedy)
     if status.disk_pressure:
         remedy = "free disk space on that host; it gets no new tasks until then"
-        yield Finding(SEVERITY_WARNING, "DiskPressure", status.disk_pressure, remedy)
+        yield Problem(SEVERITY_WARNING, "DiskPressure", status.disk_pressure, remedy)
     for reason, problems in (
         ("AddressMissing", list(address_problems(node))),
         ("PortUnavailable", list(closed_port_problems(node))),
@@ -217,4 +215,4 @@ def _node_findings(node: Node) -> Iterator[Finding]:
         if problems:
             cause = "; ".join(item.description.removeprefix(f"{name}: ") for item in problems)
             remedy = problems[0].remedy or "stop the program that uses the port on that host"
-            yield Finding(SEVERITY_WARNING, reason, cause, remedy)
+            yield Problem(SEVERITY_WARNING, reason, cause, remedy)

@@ -252,6 +252,7 @@ def test_a_service_without_tasks_is_explained(row: Service, summary: str) -> Non
 
 def test_tasks_that_are_not_up_are_explained_first() -> None:
     row = service("web")
+    row.spec.replicated.replicas = 30
     rows = [task(f"r{i}", on="a", state=RUNNING, slot=i) for i in range(1, 30)]
     rows.append(task("p", cpus=9, slot=30))
     explained = explain_service(row, explain_input([node("a")], [row], rows))
@@ -263,6 +264,7 @@ def test_tasks_that_are_not_up_are_explained_first() -> None:
         "closest match is host-a: reserve at most 4.0 cpus, the capacity of host-a"
     )
     rows.pop()
+    row.spec.replicated.replicas = 29
     assert explain_service(row, explain_input([node("a")], [row], rows)).summary == (
         "web is running: 29 of 29 tasks are up"
     )
@@ -270,6 +272,7 @@ def test_tasks_that_are_not_up_are_explained_first() -> None:
 
 def test_a_task_on_a_down_node_does_not_count_as_up() -> None:
     row = service("web")
+    row.spec.replicated.replicas = 2
     rows = [task("t1", on="a", state=RUNNING, slot=1), task("t2", on="b", state=RUNNING, slot=2)]
     nodes = [node("a"), node("b", state=NODE_STATE_DOWN)]
     assert explain_service(row, explain_input(nodes, [row], rows)).summary == (

@@ -9,7 +9,7 @@ import yaml
 from swarmpy.errors import PermissionDenied
 from swarmpy.manager.health.exporter import ManagerExporter, scrape_targets
 from swarmpy.manager.health.metrics import RestartCounter, cluster_metrics
-from swarmpy.manager.health.workloads import service_states
+from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.monitoring_pb2 import AuthorizeScrapeRequest
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, ROLLOUT_STATE_ROLLING_BACK
@@ -81,7 +81,7 @@ def test_the_restart_counter_does_not_drop_when_slots_are_updated_or_removed():
     def total(*restarts):
         tasks = [task(slot, previous={"restarts": n}) for slot, n in enumerate(restarts, 1)]
         view = snapshot(services=[web()], tasks=tasks).view
-        return counter.update(list(service_states(view)))["s1"]
+        return counter.update(list(map(service_lookup(view).replicas_of, view.services)))["s1"]
 
     assert [total(3, 4), total(3, 5), total(0, 5), total(1), total(1, 0)] == [7, 8, 8, 9, 9]
 

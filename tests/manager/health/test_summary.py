@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.manager.api.service_changes import MANUAL_ROLLBACK
+from swarmpy.core.model.service import MANUAL_ROLLBACK
 from swarmpy.manager.health.summary import health_of
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import types_pb2 as t

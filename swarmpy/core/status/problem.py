@@ -1,0 +1,16 @@
+"""A problem: something that needs an operator. docs/operations/monitoring.md lists the reasons."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from swarmpy.pb.monitoring_pb2 import Severity
+
+
+class Problem(NamedTuple):
+    """A problem, without the object that has it."""
+
+    severity: Severity.ValueType
+    reason: str
+    cause: str
+    remedy: str

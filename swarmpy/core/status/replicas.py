@@ -1,0 +1,232 @@
+"""Counts a service's replicas, and classifies each of them. Nothing here depends on the time.
+
+A replica is a slot (model/slots.py), so it counts once even while two tasks occupy it. A replica
+that has exited with code 0 and is not restarted has completed: it is neither ready nor desired.
+
+Every command imports this module through the SDK, so it imports little.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import cached_property
+
+from swarmpy.core.model.events import task_name, termination_reason
+from swarmpy.core.model.node import is_down
+from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
+from swarmpy.core.model.service import (
+    REPLICATED_JOB,
+    desired_replicas,
+    is_below_partition,
+    is_current_version,
+    is_job,
+    is_rolled_out,
+    may_complete,
+    mode_of,
+    recorded_job_status,
+)
+from swarmpy.core.model.slots import SlotKey, slot_key, slots_of
+from swarmpy.core.model.task import (
+    has_completed,
+    has_failed,
+    is_live,
+    is_terminated,
+    is_unschedulable,
+    is_up,
+    occupies_slot,
+    should_run,
+)
+from swarmpy.pb.objects_pb2 import Node, Service, Task
+
+FAILURES_ALLOWED = 3
+"""A replica that crashes this often during a deployment fails the deployment."""
+
+
+class ReplicaState(Enum):
+    READY = auto()
+    COMPLETED = auto()
+    STARTING = auto()
+    """It is starting, about to be restarted, or running but not ready."""
+    UNSCHEDULABLE = auto()
+    NODE_DOWN = auto()
+    ABANDONED = auto()
+    """It has failed, and its restart policy allows no further attempt."""
+
+
+def replica_state(service: Service, task: Task, node: Node | None) -> ReplicaState:
+    """Classify a task that occupies its slot. `node` is its node, if that is known."""
+    if is_up(task, node):
+        return ReplicaState.READY
+    if has_finished(service, task):
+        return ReplicaState.COMPLETED
+    if is_terminated(task):
+        return ReplicaState.STARTING if should_run(task) else ReplicaState.ABANDONED
+    if is_unschedulable(task):
+        return ReplicaState.UNSCHEDULABLE
+    return ReplicaState.NODE_DOWN if is_down(node) else ReplicaState.STARTING
+
+
+def has_finished(service: Service, task: Task) -> bool:
+    """Return whether a task has exited with code 0 and is therefore not restarted."""
+    return has_completed(task) and may_complete(service, task)
+
+
+def is_updated(service: Service, task: Task) -> bool:
+    """Return whether a task needs no update. Updates skip paused nodes and a partition's slots."""
+    return (
+        is_current_version(service, task)
+        or is_rolled_out(service)
+        or is_below_partition(service, task.slot)
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Replica:
+    """One occupied slot, as a deployment judges it: by its newest task."""
+
+    service: Service
+    task: Task
+    """The newest task that occupies the slot."""
+    history: Sequence[Task]
+    """All tasks of the slot, oldest first."""
+    state: ReplicaState
+
+    @property
+    def is_updated(self) -> bool:
+        return is_updated(self.service, self.task)
+
+    @property
+    def is_converged(self) -> bool:
+        """Whether it is updated and has completed, or is ready and not part of a job."""
+        is_serving = self.state is ReplicaState.READY and not is_job(self.service)
+        return self.is_updated and (is_serving or self.state is ReplicaState.COMPLETED)
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether a deployment waits for it. A global service's down nodes catch up later."""
+        return bool(self.task.slot) or self.state is not ReplicaState.NODE_DOWN
+
+    def crashes(self) -> list[Task]:
+        """Return the tasks of the current version that ended unexpectedly, oldest first."""
+        return [
+            task
+            for task in self.history
+            if is_current_version(self.service, task)
+            and (has_failed(task) or (has_completed(task) and not may_complete(self.service, task)))
+        ]
+
+    def failure(self, crashes: Sequence[Task]) -> str:
+        """Return why it fails a deployment, or "". `crashes` are those since that began."""
+        if not is_current_version(self.service, self.task):
+            return ""
+        if is_live(self.task) and (message := crash_loop_message(self.task.status.containers)):
+            return f"{task_name(self.task)}: {message}"
+        if self.state is not ReplicaState.ABANDONED and len(crashes) < FAILURES_ALLOWED:
+            return ""
+        last = crashes[-1] if crashes else self.task
+        times = f" {len(crashes)} times" if len(crashes) > 1 else ""
+        return f"{task_name(last)} failed{times}: {termination_reason(last)}"
+
+
+class Replicas:
+    """The replicas of one service. The counts take one pass over its tasks; the rest is lazy.
+
+    `tasks` are all of the service's tasks. A task whose node is not in `nodes` is assumed to be on
+    a node that is up.
+    """
+
+    def __init__(self, service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node]) -> None:
+        self.service = service
+        self.nodes = nodes
+        self._is_job = is_job(service)
+        self.all_tasks = [
+            task for task in tasks if not self._is_job or is_current_version(service, task)
+        ]
+        """All its tasks, including history; for a job, those of the current run."""
+        self.tasks: list[Task] = []
+        """The tasks that occupy a slot and have not completed."""
+        finished: set[SlotKey] = set()
+        for task in filter(occupies_slot, self.all_tasks):
+            if has_finished(service, task):
+                finished.add(slot_key(task))
+            else:
+                self.tasks.append(task)
+        active = set(map(slot_key, self.tasks))
+        self.occupied = len(active | finished)
+        """The number of slots that have a task."""
+        self.ready = len({slot_key(task) for task in self.tasks if self._is_up(task)})
+        """The number of replicas with a ready task on a node that is not down."""
+        self.completed = len(finished - active)
+        if self._is_job:  # its record outlives its tasks
+            self.completed = max(self.completed, recorded_job_status(service).completions)
+
+    @cached_property
+    def size(self) -> int:
+        """The number of replicas that the spec asks for; for a job, its completions.
+
+        A global service has one on each node that has its task or, before it has any task, on each
+        eligible node. Accounts that may not list nodes do not see their labels and taints.
+        """
+        service = self.service
+        if (replicas := desired_replicas(service)) is not None:
+            return replicas
+        if mode_of(service) == REPLICATED_JOB:
+            return service.spec.replicated_job.completions
+        if self.occupied:
+            return self.occupied
+        from swarmpy.core.orchestrator.eviction import is_eligible_node  # noqa: PLC0415
+
+        return sum(is_eligible_node(service.spec.task, node) for node in self.nodes.values())
+
+    @property
+    def desired(self) -> int:
+        """The number of replicas that should be running, or that a job has yet to complete."""
+        return 0 if self.service.removing else max(0, self.size - self.completed)
+
+    @property
+    def progress(self) -> tuple[int, int]:
+        """The pair that listings show: ready of desired, or for a job completed of size."""
+        if self._is_job and not self.service.removing:
+            return self.completed, self.size
+        return self.ready, self.desired
+
+    @property
+    def lacks_tasks(self) -> bool:
+        """Whether a replica has no task. A global service needs at least one to be deployed."""
+        if desired_replicas(self.service) is None and mode_of(self.service) != REPLICATED_JOB:
+            return not any(replica.is_awaited for replica in self.slots)
+        return max(self.occupied, self.completed) < self.size
+
+    @cached_property
+    def pending(self) -> list[Task]:
+        """The tasks that cannot be scheduled."""
+        return list(filter(is_unschedulable, self.tasks))
+
+    @cached_property
+    def unsteady(self) -> list[Task]:
+        """The tasks that are not ready, or are ready but may be in a crash loop."""
+        return [
+            task
+            for task in self.tasks
+            if not self._is_up(task)
+            or task.previous.restarts >= CRASH_LOOP_THRESHOLD
+            or crash_loop_message(task.status.containers)
+        ]
+
+    @cached_property
+    def slots(self) -> list[Replica]:
+        """The occupied slots, in order. A live task takes precedence over a terminated one."""
+        return [
+            Replica(self.service, task, slot.tasks, self.state_of(task))
+            for slot in slots_of(self.all_tasks)
+            if slot.holders
+            for task in [max(reversed(slot.holders), key=is_live)]
+        ]
+
+    def state_of(self, task: Task) -> ReplicaState:
+        return replica_state(self.service, task, self.nodes.get(task.node_id))
+
+    def _is_up(self, task: Task) -> bool:
+        return is_up(task, self.nodes.get(task.node_id))

@@ -1,0 +1,267 @@
+"""The status of a service or job: its replica counts, its problems, and one state that sums it up.
+
+A service that lacks a replica is never healthy. It has a problem as soon as it is known that the
+replica will not become ready by itself, and otherwise after `STARTUP_GRACE_MS`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+from swarmpy.core.container.messages import describe_exit_code
+from swarmpy.core.model.events import node_name, task_name, termination_reason
+from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
+from swarmpy.core.model.service import MANUAL_ROLLBACK, is_bare, is_job, recorded_job_status
+from swarmpy.core.model.task import is_running, is_terminated, readiness_since_ms, should_run
+from swarmpy.core.orchestrator.depends_on import unmet_dependencies
+from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
+from swarmpy.core.status.problem import Problem
+from swarmpy.core.status.replicas import Replicas, ReplicaState
+from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
+from swarmpy.pb.objects_pb2 import (
+    JOB_STATE_COMPLETE,
+    JOB_STATE_FAILED,
+    ROLLOUT_STATE_PAUSED,
+    ROLLOUT_STATE_ROLLED_BACK,
+    ROLLOUT_STATE_ROLLING_BACK,
+    ROLLOUT_STATE_UPDATING,
+    Service,
+    Task,
+)
+
+STARTUP_GRACE_MS: Final = 120_000
+"""A task that has not failed is reported only after it has been starting for this long."""
+NO_ELIGIBLE_NODE: Final = "no ready, active node satisfies its constraints and tolerations"
+
+
+class ServiceState(StrEnum):
+    """The first of these that applies is the state of a service."""
+
+    REMOVING = "removing"
+    FAILED = "failed"
+    COMPLETE = "complete"
+    BLOCKED = "blocked"
+    FAILING = "failing"
+    PENDING = "pending"
+    NOT_READY = "not ready"
+    UPDATE_PAUSED = "update paused"
+    ROLLING_BACK = "rolling back"
+    ROLLED_BACK = "rolled back"
+    UPDATES_PAUSED = "updates paused"
+    UPDATING = "updating"
+    WAITING = "waiting"
+    RUNNING = "running"
+    STARTING = "starting"
+    NO_REPLICAS = "no replicas"
+    HEALTHY = "healthy"
+
+
+class ServiceLookup(NamedTuple):
+    """Finds the services that a service depends on."""
+
+    find: Callable[[str], Service | None]
+    """Returns the service with a name."""
+    replicas_of: Callable[[Service], Replicas]
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceStatus:
+    replicas: Replicas
+    problems: Sequence[Problem]
+    state: ServiceState
+    reason: str
+    """Explains the state. It may be empty."""
+
+    @property
+    def service(self) -> Service:
+        return self.replicas.service
+
+    @property
+    def is_healthy(self) -> bool:
+        """Whether it has no problem and, unless it is a job, all the replicas it should have."""
+        ready, desired = self.replicas.ready, self.replicas.desired
+        return not self.problems and (ready >= desired or is_job(self.service))
+
+
+def service_status(service: Service, lookup: ServiceLookup, now_ms: int) -> ServiceStatus:
+    """Return the status of a service or job."""
+    replicas = lookup.replicas_of(service)
+    if service.removing:
+        return ServiceStatus(replicas, (), ServiceState.REMOVING, "")
+    awaited = _awaited(replicas, lookup)
+    problems = _problems(replicas, now_ms, _dependency_delay(replicas, awaited, lookup, now_ms))
+    return ServiceStatus(replicas, problems, *_state(replicas, problems, awaited))
+
+
+def _state(
+    replicas: Replicas, problems: Sequence[Problem], awaited: Sequence[str]
+) -> tuple[ServiceState, str]:
+    service, rollout = replicas.service, replicas.service.rollout.state
+    job, causes = recorded_job_status(service), {item.reason: item.cause for item in problems}
+    has_completed = not is_job(service) and 0 < replicas.size <= replicas.completed
+    candidates = (
+        (job.state == JOB_STATE_FAILED, ServiceState.FAILED, job.message),
+        (
+            not causes and (job.state == JOB_STATE_COMPLETE or has_completed),
+            ServiceState.COMPLETE,
+            "",
+        ),
+        *((reason in causes, state, causes.get(reason, "")) for reason, state in _STATE_OF.items()),
+        (rollout == ROLLOUT_STATE_ROLLING_BACK, ServiceState.ROLLING_BACK, ""),
+        ("RolledBack" in causes, ServiceState.ROLLED_BACK, service.rollout.message),
+        (service.paused, ServiceState.UPDATES_PAUSED, ""),
+        (rollout == ROLLOUT_STATE_UPDATING, ServiceState.UPDATING, ""),
+        (awaited, ServiceState.WAITING, f"waiting for {', '.join(awaited)}"),
+        (is_job(service), ServiceState.RUNNING, ""),
+        (replicas.ready < replicas.desired, ServiceState.STARTING, ""),
+        (not replicas.size, ServiceState.NO_REPLICAS, ""),
+    )
+    found = ((state, reason) for applies, state, reason in candidates if applies)
+    return next(found, (ServiceState.HEALTHY, ""))
+
+
+_STATE_OF: Final = {
+    "AllocationFailed": ServiceState.BLOCKED,
+    "TasksFailing": ServiceState.FAILING,
+    "TasksPending": ServiceState.PENDING,
+    "TasksNotReady": ServiceState.NOT_READY,
+    "RolloutPaused": ServiceState.UPDATE_PAUSED,
+}
+
+
+def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> list[Problem]:
+    """Return the problems of a service or job. A cron job's failed run is the cron job's."""
+    service, name = replicas.service, replicas.service.spec.name
+    is_outage = not is_job(service) and replicas.desired and not replicas.ready
+    severity = SEVERITY_CRITICAL if is_outage else SEVERITY_WARNING
+    problems = []
+    if error := service.allocation_error or service.virtual_address_error:
+        remedy = f"free the port or address, or change the service: swarmpy why {name}"
+        problems.append(Problem(severity, "AllocationFailed", error, remedy))
+    if cause := _pending_cause(replicas, now_ms):
+        problems.append(Problem(severity, "TasksPending", cause, f"swarmpy why {name}"))
+    if service.cron_job_id:
+        return problems
+    done, total = replicas.progress
+    counts = f"{done} of {total} " + (
+        "tasks have completed" if is_job(service) else "replicas are ready"
+    )
+    failures = (_failure(task, now_ms) for task in replicas.unsteady)
+    if recorded_job_status(service).state == JOB_STATE_FAILED:
+        remedy = f"swarmpy service logs {name}; then update or remove the job"
+        problems.append(Problem(severity, "JobFailed", service.job.message, remedy))
+    elif failure := next(filter(None, failures), ""):
+        remedy = f"swarmpy service ps {name}, and swarmpy service logs {name}"
+        problems.append(Problem(severity, "TasksFailing", f"{counts}; {failure}", remedy))
+    elif not service.allocation_error and (delay := dependency_delay or _delay(replicas, now_ms)):
+        remedy = f"swarmpy service ps {name}" if replicas.tasks else f"swarmpy why {name}"
+        problems.append(Problem(severity, "TasksNotReady", f"{counts}; {delay}", remedy))
+    return [*problems, *_rollout_problems(service)]
+
+
+def _is_overdue(since_ms: int, now_ms: int) -> bool:
+    return now_ms - since_ms >= STARTUP_GRACE_MS
+
+
+def _pending_cause(replicas: Replicas, now_ms: int) -> str:
+    service = replicas.service
+    if pending := replicas.pending:
+        count = "1 task is" if len(pending) == 1 else f"{len(pending)} tasks are"
+        return f"{count} pending: {pending[0].pending_reason}"
+    # A DaemonSet that selects no node is normal in Kubernetes, for example one for GPUs.
+    is_global = service.spec.HasField("global") or service.spec.HasField("global_job")
+    if is_global and not replicas.size and service.spec.kind != "DaemonSet":
+        return NO_ELIGIBLE_NODE if _is_overdue(service.updated_at_ms, now_ms) else ""
+    return ""
+
+
+def _failure(task: Task, now_ms: int) -> str:
+    """Describe how a task's slot is failing. Return "" if it is not."""
+    if is_terminated(task):
+        is_final = not should_run(task)
+        if is_final or not task.status.started_at_ms:
+            outcome = "is not restarted" if is_final else "failed to start"
+            return f"{task_name(task)} {outcome}: {termination_reason(task)}"
+    if message := crash_loop_message(task.status.containers):
+        return f"{task_name(task)}: {message}"
+    previous = task.previous
+    if not previous.task_id:
+        return ""
+    if not previous.started_at_ms and not is_running(task) and previous.error:
+        return f"{task_name(task)} failed to start: {previous.error}"
+    # A task in a crash loop is running for part of the time, so its state alone is misleading.
+    is_stable = is_running(task) and now_ms - task.status.started_at_ms >= BACKOFF_RESET_MS
+    was_stable = previous.ended_at_ms - previous.started_at_ms >= BACKOFF_RESET_MS
+    if previous.restarts < CRASH_LOOP_THRESHOLD or is_stable or was_stable:
+        return ""
+    reason = previous.error or describe_exit_code(previous.exit_code)
+    return f"{task_name(task)} was restarted {previous.restarts} times: {reason}"
+
+
+def _delay(replicas: Replicas, now_ms: int) -> str:
+    """Describe why replicas are missing. Return "" if none is, or they may just be starting."""
+    service = replicas.service
+    if is_job(service) or replicas.ready >= replicas.desired:
+        return ""
+    for task in replicas.unsteady:
+        state = replicas.state_of(task)
+        if state is ReplicaState.NODE_DOWN:
+            return f"the node {node_name(replicas.nodes.get(task.node_id), task.node_id)} is down"
+        was_ready = is_running(task) and task.status.readiness_since_ms > task.status.since_ms
+        is_late = was_ready or _is_overdue(readiness_since_ms(task), now_ms)
+        if state is ReplicaState.STARTING and is_late:
+            detail = task.status.error or task.status.message
+            return f"{task_name(task)} is not ready" + (f": {detail}" if detail else "")
+    if is_bare(service) and replicas.all_tasks and not replicas.occupied:
+        return "its task was stopped, and a bare pod is not replaced"
+    # A stateful service fills its next slot only when the others are ready.
+    is_idle = replicas.ready + replicas.completed >= replicas.occupied
+    missing = replicas.size - replicas.occupied
+    if is_idle and _is_overdue(service.updated_at_ms, now_ms):
+        return "1 has no task" if missing == 1 else f"{missing} have no task"
+    return ""
+
+
+def _awaited(replicas: Replicas, lookup: ServiceLookup) -> list[str]:
+    """Return the names of the dependencies that keep a service from getting its first task."""
+    if replicas.all_tasks or not replicas.desired:
+        return []
+    unmet = unmet_dependencies(
+        replicas.service,
+        lookup.find,
+        lambda other: lookup.replicas_of(other).all_tasks,
+        replicas.nodes.get,
+    )
+    return [dependency.service for dependency in unmet]
+
+
+def _dependency_delay(
+    replicas: Replicas, awaited: Sequence[str], lookup: ServiceLookup, now_ms: int
+) -> str:
+    """Describe a wait for dependencies if it is overdue, or one of them has a problem."""
+    waiting = f"waiting for {', '.join(awaited)}"
+    queue, seen = list(awaited), set(awaited)
+    for name in queue:
+        if (other := lookup.find(name)) is None:
+            continue
+        others = lookup.replicas_of(other)
+        if indirect := _awaited(others, lookup):
+            queue += (item for item in indirect if item not in seen)
+            seen.update(indirect)
+        elif problems := _problems(others, now_ms):
+            return f"{waiting}; {name} has a problem ({problems[0].reason})"
+    return waiting if awaited and _is_overdue(replicas.service.updated_at_ms, now_ms) else ""
+
+
+def _rollout_problems(service: Service) -> Iterator[Problem]:
+    rollout, name = service.rollout, service.spec.name
+    is_rollback = rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_ROLLED_BACK}
+    if rollout.state == ROLLOUT_STATE_PAUSED:
+        remedy = f"deploy a corrected version, or: swarmpy service rollback {name}"
+        yield Problem(SEVERITY_WARNING, "RolloutPaused", rollout.message, remedy)
+    elif is_rollback and rollout.message != MANUAL_ROLLBACK:
+        remedy = f"find the failure with swarmpy events {name}, and deploy a corrected version"
+        yield Problem(SEVERITY_WARNING, "RolledBack", rollout.message, remedy)

@@ -1,0 +1,53 @@
+"""The pod counts in the status of workloads and Jobs.
+
+They deliberately differ from core/status/replicas.py where Kubernetes does:
+
+- They count pods and not slots, so two pods that share a slot during an update count twice.
+- The desired number is the one in the spec, including replicas that have completed.
+- A Job's active pods include those that are being stopped.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from swarmpy.core.model.task import has_failed, is_live, is_up, should_run
+from swarmpy.core.status.replicas import Replicas
+from swarmpy.kubernetes.encode.cluster import ClusterView
+from swarmpy.pb.objects_pb2 import Service
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicaCounts:
+    desired: int
+    total: int
+    """Tasks whose desired state is running."""
+    ready: int
+    updated: int
+    """Tasks that have the current spec version."""
+
+    @classmethod
+    def of(cls, swarm: ClusterView, service: Service) -> ReplicaCounts:
+        replicas = _replicas(swarm, service)
+        tasks = list(filter(should_run, replicas.tasks))
+        return cls(
+            desired=replicas.size,
+            total=len(tasks),
+            ready=sum(is_up(task, swarm.node(task.node_id)) for task in tasks),
+            updated=sum(task.spec_version == service.spec_version for task in tasks),
+        )
+
+
+def job_counts(swarm: ClusterView, service: Service) -> dict[str, int]:
+    """Return the counts in a Job's status."""
+    replicas = _replicas(swarm, service)
+    return {
+        "active": sum(map(is_live, replicas.all_tasks)),
+        "ready": replicas.ready,
+        "succeeded": replicas.completed,
+        "failed": sum(map(has_failed, replicas.all_tasks)),
+    }
+
+
+def _replicas(swarm: ClusterView, service: Service) -> Replicas:
+    return Replicas(service, swarm.tasks_of(service.id), swarm.nodes)

@@ -1,0 +1,26 @@
+"""Evaluates the services in a view of the store with core/status/."""
+
+from __future__ import annotations
+
+from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.status.service import ServiceLookup, ServiceStatus, service_status
+from swarmpy.pb.objects_pb2 import Service
+from swarmpy.store.view import View
+
+
+def service_lookup(view: View) -> ServiceLookup:
+    """Return a lookup that counts each service once. It is valid until the view changes."""
+    nodes, counted = view.nodes.by_id(), dict[str, Replicas]()
+
+    def replicas_of(service: Service) -> Replicas:
+        if service.id not in counted:
+            counted[service.id] = Replicas(service, view.tasks.by("service_id", service.id), nodes)
+        return counted[service.id]
+
+    return ServiceLookup(lambda name: next(iter(view.services.by("name", name)), None), replicas_of)
+
+
+def service_statuses(view: View, now_ms: int) -> list[ServiceStatus]:
+    """Return the status of each service that is not being removed."""
+    lookup = service_lookup(view)
+    return [service_status(row, lookup, now_ms) for row in view.services if not row.removing]
