@@ -7,7 +7,7 @@ SwarmPyError                    exit  gRPC status
 ├── Unhealthy                      4  FAILED_PRECONDITION  tasks do not stay up
 │   └── RolledBack                 4  FAILED_PRECONDITION  an update failed and was undone
 ├── TimedOut                       5  DEADLINE_EXCEEDED
-├── Clash                          6  FAILED_PRECONDITION  conflicts with the current state
+├── StateConflict                  6  FAILED_PRECONDITION  conflicts with the current state
 │   ├── Conflict                   6  ABORTED              an object changed after it was read
 │   ├── AlreadyExists              6  ALREADY_EXISTS
 │   └── InUse                      6  FAILED_PRECONDITION
@@ -81,16 +81,20 @@ class TimedOut(SwarmPyError):
     grpc_status = "DEADLINE_EXCEEDED"
 
 
-class Clash(SwarmPyError):
+class StateConflict(SwarmPyError):
     exit_code = 6
     grpc_status = "FAILED_PRECONDITION"
 
 
-class Conflict(Clash):
+Clash = StateConflict
+"""Its name in releases up to 0.2."""
+
+
+class Conflict(StateConflict):
     grpc_status = "ABORTED"
 
 
-class AlreadyExists(Clash):
+class AlreadyExists(StateConflict):
     grpc_status = "ALREADY_EXISTS"
 
     @classmethod
@@ -98,7 +102,7 @@ class AlreadyExists(Clash):
         return cls(f"a {kind} named {name!r} already exists", remedy=_list_command(kind))
 
 
-class InUse(Clash):
+class InUse(StateConflict):
     pass
 
 
@@ -189,13 +193,18 @@ class Locked(WrongState):
         return cls(f"this {what} is locked", remedy="swarmpy unlock")
 
 
+def wire_name(cls: type[SwarmPyError]) -> str:
+    """Return the name by which clients and nodes of every release know an error class."""
+    return "Clash" if cls is StateConflict else cls.__name__
+
+
 def error_classes() -> dict[str, type[SwarmPyError]]:
     """Return all error classes by name, for decoding errors received over RPC."""
 
     def with_subclasses(cls: type[SwarmPyError]) -> list[type[SwarmPyError]]:
         return [cls, *(sub for child in cls.__subclasses__() for sub in with_subclasses(child))]
 
-    return {cls.__name__: cls for cls in with_subclasses(SwarmPyError)}
+    return {wire_name(cls): cls for cls in with_subclasses(SwarmPyError)}
 
 
 _CLI_NOUNS = {"cron job": "cronjob", "join token": "token", "load balancer": "balancer"}

@@ -7,7 +7,7 @@ import pytest
 
 from swarmpy.cli.flags.base import ListFlags
 from swarmpy.cli.output.services import show_services
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.progress import service_progress
 from swarmpy.client.streams import Changes
 from swarmpy.core.model.service import is_job
@@ -93,7 +93,7 @@ class Case:
         return {"nodes": NODES, "stacks": stacks, "services": services, "tasks": tasks}
 
     def cache(self):
-        cache = Picture()
+        cache = ObjectCache()
         cache.take(Changes(1, True, tuple(r for rows in self.tables().values() for r in rows), ()))
         return cache
 

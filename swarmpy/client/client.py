@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from swarmpy.client.accounts import AccountCalls
-from swarmpy.client.address import LocalSocket, Managers, SshManagers, resolve, selected_context
+from swarmpy.client.address import selected_context
 from swarmpy.client.cluster import ClusterCalls
 from swarmpy.client.connection import Connection
 from swarmpy.client.cron_jobs import CronJobCalls
@@ -23,6 +23,7 @@ from swarmpy.client.objects import ObjectCalls
 from swarmpy.client.registries import RegistryCalls
 from swarmpy.client.routes import RouteCalls
 from swarmpy.client.storage import StorageCalls
+from swarmpy.client.targets import LocalSocket, Managers, SshManagers, resolve
 from swarmpy.client.tasks import TaskCalls
 from swarmpy.client.volume_archives import VolumeArchiveCalls
 from swarmpy.client.volume_moves import VolumeMoveCalls

@@ -83,6 +83,9 @@ def may_pass(error: SwarmPyError) -> bool:
 class Connection:
     """Uses one channel at a time, to one of `addresses` or to the leader that they report."""
 
+    cluster_id = ""
+    """The swarm's ID, if the connection has to check it because no certificate does."""
+
     def __init__(
         self,
         addresses: Sequence[str],
@@ -142,6 +145,10 @@ class Connection:
             self._addresses = tuple(dict.fromkeys([*self._addresses, *found]))
             return listed.nodes
         return ()
+
+    def connected_node_id(self, nodes: Sequence[Node]) -> str:
+        """Return the ID of the node whose host this connection has logged in to, if any."""
+        return ""
 
     def manager_addresses(self, nodes: Sequence[Node]) -> list[str]:
         """Return the addresses at which this kind of connection reaches the managers."""

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from swarmpy.client.address import (
+from swarmpy.client.targets import (
     DEFAULT_CONTEXT,
     LocalSocket,
     Managers,
@@ -71,14 +71,10 @@ class Context:
         nodes = await connection.discover_nodes()
         found = connection.manager_addresses(nodes) if nodes else self.managers
         learned = replace(self, managers=tuple(dict.fromkeys([connection.address, *found])))
-        if isinstance(self.target, SshManagers):
-            from swarmpy.client.ssh import SshConnection  # noqa: PLC0415  already loaded
-
-            assert isinstance(connection, SshConnection)
-            learned = replace(learned, cluster_id=connection.cluster_id)
-            node_id = connection.connected_node_id(nodes)
-            if node_id and node_id not in self.machines:
-                learned = learned.with_machine(node_id, connection.address)
+        learned = replace(learned, cluster_id=connection.cluster_id or self.cluster_id)
+        node_id = connection.connected_node_id(nodes)
+        if node_id and node_id not in self.machines:
+            learned = learned.with_machine(node_id, connection.address)
         if learned != self:
             await asyncio.to_thread(self._store_if_unchanged, learned)
 

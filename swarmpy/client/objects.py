@@ -49,7 +49,7 @@ class ObjectCalls(Calls):
         """Store and delete Kubernetes objects, all or none, and return a result for each write.
 
         Raises:
-            Clash: an object does not have the expected version; read it again and retry.
+            StateConflict: an object does not have the expected version; read it again and retry.
             AlreadyExists: version 0 was expected, or another object has the same native name.
             InvalidInput, PermissionDenied: an object is refused.
             WrongState: a manager runs a version that cannot store Kubernetes objects.

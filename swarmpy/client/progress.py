@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.service import (
     SETTLED_ROLLOUT_STATES,
@@ -125,7 +125,7 @@ class Progress:
 
 
 def service_progress(
-    service: Service, picture: Picture, *, since_version: int, asked_spec_version: int
+    service: Service, picture: ObjectCache, *, since_version: int, asked_spec_version: int
 ) -> ServiceProgress:
     """Return the progress of `service`.
 

@@ -25,10 +25,10 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from swarmpy.client.address import SshAddress
 from swarmpy.client.connection import CALL_S, Connection
 from swarmpy.client.dialing import OPTIONS
 from swarmpy.client.link import Link
+from swarmpy.client.targets import SshAddress
 from swarmpy.errors import (
     DaemonUnreachable,
     InvalidInput,

@@ -41,7 +41,7 @@ class StackCalls(Calls):
         the ("config" or "secret", name) of files in `spec` that keep their deployed content.
 
         Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput or
-        Clash.
+        StateConflict.
         """
         if keep_content:  # fails if the leader would store them empty
             await self.plan_stack(spec, image_digests=image_digests, keep_content=keep_content)

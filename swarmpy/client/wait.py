@@ -9,7 +9,7 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.progress import Progress, ServiceProgress, progress_of
 from swarmpy.client.services import ServiceCalls
 from swarmpy.client.stacks import StackCalls
@@ -130,15 +130,15 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
     ) -> None:
         """Wait until these services (by name or ID) and stacks are removed. Raises TimedOut."""
         waited, named = set(services), set(stacks)
-        picture, left = Picture(), sorted(waited | named)
+        cache, left = ObjectCache(), sorted(waited | named)
         watch = self.watch(("services", "stacks"))
         try:
             async with asyncio.timeout(timeout_s), aclosing(watch) as changes:
                 async for batch in changes:
-                    picture.take(batch)
-                    rows = picture.services.values()
+                    cache.take(batch)
+                    rows = cache.services.values()
                     left = [row.spec.name for row in rows if waited & {row.id, row.spec.name}]
-                    left += named & {row.name for row in picture.tables["stacks"].values()}
+                    left += named & {row.name for row in cache.tables["stacks"].values()}
                     if not left:
                         return
         except TimeoutError:
@@ -167,21 +167,21 @@ class _WaitTarget:
         self._nodes: dict[str, Node] = {}
         assert is_service or self.stack, "a stack has a name"
 
-    def caught_up(self, picture: Picture) -> bool:
+    def caught_up(self, cache: ObjectCache) -> bool:
         """Return whether the watch has reached the requested change; a follower may lag."""
-        return picture.index >= self._version
+        return cache.index >= self._version
 
-    def progress(self, picture: Picture) -> Progress:
+    def progress(self, cache: ObjectCache) -> Progress:
         """Return the current progress. Raises NotFound if one of the services was removed."""
-        if self._nodes != picture.tables["nodes"]:
-            self._nodes = dict(picture.tables["nodes"])
+        if self._nodes != cache.tables["nodes"]:
+            self._nodes = dict(cache.tables["nodes"])
             self._known.clear()
         tasks_of: defaultdict[str, dict[str, Task]] = defaultdict(dict)
-        for task_id, task in picture.tasks.items():
+        for task_id, task in cache.tasks.items():
             tasks_of[task.service_id][task_id] = task
         return Progress(
             tuple(
-                self._service_progress(requested, picture.services.get(key), tasks_of[key])
+                self._service_progress(requested, cache.services.get(key), tasks_of[key])
                 for key, requested in self._services.items()
             )
         )
@@ -209,14 +209,14 @@ async def _watch_progress(
     give_up_at = loop.time() + limits.timeout_s
     done_since: float | None = None
     unplaced_since: float | None = None
-    picture = Picture()
+    cache = ObjectCache()
     progress: Progress | None = None
     until = give_up_at
     while (batch := await _next(changes, until)) is not None:
-        picture.take(batch)
-        if not target.caught_up(picture):
+        cache.take(batch)
+        if not target.caught_up(cache):
             continue
-        before, progress = progress, target.progress(picture)
+        before, progress = progress, target.progress(cache)
         if progress != before:
             yield progress
         _raise_if_failed(progress)

@@ -1,59 +1,26 @@
 """The node configuration file, `config.yaml`, which overrides the settings of `init` and `join`.
 
-Every field of `Settings` is a key unless it is listed in `INTERNAL` or `FIXED`. The daemon applies
-the file when it starts and saves the result in `node.json`. Other commands therefore see the
-settings that the daemon runs with, and keep working while the file has errors.
+config_keys.py defines its keys. The daemon applies the file when it starts and saves the result in
+`node.json`. Other commands therefore see the settings that the daemon runs with, and keep working
+while the file has errors.
 """
 
 from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Mapping
-from dataclasses import fields, replace
 from pathlib import Path
-from typing import Any
 
+from swarmpy.daemon.config_keys import setting_names, with_overrides
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.errors import InvalidInput, StorageFull, WrongState
 from swarmpy.interfaces import Disk
 from swarmpy.observe.port_holder import port_holder
 
-INTERNAL = frozenset(
-    {"state_dir", "local_addresses", "address_change_pending", "private_address", "overridden"}
-)
-"""Fields that are the node's own records rather than settings."""
-_JOIN_AGAIN = "to change it, run swarmpy leave and join again"
-FIXED = {
-    "advertise_address": "use swarmpy start --advertise-addr",
-    "listen_address": "use swarmpy start --listen-addr",
-    "data_address": "use swarmpy start --data-path-addr",
-    "published_address": "use swarmpy start --published-addr",
-    "runtime": f"the node would lose its running tasks; {_JOIN_AGAIN}",
-    "docker_host": f"the node would lose its running containers; {_JOIN_AGAIN}",
-    "cluster_domain": "all nodes and running containers use it; it is chosen for a new swarm",
-    "socket_path": f"clients find the node by it; {_JOIN_AGAIN}",
-}
-"""Settings that the file cannot change, and what to do instead."""
-
 
 def config_file(state_dir: Path) -> Path:
     return state_dir / "config.yaml"
-
-
-def setting_names() -> list[str]:
-    """Return the keys of the file, including those whose value is fixed."""
-    return [field.name for field in fields(Settings) if field.name not in INTERNAL]
-
-
-def with_overrides(settings: Settings, values: Mapping[str, Any]) -> Settings:
-    """Return the unchecked settings with `values` in place of the earlier overrides."""
-    known = setting_names()  # a newer version may have recorded other settings
-    restored = {name: value for name, value in settings.overridden.items() if name in known}
-    initial = replace(settings, **restored)
-    overridden = {name: getattr(initial, name) for name in values}
-    return replace(initial, **values, overridden=overridden)
 
 
 def configured(settings: Settings, path: Path | None = None) -> Settings:

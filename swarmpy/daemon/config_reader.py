@@ -7,7 +7,7 @@ from pathlib import Path
 from types import NoneType, UnionType
 from typing import Any, get_args, get_origin, get_type_hints
 
-from swarmpy.daemon.config import FIXED, setting_names, with_overrides
+from swarmpy.daemon.config_keys import FIXED, setting_names, with_overrides
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, InvalidManifest
 from swarmpy.manifest import scalars, units

@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any
 
-from swarmpy.client.address import API_PORT, default_socket
+from swarmpy.client.targets import API_PORT, default_socket
 from swarmpy.core.cluster.capabilities import RELEASE_0_2, require_known
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.routes.ranges import AddressRanges

@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection, Hashable
 from contextlib import aclosing
 from typing import Any, TypeVar
 
+from swarmpy.client.cache import TABLE_OF
 from swarmpy.client.client import Client
-from swarmpy.client.picture import TABLE_OF
 from swarmpy.client.streams import Changes
 from swarmpy.core.model.node import is_schedulable
 from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError

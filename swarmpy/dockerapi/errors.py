@@ -14,7 +14,7 @@ from swarmpy import errors
 STATUSES: Mapping[type[errors.SwarmPyError], int] = {
     errors.InvalidInput: 400,
     errors.Ambiguous: 400,
-    errors.Clash: 400,
+    errors.StateConflict: 400,
     errors.WrongState: 400,
     errors.TokenRefused: 401,
     errors.PermissionDenied: 403,

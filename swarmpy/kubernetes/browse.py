@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.errors import NotFound
 from swarmpy.kubernetes.apiserver.live_objects import LiveObjects
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
@@ -49,13 +49,13 @@ class BrowsableKind:
                 objects.apply(changes)
                 yield objects.by_uid.values()
 
-    def pictures(self, client: Client, namespace: str) -> AsyncGenerator[Picture, None]:
+    def caches(self, client: Client, namespace: str) -> AsyncGenerator[ObjectCache, None]:
         """Yield the state that `describe` needs, again after each change."""
-        return _pictures(client, [self._kind, find_kind("events")], namespace)
+        return _caches(client, [self._kind, find_kind("events")], namespace)
 
-    def describe(self, picture: Picture, namespace: str, name: str) -> Object:
+    def describe(self, cache: ObjectCache, namespace: str, name: str) -> Object:
         """Return an object, its events and the id of its native object. Raises NotFound."""
-        entry = find_entry(picture, ResourcePath(self._kind, namespace or None, name))
+        entry = find_entry(cache, ResourcePath(self._kind, namespace or None, name))
         obj = {**entry.object, "metadata": dict(entry.object["metadata"])}
         obj["metadata"].pop("managedFields", None)
         annotations = dict(obj["metadata"].pop("annotations", None) or {})
@@ -66,7 +66,7 @@ class BrowsableKind:
             obj["metadata"]["annotations"] = annotations
         events = [
             event
-            for event in find_kind("events").objects(ClusterView(picture))
+            for event in find_kind("events").objects(ClusterView(cache))
             if (involved := event.get("involvedObject", {})).get("name") == name
             and involved.get("kind") == self._kind.name
             and namespace in {"", event["metadata"].get("namespace")}
@@ -74,16 +74,16 @@ class BrowsableKind:
         return {"object": obj, "events": events, "native_id": entry.native_id}
 
 
-async def _pictures(
+async def _caches(
     client: Client, kinds: Sequence[ResourceType], namespace: str
-) -> AsyncGenerator[Picture, None]:
-    picture = Picture()
+) -> AsyncGenerator[ObjectCache, None]:
+    cache = ObjectCache()
     tables = sorted({table for kind in kinds for table in kind.tables})
     watch = client.watch(tables, kubernetes=stored_filter(kinds, namespace))
     async with aclosing(watch) as batches:
         async for changes in batches:
-            picture.take(changes)
-            yield picture
+            cache.take(changes)
+            yield cache
 
 
 async def browsable_kinds(client: Client) -> list[BrowsableKind]:

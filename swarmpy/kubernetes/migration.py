@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.kubernetes_object import LAST_APPLIED, Object
 from swarmpy.core.model.service import is_bare, kind_of
 from swarmpy.core.routes.route_parts import is_further_part
@@ -122,10 +122,10 @@ def is_pod(spec: ServiceSpec) -> bool:
 
 
 def _cluster_view(tables: Mapping[str, Iterable[Any]]) -> ClusterView:
-    picture = Picture()
+    cache = ObjectCache()
     for table, rows in tables.items():
-        picture.tables[table] = {row.id: row for row in rows}
-    return ClusterView(picture)
+        cache.tables[table] = {row.id: row for row in rows}
+    return ClusterView(cache)
 
 
 def _encoded(swarm: ClusterView, kind: str) -> Iterator[Object]:

@@ -16,7 +16,7 @@ import grpc
 import structlog
 from google.protobuf.any_pb2 import Any as AnyMessage
 
-from swarmpy.errors import SwarmPyError
+from swarmpy.errors import SwarmPyError, wire_name
 from swarmpy.observe.metrics import RPCS_SERVED
 from swarmpy.pb.errors_pb2 import ErrorDetail, Status
 from swarmpy.rpc.grpc_errors import DETAILS_KEY
@@ -113,7 +113,7 @@ def _details(code: grpc.StatusCode, summary: str, error: SwarmPyError) -> bytes:
     if len(message) > MESSAGE_MAX_CHARS:
         message = message[:MESSAGE_MAX_CHARS] + " … (truncated)"
     detail = ErrorDetail(
-        error=type(error).__name__, message=message, remedy=error.remedy, fields=error.fields
+        error=wire_name(type(error)), message=message, remedy=error.remedy, fields=error.fields
     )
     packed = AnyMessage()
     packed.Pack(detail)

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from typing import Any, Final, TypeAlias
 
-from swarmpy.errors import SwarmPyError, Unavailable, error_classes
+from swarmpy.errors import SwarmPyError, Unavailable, error_classes, wire_name
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES
 from swarmpy.pb.errors_pb2 import ErrorDetail
 from swarmpy.pb.transfer_pb2 import TransferClose, TransferFrame
@@ -174,7 +174,7 @@ def _detail_of(error: SwarmPyError | None) -> ErrorDetail | None:
         return None
     message = error.message.encode(errors="backslashreplace").decode()  # it may quote a file name
     return ErrorDetail(
-        error=type(error).__name__, message=message, remedy=error.remedy, fields=error.fields
+        error=wire_name(type(error)), message=message, remedy=error.remedy, fields=error.fields
     )
 
 

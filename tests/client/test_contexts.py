@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 
 from swarmpy.client import contexts
-from swarmpy.client.address import SshManagers, contexts_file, selected_context
+from swarmpy.client.address import selected_context
 from swarmpy.client.client import Client
 from swarmpy.client.contexts import Context
+from swarmpy.client.targets import SshManagers, contexts_file
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.pb.control_pb2_grpc import add_ControlServicer_to_server
 from swarmpy.rpc.grpc_transport import GrpcTransport

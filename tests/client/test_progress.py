@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.progress import Progress, ServiceProgress, service_progress
 from swarmpy.client.streams import Changes
 from swarmpy.pb.control_pb2 import RemovedRow
@@ -252,7 +252,7 @@ def progress_of(row: Case, asked_spec_version: int = 2) -> ServiceProgress:
     service.spec.MergeFrom(row.mode)
     for name, value in row.fields.items():
         setattr(service, name, value)
-    picture, down = Picture(), builders.node("down", state=NODE_STATE_DOWN)
+    cache, down = ObjectCache(), builders.node("down", state=NODE_STATE_DOWN)
     tasks = [
         Task(
             id=f"t{number}",
@@ -270,10 +270,10 @@ def progress_of(row: Case, asked_spec_version: int = 2) -> ServiceProgress:
         )
         for number, task in enumerate(row.tasks)
     ]
-    picture.take(Changes(REQUEST_VERSION, True, (service, down, *tasks), ()))
+    cache.take(Changes(REQUEST_VERSION, True, (service, down, *tasks), ()))
     return service_progress(
         service,
-        picture,
+        cache,
         since_version=REQUEST_VERSION,
         asked_spec_version=asked_spec_version,
     )
@@ -308,9 +308,9 @@ def test_overall_progress_is_done_or_stuck_only_when_every_service_is() -> None:
 
 
 def test_a_resync_clears_the_cache_and_a_removal_deletes_one_object() -> None:
-    picture = Picture()
-    picture.take(Changes(5, True, (Service(id="a"), Service(id="b"), Task(id="t")), ()))
-    picture.take(Changes(6, False, (), (RemovedRow(table="services", id="a"),)))
-    assert list(picture.services) == ["b"]
-    picture.take(Changes(6, True, (Service(id="c"),), ()))
-    assert (list(picture.services), picture.tasks, picture.index) == (["c"], {}, 6)
+    cache = ObjectCache()
+    cache.take(Changes(5, True, (Service(id="a"), Service(id="b"), Task(id="t")), ()))
+    cache.take(Changes(6, False, (), (RemovedRow(table="services", id="a"),)))
+    assert list(cache.services) == ["b"]
+    cache.take(Changes(6, True, (Service(id="c"),), ()))
+    assert (list(cache.services), cache.tasks, cache.index) == (["c"], {}, 6)

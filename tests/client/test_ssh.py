@@ -15,10 +15,10 @@ import psutil
 import pytest
 
 from swarmpy.client import contexts
-from swarmpy.client.address import SshAddress, resolve
 from swarmpy.client.client import Client
 from swarmpy.client.contexts import Context
 from swarmpy.client.ssh import Ssh
+from swarmpy.client.targets import SshAddress, resolve
 from swarmpy.errors import DaemonUnreachable, InvalidInput, WrongState
 from tests.client.fake_control import FakeControl, serving
 from tests.e2e.command_line import SWARMPY

@@ -7,7 +7,7 @@ from typing import get_type_hints
 
 import pytest
 
-from swarmpy.daemon import config
+from swarmpy.daemon import config, config_keys
 from swarmpy.daemon.config_reader import read_value
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, load, save
@@ -87,11 +87,11 @@ def test_a_manager_finds_itself_at_its_new_api_port(settings):
 
 
 def test_every_setting_accepts_its_own_value(settings):
-    values = {name: getattr(settings, name) for name in config.setting_names()}
+    values = {name: getattr(settings, name) for name in config_keys.setting_names()}
     applied = start_with(settings, json.dumps(values, default=str))
     assert replace(applied, overridden={}) == settings
-    assert {*config.FIXED, *config.INTERNAL} <= {field.name for field in fields(Settings)}
-    assert get_type_hints(Settings).keys() - config.INTERNAL == values.keys()
+    assert {*config_keys.FIXED, *config_keys.INTERNAL} <= {field.name for field in fields(Settings)}
+    assert get_type_hints(Settings).keys() - config_keys.INTERNAL == values.keys()
 
 
 @pytest.mark.parametrize(

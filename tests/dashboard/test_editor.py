@@ -12,7 +12,7 @@ from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages import editor
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Params, ViewContext
-from swarmpy.errors import Clash, InvalidInput, NotFound, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, StateConflict, WrongState
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -74,7 +74,7 @@ async def test_an_edit_keeps_the_content_of_secrets_and_configs(tmp_path) -> Non
         assert [row.spec.data for row in swarm.store.view.secrets.by("family", "shop_word")] == [
             b"canary"
         ]
-        with pytest.raises(Clash):
+        with pytest.raises(StateConflict):
             await deploy(swarm.admin, SHOP, planned)
 
 

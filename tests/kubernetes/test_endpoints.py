@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.endpoints import endpoint_slices, endpoints
 from swarmpy.pb.objects_pb2 import LoadBalancer, Stack
@@ -18,8 +18,8 @@ from swarmpy.testing import builders
 
 def view(*pods, unready=False):
     """Each pod is (stack id, state, desired state, the number of its port named http)."""
-    picture = Picture()
-    tables = picture.tables
+    cache = ObjectCache()
+    tables = cache.tables
     balancer = LoadBalancer(id="b1", stack_id="shop", version=1)
     balancer.spec.name, balancer.spec.unready = "shop_web", unready
     balancer.spec.selector["app"] = "web"
@@ -35,7 +35,7 @@ def view(*pods, unready=False):
         task.ports.add(name="http", target=port)
         tables["stacks"][stack] = Stack(id=stack, name=stack)
         tables["services"][service.id], tables["tasks"][task.id] = service, task
-    return ClusterView(picture)
+    return ClusterView(cache)
 
 
 READY = ("shop", TASK_STATE_RUNNING, TASK_STATE_RUNNING, 8080)

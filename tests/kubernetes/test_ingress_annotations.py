@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.streams import Changes
 from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.load import load_objects
@@ -27,9 +27,9 @@ def routes_of(text: str, *, with_passwords: bool = False) -> list[RouteSpec]:
 
 def encode_routes(routes: list[RouteSpec]) -> str:
     rows = [Route(id=str(number), spec=spec, stack_id="s") for number, spec in enumerate(routes)]
-    picture = Picture()
-    picture.take(Changes(1, True, (Stack(id="s", name="default"), *rows), ()))
-    return "\n---\n".join(json.dumps(obj) for obj in ingresses(ClusterView(picture)))
+    cache = ObjectCache()
+    cache.take(Changes(1, True, (Stack(id="s", name="default"), *rows), ()))
+    return "\n---\n".join(json.dumps(obj) for obj in ingresses(ClusterView(cache)))
 
 
 def test_routes_survive_an_encode_and_decode_round_trip() -> None:

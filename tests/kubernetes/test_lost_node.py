@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.streams import Changes
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import POD_COLUMNS
@@ -30,9 +30,9 @@ def swarm(state: TaskState.ValueType = TASK_STATE_RUNNING) -> ClusterView:
         task = builders.task(f"agent{node_id}", of=agent, on=node_id, state=task_state)
         task.slot = 0
         rows.append(task)
-    picture = Picture()
-    picture.take(Changes(1, True, tuple(rows), ()))
-    return ClusterView(picture)
+    cache = ObjectCache()
+    cache.take(Changes(1, True, tuple(rows), ()))
+    return ClusterView(cache)
 
 
 def ready_and_status(pod: Object) -> tuple[str, str]:

@@ -11,7 +11,7 @@ from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.kubernetes.encode.pod_spec import pod_spec
-from tests.cli.kubectl.sample import sample_picture
+from tests.cli.kubectl.sample import sample_cache
 
 CREATED_BY_THE_SWARM = {
     "Node",
@@ -25,7 +25,7 @@ REDACTED = {"Secret"}
 
 
 def objects() -> list[Object]:
-    swarm = ClusterView(sample_picture())
+    swarm = ClusterView(sample_cache())
     excluded = CREATED_BY_THE_SWARM | REDACTED
     return [obj for kind in KINDS if kind.name not in excluded for obj in kind.objects(swarm)]
 

@@ -81,10 +81,16 @@ def class_attributes(value):
     if not issubclass(value, Exception):
         return {}
     return {
-        "bases": [base.__name__ for base in value.__mro__],
+        "bases": [*(base.__name__ for base in value.__mro__), *aliases_of_bases(value)],
         "exit_code": getattr(value, "exit_code", None),
         "grpc_status": getattr(value, "grpc_status", None),
     }
+
+
+def aliases_of_bases(error_class):
+    """Return the other names in swarmpy.errors by which `except` catches an error."""
+    named = vars(importlib.import_module("swarmpy.errors")).items()
+    return [name for name, one in named if one in error_class.__mro__ and name != one.__name__]
 
 
 def function(value):

@@ -9,6 +9,7 @@ import pytest
 import structlog
 
 from swarmpy.errors import (
+    Clash,
     Conflict,
     DaemonUnreachable,
     InvalidManifest,
@@ -16,11 +17,13 @@ from swarmpy.errors import (
     NotFound,
     NotLeader,
     PermissionDenied,
+    StateConflict,
     SwarmPyError,
     TimedOut,
     Unavailable,
     WrongState,
     error_classes,
+    wire_name,
 )
 from swarmpy.rpc.error_interceptor import MESSAGE_MAX_CHARS
 from swarmpy.rpc.grpc_errors import DETAILS_KEY, convert_grpc_errors
@@ -211,3 +214,8 @@ def test_a_stream_closed_during_a_write_is_retryable() -> None:
     code, description = grpc.StatusCode.INTERNAL, "Internal error from Core"
     with pytest.raises(Unavailable, match="closed the call"), convert_grpc_errors():
         raise grpc.aio.AioRpcError(code, empty, empty, details=description, debug_error_string="")
+
+
+def test_a_renamed_error_keeps_its_released_name_on_the_wire() -> None:
+    assert wire_name(StateConflict) == "Clash"
+    assert error_classes()["Clash"] is StateConflict is Clash

@@ -14,8 +14,8 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import Columns
 from swarmpy.client import contexts
-from swarmpy.client.address import DEFAULT_CONTEXT, UNIX, LocalSocket, Managers, resolve
 from swarmpy.client.contexts import Context, Contexts
+from swarmpy.client.targets import DEFAULT_CONTEXT, UNIX, LocalSocket, Managers, resolve
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput
 
 app = group_app(

@@ -27,7 +27,8 @@ from swarmpy.cli.account_credential import (
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import warn
-from swarmpy.client.address import LocalSocket, is_root, selected_target
+from swarmpy.client.address import selected_target
+from swarmpy.client.targets import LocalSocket, is_root
 from swarmpy.errors import AlreadyExists, DaemonUnreachable, InvalidInput, WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_READY

@@ -20,7 +20,7 @@ from swarmpy.cli.account_credential import (
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.yaml_text import as_yaml
-from swarmpy.client.address import is_root
+from swarmpy.client.targets import is_root
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
 from swarmpy.kubernetes.kubeconfig import api_address, is_kubeconfig, kubeconfig, merged

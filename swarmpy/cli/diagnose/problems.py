@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from swarmpy.client.address import API_PORT
+from swarmpy.client.targets import API_PORT
 from swarmpy.core.network.connectivity import NAMES, PUBLISHED, VIRTUAL
 from swarmpy.core.network.node_problems import NetworkProblem, address_problems
 from swarmpy.core.network.ports import (

@@ -25,8 +25,8 @@ def change_objects(args: Sequence[str], selection: Selection, change: Change, ou
     """Apply `change` to each selected object, and print its name with `outcome` or "unchanged"."""
     targets: list[Target] = parse_targets(args)
     with SyncClient.connect() as client:
-        picture = fetch_snapshot(client, targets, selection)
-        for kind, obj in select_objects(picture, targets, selection):
+        cache = fetch_snapshot(client, targets, selection)
+        for kind, obj in select_objects(cache, targets, selection):
             after = copy.deepcopy(obj)
             change(kind, after)
             if after != obj:

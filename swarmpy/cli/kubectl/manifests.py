@@ -15,7 +15,7 @@ from swarmpy.cli.kubectl.flags import NAMESPACE_VARIABLE
 from swarmpy.cli.kubectl.objects import fetch_all_kinds, wait_until
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.progress import wait
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.kubernetes_object import TABLE, display_name
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.decode.load import MISSING, read_sources
@@ -119,7 +119,7 @@ def _wait_for_services(client: SyncClient, row: KubernetesObject, timeout_s: flo
     """Wait until a workload has what it refers to, and return the names of its services."""
     names: list[str] = []
 
-    def has_taken_effect(now: Picture) -> bool:
+    def has_taken_effect(now: ObjectCache) -> bool:
         current = now.tables[TABLE].get(row.id, row)
         names[:] = [part.name for part in current.derived if part.kind == "service"]
         return not current.waiting

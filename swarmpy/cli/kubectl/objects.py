@@ -11,7 +11,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass
 
 from swarmpy import Client, SyncClient
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.kubernetes_object import TABLE
 from swarmpy.errors import InvalidInput, NotFound, TimedOut
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
@@ -26,7 +26,7 @@ from swarmpy.pb.control_pb2 import KubernetesFilter
 def wait_until(
     client: SyncClient,
     tables: Sequence[str],
-    predicate: Callable[[Picture], bool],
+    predicate: Callable[[ObjectCache], bool],
     *,
     timeout_s: float,
     description: str,
@@ -41,16 +41,16 @@ def wait_until(
 async def _watch_until(
     client: Client,
     tables: Sequence[str],
-    predicate: Callable[[Picture], bool],
+    predicate: Callable[[ObjectCache], bool],
     timeout_s: float,
     description: str,
 ) -> None:
-    picture = Picture()
+    cache = ObjectCache()
     try:
         async with asyncio.timeout(timeout_s), aclosing(client.watch(tables)) as watch:
             async for changes in watch:
-                picture.take(changes)
-                if predicate(picture):
+                cache.take(changes)
+                if predicate(cache):
                     return
     except TimeoutError:
         raise TimedOut(
@@ -136,7 +136,7 @@ def fetch_snapshot(
     targets: Sequence[Target],
     selection: Selection,
     extra_tables: Sequence[str] = (),
-) -> Picture:
+) -> ObjectCache:
     """Return a snapshot of the tables that the targets are built from, plus `extra_tables`.
 
     Raises:
@@ -153,20 +153,20 @@ def fetch_tables(
     tables: Sequence[str],
     reads: Sequence[AccessQuestion] = (),
     stored: KubernetesFilter | None = None,
-) -> Picture:
+) -> ObjectCache:
     """Return a snapshot of the tables, limited to what the caller may read."""
-    picture = Picture()
+    cache = ObjectCache()
     changes = client.watch(tables, reads=reads, kubernetes=stored)
-    picture.take(next(changes))
+    cache.take(next(changes))
     changes.close()  # type: ignore[attr-defined]  # it is a generator
-    return picture
+    return cache
 
 
 def select_objects(
-    picture: Picture, targets: Sequence[Target], selection: Selection
+    cache: ObjectCache, targets: Sequence[Target], selection: Selection
 ) -> list[tuple[ResourceType, Object]]:
     """Return the objects that match. Raises NotFound if a named object does not exist."""
-    swarm = ClusterView(picture)
+    swarm = ClusterView(cache)
     found: list[tuple[ResourceType, Object]] = []
     for target in targets:
         objects = selection.filter(target.kind, target.kind.objects(swarm))
@@ -188,13 +188,13 @@ def find_pods(client: SyncClient, arg: str, selection: Selection) -> list[Object
         NotFound: the object does not exist or has no pods.
     """
     pod = find_kind("pod")
-    picture = fetch_tables(client, POD_TABLES, stored=stored_filter([pod, find_kind("service")]))
-    views = list(pod.views(ClusterView(picture)))
+    cache = fetch_tables(client, POD_TABLES, stored=stored_filter([pod, find_kind("service")]))
+    views = list(pod.views(ClusterView(cache)))
     if not arg:
         return selection.filter(pod, views)
     [target] = parse_targets([arg] if "/" in arg else ["pod", arg])
-    [(_, found)] = select_objects(picture, [target], selection)
-    entry = entry_of(picture, target.kind, found)
+    [(_, found)] = select_objects(cache, [target], selection)
+    entry = entry_of(cache, target.kind, found)
     if target.kind is pod:
         related = [entry.view] if entry.view else []
     else:

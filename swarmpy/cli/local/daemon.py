@@ -18,7 +18,7 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.local.locate import local_state_dir
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
-from swarmpy.daemon import systemd
+from swarmpy.daemon import config_keys, systemd
 from swarmpy.daemon.log_file import LogReader, since
 from swarmpy.daemon.settings import Settings, default_state_dir, is_member, load
 from swarmpy.daemon.supervise import log_file
@@ -150,10 +150,10 @@ def show_config(
         {
             "name": name,
             "value": _value(settings, name),
-            "source": "fixed" if name in config.FIXED else _source(settings, name),
+            "source": "fixed" if name in config_keys.FIXED else _source(settings, name),
             "after_restart": _value(changed, name),
         }
-        for name in config.setting_names()
+        for name in config_keys.setting_names()
     ]
     render.show(rows, _COLUMNS, output, dict)
     if output is Format.TABLE:

@@ -8,7 +8,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from swarmpy import SyncClient
-from swarmpy.client.address import LocalSocket, resolve, selected_target
+from swarmpy.client.address import selected_target
+from swarmpy.client.targets import LocalSocket, resolve
 from swarmpy.errors import InvalidInput
 
 

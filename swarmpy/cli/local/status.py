@@ -19,9 +19,10 @@ from swarmpy.cli.local.locate import local_socket_path, local_state_dir
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.messages import escaped_lines
 from swarmpy.cli.output.serialize import enum_value_name, plain
-from swarmpy.client.address import LocalSocket, resolve, selected_context
+from swarmpy.client.address import selected_context
 from swarmpy.client.identity import read_stored_identity
 from swarmpy.client.local import LocalClient
+from swarmpy.client.targets import LocalSocket, resolve
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.settings import default_state_dir, is_member, load
 from swarmpy.errors import (

@@ -9,7 +9,7 @@ import typer
 
 from swarmpy.cli.flags.node import StateDirOption
 from swarmpy.cli.lazy import command_app
-from swarmpy.client.address import LocalSocket, resolve
+from swarmpy.client.targets import LocalSocket, resolve
 from swarmpy.daemon.install import layout
 from swarmpy.daemon.settings import default_state_dir, is_member
 from swarmpy.errors import WrongState

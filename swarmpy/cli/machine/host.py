@@ -17,14 +17,14 @@ from typing import IO
 
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import escape_controls, escaped_lines
-from swarmpy.client.address import SshAddress
 from swarmpy.client.ssh import SEARCH_PATH, SSH_FAILED, Ssh, SshProcess, private_directory
+from swarmpy.client.targets import SshAddress
 from swarmpy.errors import (
-    Clash,
     DaemonUnreachable,
     InvalidInput,
     PermissionDenied,
     RolledBack,
+    StateConflict,
     SwarmPyError,
     TimedOut,
     WrongState,
@@ -49,7 +49,7 @@ FACTS_SCRIPT = "; ".join(
 )
 CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
 ERROR_CLASSES: dict[int, type[SwarmPyError]] = {
-    error.exit_code: error for error in (InvalidInput, RolledBack, TimedOut, Clash)
+    error.exit_code: error for error in (InvalidInput, RolledBack, TimedOut, StateConflict)
 }
 LINE_MAX_BYTES = 16 * 1024
 KEPT_LINES = 50

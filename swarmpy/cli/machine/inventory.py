@@ -8,8 +8,9 @@ from dataclasses import replace
 
 from swarmpy.cli.machine.host import Host
 from swarmpy.client import contexts
-from swarmpy.client.address import SshAddress, SshManagers, selected_context, selected_target
+from swarmpy.client.address import selected_context, selected_target
 from swarmpy.client.ssh import Ssh
+from swarmpy.client.targets import SshAddress, SshManagers
 from swarmpy.errors import InvalidInput, SwarmPyError, Unavailable, WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.security.certificates import Subject

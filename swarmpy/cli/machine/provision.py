@@ -15,8 +15,8 @@ from swarmpy.cli.machine.host import Host, HostFacts, log_in, report, secret_lin
 from swarmpy.cli.machine.package import Package
 from swarmpy.cli.output import render
 from swarmpy.client import contexts
-from swarmpy.client.address import SshAddress
 from swarmpy.client.contexts import Context
+from swarmpy.client.targets import SshAddress
 from swarmpy.daemon.install.version_skew import skew_problem
 from swarmpy.errors import AlreadyExists, SwarmPyError, TimedOut, WrongState
 from swarmpy.pb.control_pb2 import ListNodesResponse

@@ -10,13 +10,8 @@ from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.host import Host, log_in, report
 from swarmpy.cli.output import render
 from swarmpy.client import contexts
-from swarmpy.client.address import (
-    ADDRESSES_LIMIT,
-    SshAddress,
-    SshManagers,
-    selected_context,
-    selected_target,
-)
+from swarmpy.client.address import selected_context, selected_target
+from swarmpy.client.targets import ADDRESSES_LIMIT, SshAddress, SshManagers
 from swarmpy.errors import DaemonUnreachable, InUse, TimedOut, WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import (

@@ -15,7 +15,7 @@ from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.host import Host, log_in, report, secret_line
 from swarmpy.cli.machine.package import Package
 from swarmpy.cli.output import render
-from swarmpy.client.address import SshAddress
+from swarmpy.client.targets import SshAddress
 from swarmpy.daemon.install.version_skew import skew_problem
 from swarmpy.errors import SwarmPyError, TimedOut, WrongState
 from swarmpy.pb.control_pb2 import ListNodesResponse

@@ -9,7 +9,7 @@ from swarmpy.core.allocator.subnets import clashing_network, overlap_of
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.network.host_subnets import describe_overlaps
 from swarmpy.core.network.overlay import is_encrypted, is_overlay
-from swarmpy.errors import AlreadyExists, Clash, InUse
+from swarmpy.errors import AlreadyExists, InUse, StateConflict
 from swarmpy.pb.objects_pb2 import CronJob, Network, Node, Service
 from swarmpy.pb.specs_pb2 import NetworkSpec
 
@@ -41,7 +41,7 @@ def plan_networks(
 
     Raises:
         AlreadyExists: a network outside the stack has one of the names.
-        Clash: an immutable field would change, or subnets overlap.
+        StateConflict: an immutable field would change, or subnets overlap.
     """
     by_name = {network.spec.name: network for network in existing}
     create: list[Network] = []
@@ -76,17 +76,17 @@ def plan_networks(
 def reject_subnet_overlap(
     spec: NetworkSpec, others: Iterable[Network], nodes: Iterable[Node]
 ) -> None:
-    """Raise Clash if a new network's subnet overlaps with another network or a node's subnet."""
+    """Raise StateConflict if a new network's subnet overlaps another network's or a node's."""
     other = clashing_network(spec, others)
     if other is not None and (both := overlap_of(spec, other)):
-        raise Clash(
+        raise StateConflict(
             f"network {spec.name!r} requests {both[0]}, which overlaps with "
             f"{both[1]} of network {other.spec.name!r}",
             remedy=SUBNET_REMEDY,
         )
     for subnet in filter(None, (spec.subnet, spec.ipv6_subnet)):
         for hidden in describe_overlaps(subnet, nodes):
-            raise Clash(
+            raise StateConflict(
                 f"network {spec.name!r} requests {subnet}, but {hidden}", remedy=SUBNET_REMEDY
             )
 
@@ -120,7 +120,7 @@ def _reject_immutable_change(old: NetworkSpec, new: NetworkSpec) -> None:
         changed.append("encrypted")
     if changed:
         field = changed[0]
-        raise Clash(
+        raise StateConflict(
             f"network {new.name!r} cannot change its {field} from {getattr(old, field)!r} to "
             f"{getattr(new, field)!r} while it exists",
             remedy="rename it in the manifest, or remove the stack first",

@@ -128,7 +128,7 @@ def plan(
         AlreadyExists: an object outside the stack has one of its names.
         NotFound: a service refers to, or depends on, an object that does not exist.
         InUse: an object to remove is still in use, or one to create is still being removed.
-        Clash: an immutable field of a network would change.
+        StateConflict: an immutable field of a network would change.
         InvalidInput: a service's mode would change.
     """
     prune_kind = partial(partial, should_prune)

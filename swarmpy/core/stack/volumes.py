@@ -6,7 +6,7 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.model.volumes import VolumeLookup, invalid_slot_mounts
-from swarmpy.errors import AlreadyExists, Clash, InvalidInput
+from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import ServiceSpec, VolumeSpec
 
@@ -38,7 +38,7 @@ def plan_volumes(
 
     Raises:
         AlreadyExists: a volume outside the stack has one of the names.
-        Clash: an immutable field would change.
+        StateConflict: an immutable field would change.
     """
     by_name = {volume.spec.name: volume for volume in existing}
     create: list[Volume] = []
@@ -94,7 +94,7 @@ def _is_first_binding(volume: Volume, new: VolumeSpec) -> bool:
 def _reject_immutable_change(old: VolumeSpec, new: VolumeSpec) -> None:
     for field in IMMUTABLE_FIELDS:
         if getattr(old, field) != getattr(new, field):
-            raise Clash(
+            raise StateConflict(
                 f"volume {new.name!r} cannot change its {field} while it exists",
                 remedy="rename it in the manifest, or remove it first: "
                 f"swarmpy volume rm {new.name}",

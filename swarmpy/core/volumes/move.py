@@ -37,7 +37,7 @@ from swarmpy.core.orchestrator.stop_first import stop_deadline_ms
 from swarmpy.core.volumes.copies import changed_copy
 from swarmpy.core.volumes.hold import writers
 from swarmpy.core.volumes.move_plan import ClusterState, MovePlan, check_unchanged, mounts
-from swarmpy.errors import SwarmPyError, TimedOut, Unavailable, Unhealthy, WrongState
+from swarmpy.errors import SwarmPyError, TimedOut, Unavailable, Unhealthy, WrongState, wire_name
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
 from swarmpy.pb.volume_move_pb2 import (
@@ -115,7 +115,7 @@ def fail(volumes: Sequence[Volume], error: SwarmPyError, state: ClusterState) ->
             f"cannot move {names} to {target}: {error.message}; the data on "
             f"{move.source_hostname} was not changed"
         )
-    move.remedy, move.error_class = error.remedy or RETRY, type(error).__name__
+    move.remedy, move.error_class = error.remedy or RETRY, wire_name(type(error))
     yield from _release(volumes, move)
     yield from _record(volumes, move, "VolumeMoveFailed", move.error, warning=True)
 

@@ -6,8 +6,8 @@ import asyncio
 from contextlib import aclosing
 from pathlib import Path
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.node import is_incompatible
@@ -80,12 +80,12 @@ def unconfined_accounts(view: View) -> list[str]:
 
 async def _read(address: str) -> View:
     """Return a view with the cluster and TABLES. Raises SwarmPyError or TimeoutError."""
-    view, picture = View(), Picture()
+    view, cache = View(), ObjectCache()
     async with asyncio.timeout(TIMEOUT_S), await Client.connect(address) as client:
         cluster = await client.cluster()
         view.clusters.put(cluster.id, cluster)
         async with aclosing(client.watch(TABLES)) as batches:
-            picture.take(await anext(batches))
+            cache.take(await anext(batches))
     for table in TABLES:
-        view.table(table).put_all(picture.tables[table])
+        view.table(table).put_all(cache.tables[table])
     return view

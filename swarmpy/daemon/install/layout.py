@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarmpy.errors import Clash, WrongState
+from swarmpy.errors import StateConflict, WrongState
 
 INSTALLER = Path(__file__).with_name("install.sh")
 UNIT_DIRECTORY = Path("/etc/systemd/system")
@@ -46,13 +46,13 @@ class Prefix:
 
         Raises:
             WrongState: this user cannot write the prefix.
-            Clash: another process holds the lock.
+            StateConflict: another process holds the lock.
         """
         if not os.access(self.path, os.W_OK):
             raise WrongState(f"cannot write {self.path}", remedy="run the command as root")
         with _try_lock(self.path) as is_locked:
             if not is_locked:
-                raise Clash(
+                raise StateConflict(
                     f"another command is changing the installation in {self.path}",
                     remedy="wait until it has finished",
                 )

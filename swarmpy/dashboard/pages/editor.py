@@ -163,7 +163,7 @@ async def plan(client: Client, params: Params) -> Json:
 
 
 async def deploy(client: Client, params: Params) -> Json:
-    """Deploy a text with the `index` and `digests` of its plan. Raises Clash if that is stale."""
+    """Deploy a text with its plan's `index` and `digests`. Raises StateConflict if stale."""
     name, index = params.reference("name"), params.text("index")
     if not re.fullmatch("[1-9][0-9]{0,19}", index) or int(index) > INDEX_MAX:
         raise InvalidInput("invalid parameter 'index': expected the index of a plan")

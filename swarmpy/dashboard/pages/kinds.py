@@ -8,8 +8,8 @@ from typing import Any, Protocol
 
 import yaml
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.core.auth.rbac import describe_request
 from swarmpy.core.model.pod import all_containers
 from swarmpy.dashboard.following import rendered
@@ -37,9 +37,9 @@ class Kind(Protocol):
 
     def watch_list(self, client: Client) -> AsyncGenerator[Iterable[Json], None]: ...
 
-    def pictures(self, client: Client, namespace: str) -> AsyncGenerator[Picture, None]: ...
+    def caches(self, client: Client, namespace: str) -> AsyncGenerator[ObjectCache, None]: ...
 
-    def describe(self, picture: Picture, namespace: str, name: str) -> Json: ...
+    def describe(self, cache: ObjectCache, namespace: str, name: str) -> Json: ...
 
 
 class _Dumper(yaml.SafeDumper):
@@ -94,8 +94,8 @@ def kind_views(
             raise PermissionDenied(f"you may not {describe_request(question)}")
         models = rendered(
             ctx,
-            lambda: kind.pictures(ctx.client, namespace),
-            lambda picture: _details(ctx, kind, picture, question),
+            lambda: kind.caches(ctx.client, namespace),
+            lambda cache: _details(ctx, kind, cache, question),
         )
         async with aclosing(models):
             async for model in models:
@@ -143,15 +143,15 @@ def _namespace(obj: Json) -> str:
 
 
 async def _details(
-    ctx: ViewContext, kind: Kind, picture: Picture, question: AccessQuestion
+    ctx: ViewContext, kind: Kind, cache: ObjectCache, question: AccessQuestion
 ) -> Json:
     try:
-        described = kind.describe(picture, question.namespace, question.name)
+        described = kind.describe(cache, question.namespace, question.name)
     except NotFound:
         return {"exists": False}
     obj, native_id = described["object"], described["native_id"]
     status = obj.get("status")
-    task, service = picture.tasks.get(native_id), picture.services.get(native_id)
+    task, service = cache.tasks.get(native_id), cache.services.get(native_id)
     log = AccessQuestion(
         verb="get", resource="pods/log", namespace=question.namespace, name=question.name
     )

@@ -8,7 +8,7 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any
 
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.enums import enum_value_name
 from swarmpy.core.model.file_versions import (
     REFERENCES,
@@ -164,34 +164,34 @@ async def files(kind: str, ctx: ViewContext) -> AsyncGenerator[Json, None]:
     """Yield all configs or secrets. A watch has no secret values, and is audited once."""
     table, shown = f"{kind}s", ctx.params.text("name", "")
 
-    async def pictures() -> AsyncGenerator[Picture, None]:
-        picture = Picture()
+    async def caches() -> AsyncGenerator[ObjectCache, None]:
+        cache = ObjectCache()
         async with aclosing(ctx.client.watch([table, "services", "stacks"])) as batches:
             async for changes in batches:
-                picture.take(changes)
-                yield picture
+                cache.take(changes)
+                yield cache
 
-    async def render(picture: Picture) -> Json:
-        rows = [row for row in picture.tables[table].values() if shown in {"", row.spec.name}]
+    async def render(cache: ObjectCache) -> Json:
+        rows = [row for row in cache.tables[table].values() if shown in {"", row.spec.name}]
         rows.sort(key=lambda row: (family_of(row), -version_number(row)))
         references: defaultdict[str, list[tuple[str, Any]]] = defaultdict(list)
-        for service in picture.services.values():
+        for service in cache.services.values():
             for item in REFERENCES[kind](service.spec.task):
                 references[item.id or item.name].append((service.spec.name, item))
         models = []
         for row in rows[:FILES_MAX]:
             keys = {row.id, row.spec.name, family_of(row)}
             users = {name for key in keys for name, item in references[key] if refers_to(item, row)}
-            models.append(_file(picture, row, with_content=bool(shown)) | _used_by(sorted(users)))
+            models.append(_file(cache, row, with_content=bool(shown)) | _used_by(sorted(users)))
         return {"rows": models, "total": len(rows)}
 
-    async with aclosing(rendered(ctx, pictures, render)) as models:
+    async with aclosing(rendered(ctx, caches, render)) as models:
         async for model in models:
             yield model
 
 
-def _file(picture: Picture, row: Config | Secret, *, with_content: bool) -> Json:
-    stack = picture.tables["stacks"].get(row.stack_id)
+def _file(cache: ObjectCache, row: Config | Secret, *, with_content: bool) -> Json:
+    stack = cache.tables["stacks"].get(row.stack_id)
     entry_sizes = dict(row.sizes) or sizes(row.spec)
     model: Json = {
         "id": row.id,

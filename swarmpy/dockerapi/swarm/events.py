@@ -13,8 +13,8 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any
 
+from swarmpy.client.cache import TABLE_OF
 from swarmpy.client.client import Client
-from swarmpy.client.picture import TABLE_OF
 from swarmpy.client.streams import Changes
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.service import desired_replicas

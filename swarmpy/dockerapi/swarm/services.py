@@ -46,7 +46,14 @@ from swarmpy.dockerapi.swarm.snapshot import (
 )
 from swarmpy.dockerapi.swarm.stored import to_record, write_spec
 from swarmpy.dockerapi.swarm.to_native import STACK_LABEL, Conversion, attachments_of, to_native
-from swarmpy.errors import Clash, InUse, InvalidInput, NotFound, PermissionDenied, SwarmPyError
+from swarmpy.errors import (
+    InUse,
+    InvalidInput,
+    NotFound,
+    PermissionDenied,
+    StateConflict,
+    SwarmPyError,
+)
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, VolumeSpec
 from swarmpy.rpc.call_warnings import handled_by
@@ -134,7 +141,7 @@ async def create_service(request: Request) -> Response:
         await _prepare(client, spec, snapshot)
         try:
             service = await _create(request, result)
-        except (Clash, InvalidInput) as error:
+        except (StateConflict, InvalidInput) as error:
             await _wait_for_name(client, spec, error)
             service = await _create(request, result)
     return respond({"ID": service.id, "Warnings": _warnings(result)}, 201)

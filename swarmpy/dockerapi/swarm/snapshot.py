@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.core.validation.errors import NAME
 from swarmpy.dockerapi.swarm.exchange import not_found
 from swarmpy.dockerapi.swarm.to_native import STACK_LABEL
@@ -57,10 +57,10 @@ class Snapshot:
 
 
 async def read(client: Client, *tables: str, service: str = "") -> Snapshot:
-    picture = Picture()
+    cache = ObjectCache()
     async with aclosing(client.watch(tables, service=service)) as batches:
-        picture.take(await anext(batches))
-    return Snapshot({table: picture.tables[table] for table in tables})
+        cache.take(await anext(batches))
+    return Snapshot({table: cache.tables[table] for table in tables})
 
 
 async def read_service(client: Client, reference: str, *tables: str) -> tuple[Service, Snapshot]:

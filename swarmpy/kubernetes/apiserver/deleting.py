@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from contextlib import aclosing
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.errors import InvalidInput, TimedOut
 from swarmpy.kubernetes.apiserver import reviews
 from swarmpy.kubernetes.apiserver.options import DeleteOptions
@@ -53,15 +53,15 @@ async def delete(
 
 async def _wait_for_pods(client: Client, services: list[RowRef]) -> None:
     """A stored workload is gone at once, so a foreground deletion delays its reply instead."""
-    picture = Picture()
+    cache = ObjectCache()
     try:
         async with (
             asyncio.timeout(FOREGROUND_TIMEOUT_S),
             aclosing(client.watch(["services"])) as watch,
         ):
             async for changes in watch:
-                picture.take(changes)
-                if are_gone(picture, services):
+                cache.take(changes)
+                if are_gone(cache, services):
                     return
     except TimeoutError:
         raise TimedOut("the object was deleted, but its pods are still stopping") from None
@@ -71,8 +71,8 @@ async def _delete(
     client: Client, resource: ResourcePath, selection: Selection, options: DeleteOptions
 ) -> tuple[list[Object], list[str], list[RowRef]]:
     kind = resource.kind
-    picture = await fetch_snapshot(client, resource, "get" if resource.name else "list", TABLES)
-    objects = list(kind.objects(ClusterView(picture)))
+    cache = await fetch_snapshot(client, resource, "get" if resource.name else "list", TABLES)
+    objects = list(kind.objects(ClusterView(cache)))
     if resource.name:
         found = find_by_name(kind, resource.selection().filter(kind, objects), [resource.name])
     else:
@@ -84,19 +84,19 @@ async def _delete(
             remedy="remove the limit or narrow the selector",
         )
     for obj in found:
-        options.preconditions.check(entry_of(picture, kind, obj), picture.index)
+        options.preconditions.check(entry_of(cache, kind, obj), cache.index)
         if options.dry_run:
             metadata = obj["metadata"]
             target = ResourcePath(kind, metadata.get("namespace"), metadata["name"])
             await reviews.require(client, target, "delete")
         if options.dry_run or len(found) > 1:
-            await check_removal(client, picture, kind, obj)
+            await check_removal(client, cache, kind, obj)
     warnings: list[str] = []
     rows: list[RowRef] = []
     for obj in () if options.dry_run else found:
         removed = await remove(
             client,
-            picture,
+            cache,
             kind,
             obj,
             grace_s=options.grace_s,
@@ -104,5 +104,5 @@ async def _delete(
             if_unchanged=options.preconditions != Preconditions(),
             warn=warnings.append,
         )
-        rows += removed if entry_of(picture, kind, obj).row else ()
+        rows += removed if entry_of(cache, kind, obj).row else ()
     return found, warnings, rows

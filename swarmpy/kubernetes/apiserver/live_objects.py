@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from swarmpy.client.picture import TABLE_OF, Picture
+from swarmpy.client.cache import TABLE_OF, ObjectCache
 from swarmpy.client.streams import Changes
 from swarmpy.core.model.kubernetes_object import TABLE
 from swarmpy.kubernetes.encode.cluster import INDEXES, ClusterView, Object
@@ -48,7 +48,7 @@ class LiveObjects:
 
     @property
     def index(self) -> int:
-        return self._swarm.picture.index
+        return self._swarm.cache.index
 
     def apply(self, changes: Changes) -> Collection[str]:
         """Apply changes, and return the uids of the objects that were added, changed or removed.
@@ -58,7 +58,7 @@ class LiveObjects:
         if changes.resync:
             index = self.index
             self._reset()
-            self._swarm.picture.index = index
+            self._swarm.cache.index = index
         sources: dict[Source, None] = {}
         names: dict[Name, None] = {}
         if not self._source_tables and WHOLE_KIND not in self._names:
@@ -151,8 +151,8 @@ class _TrackedView(ClusterView):
     """A view that follows changes and records what is read."""
 
     def __init__(self, namespace: str | None) -> None:
-        self.picture = Picture()
-        super().__init__(self.picture, namespace)
+        self.cache = ObjectCache()
+        super().__init__(self.cache, namespace)
         self._reads: set[Hashable] = set()
         self._source: Source | None = None
         self._requested_tables: set[str] = set()
@@ -163,10 +163,10 @@ class _TrackedView(ClusterView):
         removed = [(row.table, row.id, None) for row in changes.removed]
         versions = []
         for table, row_id, new in (*written, *removed):
-            old = self.picture.tables[table].get(row_id)
+            old = self.cache.tables[table].get(row_id)
             self._reindex(table, old, new)
             versions += [(table, row) for row in (old, new) if row is not None]
-        self.picture.take(changes)
+        self.cache.take(changes)
         self._templates.clear()
         return versions
 
@@ -185,7 +185,7 @@ class _TrackedView(ClusterView):
         if self._source is None:
             return self.rows(table)
         self._requested_tables.add(table)
-        row = self.picture.tables[table].get(self._source[1]) if table == self._source[0] else None
+        row = self.cache.tables[table].get(self._source[1]) if table == self._source[0] else None
         return () if row is None else (row,)
 
     def rows(self, table: str) -> Collection[Any]:
@@ -194,7 +194,7 @@ class _TrackedView(ClusterView):
 
     def find(self, table: str, row_id: str) -> Any:
         self._reads.add(row_id)
-        return self.picture.tables[table].get(row_id)
+        return self.cache.tables[table].get(row_id)
 
     def by(self, table: str, index: str, value: Hashable) -> Collection[Any]:
         self._reads.add((table, index, value))

@@ -11,8 +11,8 @@ from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.kubernetes.apiserver.live_objects import LiveObjects
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.selectors import Selection
@@ -35,9 +35,9 @@ class Listing:
     """The uids that may differ from the previous listing of the same watch. None means all."""
 
     @classmethod
-    def of(cls, picture: Picture, resource: ResourcePath) -> Listing:
-        objects = resource.kind.objects(ClusterView(picture, _namespace(resource)))
-        return cls(picture.index, {obj["metadata"]["uid"]: obj for obj in objects})
+    def of(cls, cache: ObjectCache, resource: ResourcePath) -> Listing:
+        objects = resource.kind.objects(ClusterView(cache, _namespace(resource)))
+        return cls(cache.index, {obj["metadata"]["uid"]: obj for obj in objects})
 
 
 def _namespace(resource: ResourcePath) -> str | None:

@@ -257,9 +257,9 @@ class ApiServer:
         return StreamingResponse(lines(), media_type="application/json")
 
     async def _read_metrics(self, request: Request, resource: ResourcePath) -> Response:
-        picture = await fetch_snapshot(self._client, resource, "list")
+        cache = await fetch_snapshot(self._client, resource, "list")
         objects = request_selection(request, resource).filter(
-            resource.kind, resource.kind.views(ClusterView(picture))
+            resource.kind, resource.kind.views(ClusterView(cache))
         )
         if resource.name:
             objects = find_by_name(resource.kind, objects, [resource.name])
@@ -309,9 +309,9 @@ class ApiServer:
         if resource.kind.name != "Pod":
             raise NotFound(f"a {resource.kind.name} has no eviction subresource")
         options = eviction_options(request.query_params, await read_body(request), resource.name)
-        picture = await fetch_snapshot(self._client, resource, "get", TABLES)
-        view = find_entry(picture, resource).view
-        if view is not None and not may_be_evicted(picture, view):
+        cache = await fetch_snapshot(self._client, resource, "get", TABLES)
+        view = find_entry(cache, resource).view
+        if view is not None and not may_be_evicted(cache, view):
             message = f"cannot evict {resource.name} now: it would violate a disruption budget"
             return JSONResponse(failure(429, "TooManyRequests", message), 429)
         return await self._delete(request, resource, options)

@@ -11,10 +11,10 @@ from typing import Any
 
 from swarmpy.errors import (
     AlreadyExists,
-    Clash,
     InvalidInput,
     NotFound,
     PermissionDenied,
+    StateConflict,
     SwarmPyError,
     TimedOut,
     TokenRefused,
@@ -26,7 +26,7 @@ REASONS: tuple[tuple[type[SwarmPyError], int, str], ...] = (
     (InvalidObject, 422, "Invalid"),
     (InvalidInput, 400, "BadRequest"),
     (AlreadyExists, 409, "AlreadyExists"),
-    (Clash, 409, "Conflict"),
+    (StateConflict, 409, "Conflict"),
     (NotFound, 404, "NotFound"),
     (TokenRefused, 401, "Unauthorized"),
     (PermissionDenied, 403, "Forbidden"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from typing import Any, TypeAlias
 
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes_object import POD_UID_ANNOTATION, TABLE, TEMPLATE_ANNOTATION
@@ -41,25 +41,25 @@ class ClusterView:
     Every lookup goes through `rows`, `find`, `by` or `sources`, where a watch records it.
     """
 
-    def __init__(self, picture: Picture, namespace: str | None = None) -> None:
+    def __init__(self, cache: ObjectCache, namespace: str | None = None) -> None:
         """With a namespace, encoders may omit the objects of all others."""
-        self._picture = picture
+        self._cache = cache
         self._namespace = namespace
         self._indexes: dict[tuple[str, str], dict[Hashable, dict[str, Any]]] = {}
         self._templates: dict[tuple[str, int], PodTemplate] = {}
 
     def rows(self, table: str) -> Collection[Any]:
-        return self._picture.tables[table].values()
+        return self._cache.tables[table].values()
 
     def find(self, table: str, row_id: str) -> Any:
         """Return a row, or None."""
-        return self._picture.tables[table].get(row_id)
+        return self._cache.tables[table].get(row_id)
 
     def by(self, table: str, index: str, value: Hashable) -> Collection[Any]:
         """Return the rows that have a value in one of `INDEXES`."""
         if (table, index) not in self._indexes:
             found = self._indexes[table, index] = {}
-            for row in self._picture.tables[table].values():
+            for row in self._cache.tables[table].values():
                 for key in INDEXES[table][index](row):
                     found.setdefault(key, {})[row.id] = row
         return self._indexes[table, index].get(value, {}).values()
@@ -153,7 +153,7 @@ class ClusterView:
         return max((row.version for row in rows if row is not None), default=0)
 
     def _native(self, native_id: str) -> Any:
-        found = (self.find(table, native_id) for table in self._picture.tables)
+        found = (self.find(table, native_id) for table in self._cache.tables)
         return next((row for row in found if row is not None), None)
 
     def namespace(self, stack_id: str) -> str:
@@ -175,7 +175,7 @@ class ClusterView:
 
     @property
     def nodes(self) -> Mapping[str, Node]:
-        return self._picture.tables["nodes"]
+        return self._cache.tables["nodes"]
 
     def node(self, node_id: str) -> Node | None:
         node: Node | None = self.find("nodes", node_id)

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.core.model.kubernetes_object import LAST_APPLIED, is_secret
 from swarmpy.errors import AlreadyExists, InvalidInput, NotFound, PermissionDenied, WrongState
 from swarmpy.kubernetes.decode.load import MISSING, OUTCOMES, apply_outcomes, load_objects
@@ -60,8 +60,8 @@ async def apply_documents(
     """
 
     async def attempt() -> Applied:
-        picture = await _snapshot(client, documents, with_secrets=mode != APPLY_MODE_CREATE)
-        entries = _entries(picture, documents)
+        cache = await _snapshot(client, documents, with_secrets=mode != APPLY_MODE_CREATE)
+        entries = _entries(cache, documents)
         problems = Problems()
         warnings: list[str] = []
         writes = []
@@ -131,7 +131,7 @@ async def delete_documents(
 
 async def _snapshot(
     client: Client, documents: Sequence[Document], *, with_secrets: bool
-) -> Picture:
+) -> ObjectCache:
     """Return what the caller may read of the objects. Without `get`, Secrets are redacted."""
     tables = {"stacks", *(table for document in documents for table in document.kind.tables)}
     stored = stored_filter(document.kind for document in documents)
@@ -146,9 +146,9 @@ async def _snapshot(
     return await read_tables(client, tables, stored)
 
 
-def _entries(picture: Picture, documents: Sequence[Document]) -> list[Entry | None]:
+def _entries(cache: ObjectCache, documents: Sequence[Document]) -> list[Entry | None]:
     """Return the current state of each object. One that is outside any stack does not count."""
-    swarm = ClusterView(picture)
+    swarm = ClusterView(cache)
     found: dict[tuple[str, str, str | None, str], Entry] = {}
     for kind in {(one.kind.group, one.kind.name): one.kind for one in documents}.values():
         for entry in kind.entries(swarm):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.core.container.step import should_stop
 from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to
 from swarmpy.core.model.kubernetes_object import TABLE
@@ -67,7 +67,7 @@ _SERVICE_SETTINGS = {
 
 async def remove(  # noqa: PLR0913  the options of a request
     client: Client,
-    picture: Picture,
+    cache: ObjectCache,
     kind: ResourceType,
     obj: Object,
     *,
@@ -82,18 +82,18 @@ async def remove(  # noqa: PLR0913  the options of a request
 
     Raises:
         InvalidInput: the object cannot be deleted directly.
-        ConcurrentWrite: `if_unchanged` is set and the stored object has changed since `picture`.
+        ConcurrentWrite: `if_unchanged` is set and the stored object has changed since `cache`.
     """
-    entry = entry_of(picture, kind, obj)
+    entry = entry_of(cache, kind, obj)
     if entry.row is None:
         return await _remove_view(
-            client, picture, kind, entry.view or obj, grace_s=grace_s, warn=warn
+            client, cache, kind, entry.view or obj, grace_s=grace_s, warn=warn
         )
     write = ResourcePath.of(kind, obj).write()
     write.delete, write.orphan = True, orphan
     if if_unchanged:
         write.version = entry.row.version
-    task = picture.tasks.get(entry.native_id)
+    task = cache.tasks.get(entry.native_id)
     if task and entry.view and grace_s is not None and task.node_id and is_live(task):
         await commit(client, [write], WriteOptions(dry_run=True))
         await _override_grace(client, task, entry.view, max(grace_s, GRACE_MIN_S), warn)
@@ -104,19 +104,19 @@ async def remove(  # noqa: PLR0913  the options of a request
     )
     return [
         (TABLE, entry.row.id),
-        *((table, native_id) for table in tables if native_id in picture.tables[table]),
+        *((table, native_id) for table in tables if native_id in cache.tables[table]),
     ]
 
 
-def are_gone(picture: Picture, rows: Iterable[RowRef]) -> bool:
+def are_gone(cache: ObjectCache, rows: Iterable[RowRef]) -> bool:
     """Return whether the rows that `remove` returned have disappeared."""
-    found = (picture.tables[table].get(row_id) for table, row_id in rows)
+    found = (cache.tables[table].get(row_id) for table, row_id in rows)
     return all(row is None or getattr(row, "tombstone", False) for row in found)
 
 
 async def _remove_view(
     client: Client,
-    picture: Picture,
+    cache: ObjectCache,
     kind: ResourceType,
     obj: Object,
     *,
@@ -126,24 +126,24 @@ async def _remove_view(
     uid = obj["metadata"]["uid"]
     match kind.name:
         case "Pod":
-            if grace_s is None or picture.tasks[uid].status.state > TASK_STATE_RUNNING:
-                row = await _remove_pod(client, picture, uid)
+            if grace_s is None or cache.tasks[uid].status.state > TASK_STATE_RUNNING:
+                row = await _remove_pod(client, cache, uid)
             else:
                 row = await _remove_pod_with_grace(
-                    client, picture, obj, max(grace_s, GRACE_MIN_S), warn
+                    client, cache, obj, max(grace_s, GRACE_MIN_S), warn
                 )
             return [row]
         case "ReplicaSet":
-            return await _remove_replica_set(client, picture, uid)
-        case "Service" if uid in picture.services:
+            return await _remove_replica_set(client, cache, uid)
+        case "Service" if uid in cache.services:
             await _unpublish(client, uid)
             return []
         case name if name in _BY_NAME:
-            await client.delete_objects(_stored_names(picture, kind, uid))
+            await client.delete_objects(_stored_names(cache, kind, uid))
             table, _ = _BY_NAME[name]
-            return [(table, row_id) for row_id in _stored_parts(picture, table, uid)]
+            return [(table, row_id) for row_id in _stored_parts(cache, table, uid)]
         case name if name in _SERVICE_SETTINGS:
-            await client.delete_objects(_stored_names(picture, kind, uid))
+            await client.delete_objects(_stored_names(cache, kind, uid))
             return []
         case name if name in _BY_ID:
             table, call = _BY_ID[name]
@@ -153,9 +153,11 @@ async def _remove_view(
             raise _not_deletable(kind)
 
 
-async def check_removal(client: Client, picture: Picture, kind: ResourceType, obj: Object) -> None:
+async def check_removal(
+    client: Client, cache: ObjectCache, kind: ResourceType, obj: Object
+) -> None:
     """Raise what `remove` would raise, without changing anything."""
-    if entry_of(picture, kind, obj).row is not None:
+    if entry_of(cache, kind, obj).row is not None:
         write = ResourcePath.of(kind, obj).write()
         write.delete = True
         await commit(client, [write], WriteOptions(dry_run=True))
@@ -163,13 +165,13 @@ async def check_removal(client: Client, picture: Picture, kind: ResourceType, ob
     uid = obj["metadata"]["uid"]
     match kind.name:
         case name if name in _BY_NAME or name in _SERVICE_SETTINGS:
-            await client.delete_objects(_stored_names(picture, kind, uid), dry_run=True)
+            await client.delete_objects(_stored_names(cache, kind, uid), dry_run=True)
         case "ConfigMap":
-            _check_unused(picture, "config", uid)
+            _check_unused(cache, "config", uid)
         case "Secret":
-            _check_unused(picture, "secret", uid)
+            _check_unused(cache, "secret", uid)
         case "Node":
-            _check_node(picture.tables["nodes"][uid], obj["metadata"]["name"])
+            _check_node(cache.tables["nodes"][uid], obj["metadata"]["name"])
         case name if name not in {"Pod", "ReplicaSet", *_BY_ID}:
             raise _not_deletable(kind)
 
@@ -178,13 +180,13 @@ def _not_deletable(kind: ResourceType) -> InvalidInput:
     return InvalidInput(f"{kind.plural} are managed by the swarm and cannot be deleted")
 
 
-def _check_unused(picture: Picture, noun: str, uid: str) -> None:
-    rows = picture.tables[f"{noun}s"]
+def _check_unused(cache: ObjectCache, noun: str, uid: str) -> None:
+    rows = cache.tables[f"{noun}s"]
     name = family_of(rows[uid])
     versions = [row for row in rows.values() if family_of(row) == name]
     users = sorted(
         user.spec.name
-        for user in (*picture.services.values(), *picture.tables["cron_jobs"].values())
+        for user in (*cache.services.values(), *cache.tables["cron_jobs"].values())
         if any(
             refers_to(reference, row)
             for reference in REFERENCES[noun](task_spec(user))
@@ -209,39 +211,37 @@ def _check_node(node: Node, name: str) -> None:
         )
 
 
-def _stored_names(picture: Picture, kind: ResourceType, uid: str) -> list[ObjectName]:
+def _stored_names(cache: ObjectCache, kind: ResourceType, uid: str) -> list[ObjectName]:
     """Return the names that identify an object in a DeleteObjects request. Raises InvalidInput."""
     if kind.name in _SERVICE_SETTINGS:
-        return [ObjectName(kind=_SERVICE_SETTINGS[kind.name], name=picture.services[uid].spec.name)]
+        return [ObjectName(kind=_SERVICE_SETTINGS[kind.name], name=cache.services[uid].spec.name)]
     table, noun = _BY_NAME[kind.name]
-    if uid not in picture.tables[table]:
+    if uid not in cache.tables[table]:
         raise InvalidInput(f"{uid} is built in and cannot be deleted")
-    return [
-        ObjectName(kind=noun, name=name) for name in _stored_parts(picture, table, uid).values()
-    ]
+    return [ObjectName(kind=noun, name=name) for name in _stored_parts(cache, table, uid).values()]
 
 
-def _stored_parts(picture: Picture, table: str, uid: str) -> dict[str, str]:
+def _stored_parts(cache: ObjectCache, table: str, uid: str) -> dict[str, str]:
     """Return ID -> name of the stored objects behind an object. An Ingress has several routes."""
     names = {
         row_id: str(row.name if isinstance(row, Stack) else row.spec.name)
-        for row_id, row in picture.tables[table].items()
+        for row_id, row in cache.tables[table].items()
     }
     further = [row_id for row_id in names if is_further_part(names[row_id], (names[uid],))]
     return {row_id: names[row_id] for row_id in (uid, *(further if table == "routes" else ()))}
 
 
-def may_be_evicted(picture: Picture, pod: Object) -> bool:
+def may_be_evicted(cache: ObjectCache, pod: Object) -> bool:
     """Return whether the pod's disruption budget allows another eviction."""
-    service = picture.services[picture.tasks[pod["metadata"]["uid"]].service_id]
+    service = cache.services[cache.tasks[pod["metadata"]["uid"]].service_id]
     if not service.spec.HasField("disruption"):
         return True
-    return disruptions_allowed(service, occupied_slots(picture.tasks_of(service.id)).values()) > 0
+    return disruptions_allowed(service, occupied_slots(cache.tasks_of(service.id)).values()) > 0
 
 
-async def _remove_pod(client: Client, picture: Picture, task_id: str) -> RowRef:
+async def _remove_pod(client: Client, cache: ObjectCache, task_id: str) -> RowRef:
     """Stop a task. A standalone pod is removed together with its service."""
-    service = picture.services[picture.tasks[task_id].service_id]
+    service = cache.services[cache.tasks[task_id].service_id]
     if is_bare(service):
         await client.remove_service(service.id)
         return "services", service.id
@@ -250,15 +250,15 @@ async def _remove_pod(client: Client, picture: Picture, task_id: str) -> RowRef:
 
 
 async def _remove_pod_with_grace(
-    client: Client, picture: Picture, pod: Object, grace_s: int, warn: Callable[[str], object]
+    client: Client, cache: ObjectCache, pod: Object, grace_s: int, warn: Callable[[str], object]
 ) -> RowRef:
     """Stop a task with another grace period, and warn where that cannot take effect."""
-    task: Task = picture.tasks[pod["metadata"]["uid"]]
+    task: Task = cache.tasks[pod["metadata"]["uid"]]
     if task.node_id:
         await _override_grace(client, task, pod, grace_s, warn)
-        if not is_bare(picture.services[task.service_id]):
+        if not is_bare(cache.services[task.service_id]):
             return "tasks", task.id
-    return await _remove_pod(client, picture, task.id)
+    return await _remove_pod(client, cache, task.id)
 
 
 async def _override_grace(
@@ -271,16 +271,16 @@ async def _override_grace(
             warn(f"pod {pod['metadata']['name']} keeps its own grace period: {reason}")
 
 
-async def _remove_replica_set(client: Client, picture: Picture, uid: str) -> list[RowRef]:
+async def _remove_replica_set(client: Client, cache: ObjectCache, uid: str) -> list[RowRef]:
     """Delete a standalone ReplicaSet. For a Deployment's, delete its pods, which are replaced."""
-    if uid in picture.services:
+    if uid in cache.services:
         await client.remove_service(uid)
         return [("services", uid)]
-    swarm = ClusterView(picture)
+    swarm = ClusterView(cache)
     tasks = [
         task.id
-        for service in picture.services.values()
-        for task in picture.tasks_of(service.id)
+        for service in cache.services.values()
+        for task in cache.tasks_of(service.id)
         if replica_set_id(service, swarm.template(task).hash) == uid
     ]
     for task_id in tasks:

@@ -12,8 +12,8 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.first_release_pods import is_same_template
 from swarmpy.core.model.kubernetes_object import LAST_APPLIED
@@ -63,14 +63,12 @@ def can_apply(kind: ResourceType) -> bool:
     return kind.name in MANIFEST_KINDS.keys() - STORED_ONLY and not kind.custom_versions
 
 
-def is_replaced_by_apply(picture: Picture, entry: Entry, after: Object) -> bool:
+def is_replaced_by_apply(cache: ObjectCache, entry: Entry, after: Object) -> bool:
     """Return whether a client-side apply should store a new object instead of editing the view."""
     if last_applied(after) is None:
         return False
-    is_editable = any(entry.native_id in picture.tables[table] for table in STACK_FIELDS)
-    is_outside = "namespace" in after["metadata"] and ClusterView(picture).has_no_stack(
-        entry.object
-    )
+    is_editable = any(entry.native_id in cache.tables[table] for table in STACK_FIELDS)
+    is_outside = "namespace" in after["metadata"] and ClusterView(cache).has_no_stack(entry.object)
     if "deletionTimestamp" in entry.object["metadata"]:
         return True
     return not (is_editable or is_outside or after["kind"] in {"Node", "Pod"})
@@ -93,8 +91,8 @@ async def keep_first_release_pods(client: Client, request: ApplyObjectsRequest) 
     specs = {spec.name: spec for stack in request.stacks for spec in stack.services}
     if not specs:
         return
-    picture = await read_tables(client, ["services"], KubernetesFilter(kinds=["Namespace"]))
-    for stored in picture.services.values():
+    cache = await read_tables(client, ["services"], KubernetesFilter(kinds=["Namespace"]))
+    for stored in cache.services.values():
         spec = specs.get(stored.spec.name)
         if spec is not None and is_same_template(stored.spec.task, spec.task):
             spec.task.CopyFrom(stored.spec.task)
@@ -125,10 +123,10 @@ async def change(
         return []
     actions = _extract_rollout_actions(before, after)
     if after != before:
-        picture = await fetch_snapshot(client, resource, "get", STACK_FIELDS)
-        is_editable = any(entry.native_id in picture.tables[table] for table in STACK_FIELDS)
+        cache = await fetch_snapshot(client, resource, "get", STACK_FIELDS)
+        is_editable = any(entry.native_id in cache.tables[table] for table in STACK_FIELDS)
         if kind.name == "Pod" or (is_editable and kind.name not in PART_OF_SERVICE):
-            await _write_back(client, picture, before, json.dumps(after), options)
+            await _write_back(client, cache, before, json.dumps(after), options)
         else:
             return await apply(client, after, APPLY_MODE_REPLACE, options)
     for action in () if options.dry_run else actions:
@@ -137,10 +135,10 @@ async def change(
 
 
 async def scale(
-    client: Client, picture: Picture, entry: Entry, replicas: int, options: WriteOptions
+    client: Client, cache: ObjectCache, entry: Entry, replicas: int, options: WriteOptions
 ) -> str:
     """Scale the service behind an object and return its new version. Raises InvalidInput."""
-    service, obj = picture.services.get(entry.native_id), entry.object
+    service, obj = cache.services.get(entry.native_id), entry.object
     if service is None or not can_be_scaled(service):
         raise InvalidInput(
             f"{obj['kind']} {obj['metadata']['name']} cannot be scaled",
@@ -185,20 +183,18 @@ def _extract_rollout_actions(before: Object, after: Object) -> list[RolloutActio
 
 
 async def _write_back(
-    client: Client, picture: Picture, before: Object, after: str, options: WriteOptions
+    client: Client, cache: ObjectCache, before: Object, after: str, options: WriteOptions
 ) -> None:
     """Merge the differences between `before` and the manifest `after` into the native spec."""
     reason, dry_run, unknown_fields = options.reason, options.dry_run, options.unknown_fields
     uid = before["metadata"]["uid"]
-    table = next(
-        (candidate for candidate in STACK_FIELDS if uid in picture.tables[candidate]), None
-    )
+    table = next((candidate for candidate in STACK_FIELDS if uid in cache.tables[candidate]), None)
     is_owned = before["kind"] == "Pod" or (before["kind"] == "Service" and table == "services")
     if table is None or is_owned:
         raise InvalidInput(
             f"a {before['kind']} cannot be changed", remedy="change the object that owns it"
         )
-    row = picture.tables[table][uid]
+    row = cache.tables[table][uid]
     spec = type(row.spec)()
     spec.CopyFrom(row.spec)
     name = before["metadata"]["name"]
@@ -212,7 +208,7 @@ async def _write_back(
             raise InvalidInput(
                 f"{spec.name} is not in a stack", remedy="change it with its swarmpy command"
             )
-        stack = StackSpec(name=picture.tables["stacks"][row.stack_id].name)
+        stack = StackSpec(name=cache.tables["stacks"][row.stack_id].name)
         getattr(stack, STACK_FIELDS[table]).append(spec)
         request = ApplyObjectsRequest(stacks=[stack], reason=reason, dry_run=dry_run)
         await client.apply_objects(request)

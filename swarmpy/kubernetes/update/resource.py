@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from contextlib import aclosing
 from dataclasses import dataclass
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.core.model.kubernetes_object import TABLE
 from swarmpy.errors import Conflict
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
@@ -94,18 +94,18 @@ async def read_tables(
     tables: Iterable[str],
     stored: KubernetesFilter,
     reads: Iterable[AccessQuestion] = (),
-) -> Picture:
+) -> ObjectCache:
     """Return a snapshot. Raises PermissionDenied if one of `reads` is not allowed."""
-    picture = Picture()
+    cache = ObjectCache()
     watch = client.watch(sorted(set(tables)), reads=list(reads), kubernetes=stored)
     async with aclosing(watch) as changes:
-        picture.take(await anext(changes))
-    return picture
+        cache.take(await anext(changes))
+    return cache
 
 
 async def fetch_snapshot(
     client: Client, resource: ResourcePath, verb: str, extra_tables: Iterable[str] = ()
-) -> Picture:
+) -> ObjectCache:
     """Return a snapshot of the tables that a kind is built from, plus `extra_tables`.
 
     Without a `verb`, the snapshot has whatever the caller may read.
@@ -123,26 +123,26 @@ async def fetch_snapshot(
 
 async def fetch_kinds(client: Client) -> list[ResourceType]:
     """Return the built-in types, followed by those of the stored CustomResourceDefinitions."""
-    picture = await read_tables(client, ["stacks"], KubernetesFilter(kinds=[DEFINITION]))
-    return [*KINDS, *custom_kinds(ClusterView(picture))]
+    cache = await read_tables(client, ["stacks"], KubernetesFilter(kinds=[DEFINITION]))
+    return [*KINDS, *custom_kinds(ClusterView(cache))]
 
 
-def find_entry(picture: Picture, resource: ResourcePath) -> Entry:
+def find_entry(cache: ObjectCache, resource: ResourcePath) -> Entry:
     """Return the object that a path names. Raises NotFound, Ambiguous."""
     kind = resource.kind
-    swarm = ClusterView(picture, resource.namespace if kind.has_namespace else None)
+    swarm = ClusterView(cache, resource.namespace if kind.has_namespace else None)
     entries = {entry.object["metadata"]["uid"]: entry for entry in kind.entries(swarm)}
     objects = resource.selection().filter(kind, (entry.object for entry in entries.values()))
     [found] = find_by_name(kind, objects, [resource.uid or resource.name])
     return entries[found["metadata"]["uid"]]
 
 
-def entry_of(picture: Picture, kind: ResourceType, obj: Object) -> Entry:
+def entry_of(cache: ObjectCache, kind: ResourceType, obj: Object) -> Entry:
     """Return the entry of an object that was listed from this snapshot."""
     uid = obj["metadata"]["uid"]
-    if uid not in picture.tables[TABLE] and (kind.name != "Pod" or uid in picture.tasks):
+    if uid not in cache.tables[TABLE] and (kind.name != "Pod" or uid in cache.tasks):
         return Entry(obj, None, obj)
-    entries = kind.entries(ClusterView(picture))
+    entries = kind.entries(ClusterView(cache))
     return next(entry for entry in entries if entry.object["metadata"]["uid"] == uid)
 
 

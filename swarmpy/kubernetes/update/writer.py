@@ -14,16 +14,16 @@ from contextlib import aclosing, suppress
 from dataclasses import replace
 from typing import Any, TypeVar
 
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
-from swarmpy.client.picture import Picture
 from swarmpy.core.model.kubernetes_object import TABLE, object_of
 from swarmpy.errors import (
     AlreadyExists,
     Ambiguous,
-    Clash,
     Conflict,
     InvalidInput,
     NotFound,
+    StateConflict,
     WrongState,
 )
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
@@ -76,8 +76,8 @@ async def commit(
         return await client.write_kubernetes_objects(
             writes, dry_run=options.dry_run, reason=options.reason, **more
         )
-    except Clash as error:
-        if type(error) in {Clash, Conflict}:
+    except StateConflict as error:
+        if type(error) in {StateConflict, Conflict}:
             raise ConcurrentWrite(error.message, remedy=error.remedy) from error
         raise
 
@@ -108,13 +108,13 @@ class Writer:
         """Create an object and return it. Raises AlreadyExists, InvalidInput."""
         submitted = self._identified(submitted)
         self._resource = replace(self._resource, name=_name_of(submitted))
-        picture = await fetch_snapshot(self._client, self._resource, "")
-        entry = self._find(picture)
+        cache = await fetch_snapshot(self._client, self._resource, "")
+        entry = self._find(cache)
         if entry and (entry.row or "deletionTimestamp" not in entry.object["metadata"]):
             raise self._already_exists()
         self.created = True
         try:
-            return await self._store(picture, self._prepare(None).put(submitted))
+            return await self._store(cache, self._prepare(None).put(submitted))
         except ConcurrentWrite:
             raise self._already_exists() from None
 
@@ -123,13 +123,13 @@ class Writer:
         submitted = self._identified(submitted)
 
         async def attempt() -> Object:
-            picture = await fetch_snapshot(self._client, self._resource, "get")
+            cache = await fetch_snapshot(self._client, self._resource, "get")
             subresource = self._resource.subresource
-            entry = find_entry(picture, self._resource) if subresource else self._find(picture)
+            entry = find_entry(cache, self._resource) if subresource else self._find(cache)
             if entry is not None:
-                Preconditions.of(submitted).check(entry, picture.index)
+                Preconditions.of(submitted).check(entry, cache.index)
             self.created = entry is None
-            return await self._store(picture, self._prepare(entry).server_side_apply(submitted))
+            return await self._store(cache, self._prepare(entry).server_side_apply(submitted))
 
         return await self._retrying(attempt)
 
@@ -142,15 +142,15 @@ class Writer:
         """
 
         async def attempt() -> Object:
-            picture = await fetch_snapshot(self._client, self._resource, "get")
-            entry = find_entry(picture, self._resource)
+            cache = await fetch_snapshot(self._client, self._resource, "get")
+            entry = find_entry(cache, self._resource)
             before = from_current(entry.object, self._resource.api_version)
             after = self._identified(change(copy.deepcopy(before)))
-            Preconditions.of(after).check(entry, picture.index)
+            Preconditions.of(after).check(entry, cache.index)
             self._resource = replace(self._resource, name=before["metadata"]["name"])
             if entry.row is None:
-                return await self._change_view(picture, entry, before, after)
-            return await self._store(picture, self._prepare(entry).put(after))
+                return await self._change_view(cache, entry, before, after)
+            return await self._store(cache, self._prepare(entry).put(after))
 
         return await self._retrying(attempt)
 
@@ -159,18 +159,18 @@ class Writer:
         self._resource = replace(self._resource, subresource="scale", requested_version="")
 
         async def attempt() -> Object:
-            picture = await fetch_snapshot(self._client, self._resource, "get", ("services",))
-            entry = find_entry(picture, self._resource)
+            cache = await fetch_snapshot(self._client, self._resource, "get", ("services",))
+            entry = find_entry(cache, self._resource)
             scale = scale_of(entry.object)
             after = check_object(change(copy.deepcopy(scale)))
-            Preconditions.of(after).check(entry, picture.index)
+            Preconditions.of(after).check(entry, cache.index)
             replicas = requested_replicas(after, self._options.unknown_fields, self.warnings.append)
             if entry.row is not None and entry.row.kind in HAS_REPLICAS:
                 self._resource = replace(self._resource, name=entry.row.name)
                 scaled = object_of(entry.row)
                 scaled["spec"]["replicas"] = replicas
-                return scale_of(await self._store(picture, self._prepare(entry).put(scaled)))
-            version = await native.scale(self._client, picture, entry, replicas, self._options)
+                return scale_of(await self._store(cache, self._prepare(entry).put(scaled)))
+            version = await native.scale(self._client, cache, entry, replicas, self._options)
             scale["metadata"]["resourceVersion"] = version
             return {**scale, "spec": {"replicas": replicas}}
 
@@ -187,10 +187,10 @@ class Writer:
         return await retrying(checked)
 
     async def _change_view(
-        self, picture: Picture, entry: Entry, before: Object, after: Object
+        self, cache: ObjectCache, entry: Entry, before: Object, after: Object
     ) -> Object:
         """Change an object that is not stored: edit the native object, or store it from now on."""
-        kind, swarm = self._resource.kind, ClusterView(picture)
+        kind, swarm = self._resource.kind, ClusterView(cache)
         if self._resource.subresource:
             raise InvalidInput(f"the status of this {kind.name} is computed and cannot be written")
         if after == before:
@@ -199,7 +199,7 @@ class Writer:
             if swarm.has_no_stack(entry.object):
                 raise _write_only(before, "change it with swarmpy secret")
             after = _with_all_values(before, after)
-        elif kind.name != "Namespace" and not native.is_replaced_by_apply(picture, entry, after):
+        elif kind.name != "Namespace" and not native.is_replaced_by_apply(cache, entry, after):
             self.warnings += await native.change(
                 self._client, self._resource, entry, after, self._options
             )
@@ -207,11 +207,11 @@ class Writer:
         manifest = last_applied(after)
         if manifest is None:
             after["metadata"].pop("resourceVersion", None)
-            return await self._store(picture, self._prepare(None).put(after))
+            return await self._store(cache, self._prepare(None).put(after))
         write = self._prepare(None).client_side_apply(self._identified(manifest))
-        return await self._store(picture, write)
+        return await self._store(cache, write)
 
-    async def _store(self, picture: Picture, write: KubernetesWrite) -> Object:
+    async def _store(self, cache: ObjectCache, write: KubernetesWrite) -> Object:
         resource, options = self._resource, self._options
         if not resource.kind.is_stored:
             raise InvalidInput(f"{resource.kind.plural} are created by the swarm, not by clients")
@@ -230,47 +230,45 @@ class Writer:
         if row.redacted and not options.dry_run:
             row.json = write.json
         if has_computed_status(row.kind) and result.action != "unchanged" and not options.dry_run:
-            picture = await self._settled_snapshot(row)
-        if options.dry_run or row.version >= getattr(
-            picture.tables[TABLE].get(row.id), "version", 0
-        ):
-            picture.tables[TABLE][row.id] = row
+            cache = await self._settled_snapshot(row)
+        if options.dry_run or row.version >= getattr(cache.tables[TABLE].get(row.id), "version", 0):
+            cache.tables[TABLE][row.id] = row
         try:
-            found = find_entry(picture, replace(resource, uid=row.id)).object
+            found = find_entry(cache, replace(resource, uid=row.id)).object
         except NotFound:  # it has been deleted since
             found = object_of(row)
         return from_current(found, resource.api_version)
 
-    async def _settled_snapshot(self, row: Any) -> Picture:
+    async def _settled_snapshot(self, row: Any) -> ObjectCache:
         """Return a snapshot that includes a write and, for a Service, its addresses."""
-        kind, picture = self._resource.kind, Picture()
+        kind, cache = self._resource.kind, ObjectCache()
         watch = self._client.watch(kind.tables, kubernetes=stored_filter([kind], row.namespace))
         with suppress(TimeoutError):
             async with asyncio.timeout(ADDRESS_TIMEOUT_S), aclosing(watch) as changes:
                 async for change in changes:
-                    picture.take(change)
-                    if picture.index >= row.version and not self._lacks_address(picture):
+                    cache.take(change)
+                    if cache.index >= row.version and not self._lacks_address(cache):
                         break
-        return picture
+        return cache
 
-    def _lacks_address(self, picture: Picture) -> bool:
-        entry = self._find(picture) if self._resource.kind.name == "Service" else None
+    def _lacks_address(self, cache: ObjectCache) -> bool:
+        entry = self._find(cache) if self._resource.kind.name == "Service" else None
         if entry is None or entry.view is None or entry.object["spec"]["type"] == "ExternalName":
             return False
         return not entry.object["spec"].get("clusterIP")
 
     async def _read_back(self, fallback: Object) -> Object:
         with suppress(NotFound, Ambiguous):  # a pod appears, and is replaced, a moment later
-            picture = await fetch_snapshot(self._client, self._resource, "")
-            fallback = find_entry(picture, self._resource).object
+            cache = await fetch_snapshot(self._client, self._resource, "")
+            fallback = find_entry(cache, self._resource).object
         return from_current(fallback, self._resource.api_version)
 
     def _prepare(self, entry: Entry | None) -> Preparation:
         return Preparation(self._resource, entry, self._options, self._now_s, self.warnings.append)
 
-    def _find(self, picture: Picture) -> Entry | None:
+    def _find(self, cache: ObjectCache) -> Entry | None:
         try:
-            return find_entry(picture, self._resource)
+            return find_entry(cache, self._resource)
         except NotFound:
             return None
 

@@ -8,7 +8,7 @@ from swarmpy.core.cluster.capabilities import DASHBOARD, require_capability
 from swarmpy.core.cluster.dashboard import dashboard_route, dashboard_urls, port_of
 from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.core.routes.role import is_ingress_node
-from swarmpy.errors import Clash, InvalidInput, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, PermissionDenied, StateConflict, WrongState
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.credential_check import PRESENTED, authenticate_token
 from swarmpy.manager.auth.dashboard_tickets import check_ticket, issue_ticket
@@ -97,7 +97,7 @@ def change_dashboard(
 
     Raises:
         WrongState: a node that has to serve the dashboard is too old.
-        Clash: the port or the host is in use.
+        StateConflict: the port or the host is in use.
         InvalidInput: the secret has no certificate for the host.
     """
     if settings.enabled != cluster.spec.dashboard.enabled:
@@ -113,7 +113,7 @@ def change_dashboard(
     host = settings.host.lower()
     for other in view.routes:
         if any(host == name.lower() for match in other.spec.matches for name in match.hosts):
-            raise Clash(
+            raise StateConflict(
                 f"host {host} is used by route {other.spec.name}",
                 remedy="give the dashboard a host of its own",
             )
@@ -141,7 +141,9 @@ def _require_free_port(view: View, port: int) -> None:
         if is_listening or port in node.description.ingress_ports:
             users.append(f"manager {node_display_name(node)}")
     if users:
-        raise Clash(f"port {port} is used by {users[0]}", remedy="choose another with --port")
+        raise StateConflict(
+            f"port {port} is used by {users[0]}", remedy="choose another with --port"
+        )
 
 
 def _invalidate_tickets(ctx: ManagerContext, cluster: Cluster) -> None:

@@ -15,7 +15,7 @@ from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.validation.stack import validate_stack
-from swarmpy.errors import Clash, InUse, NotFound
+from swarmpy.errors import InUse, NotFound, StateConflict
 from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.file_versions import update_followers
 from swarmpy.manager.api.service_changes import (
@@ -244,7 +244,7 @@ class Stacks:
         """Make the stack match a manifest or an earlier revision. Other objects in it are removed.
 
         Raises:
-            Clash: the stack has changed since the index that the request was planned against.
+            StateConflict: the stack has changed since the index of the request's plan.
         """
 
         def decide(tx: Transaction) -> DeployStackResponse:
@@ -340,11 +340,11 @@ class Stacks:
 
 
 def _check_index(name: str, index: int, expected: int) -> None:
-    """Raise Clash if the stack's index is not the expected one. An expected index of 0
+    """Raise StateConflict if the stack's index is not the expected one. An expected index of 0
     matches any.
     """
     if expected not in {0, index}:
-        raise Clash(
+        raise StateConflict(
             f"stack {name!r} has changed: its index is {index}, expected {expected}",
             remedy="plan again: swarmpy stack plan",
         )

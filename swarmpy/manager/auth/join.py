@@ -39,6 +39,7 @@ from swarmpy.errors import (
     TokenRefused,
     Unavailable,
     WrongState,
+    wire_name,
 )
 from swarmpy.interfaces import Clock, Transport
 from swarmpy.manager.auth.permission import require_member
@@ -375,7 +376,7 @@ class JoinServer:
             self._audit(host, request, "node", error)
             log.warning("join_refused", host=host, token=request.token_id, error=str(error))
             return JoinResponse(
-                error=error.message, remedy=error.remedy, error_class=type(error).__name__
+                error=error.message, remedy=error.remedy, error_class=wire_name(type(error))
             )
         self._audit(host, request, f"node/{response.node_id}", None)
         log.info("join_granted", host=host, node=response.node_id, token=request.token_id)

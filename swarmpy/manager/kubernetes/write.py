@@ -24,7 +24,7 @@ from swarmpy.core.model.kubernetes_object import (
     object_of,
     redact,
 )
-from swarmpy.errors import AlreadyExists, Clash, InUse, InvalidInput, NotFound, WrongState
+from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound, StateConflict, WrongState
 from swarmpy.manager.api.objects import remove_objects
 from swarmpy.manager.api.stacks import StackChanges
 from swarmpy.manager.auth.admission import admit
@@ -367,7 +367,7 @@ def _check_version(write: KubernetesWrite, old: KubernetesObject | None) -> None
         return
     if not write.version:
         raise AlreadyExists(f"{name} already exists")
-    raise Clash(
+    raise StateConflict(
         f"{name} has been modified",
         remedy="apply your changes to the latest version and try again",
     )

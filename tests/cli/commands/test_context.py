@@ -12,7 +12,7 @@ import pytest
 from swarmpy.cli.context_flag import HOST_COMMANDS
 from swarmpy.cli.local import locate, status
 from swarmpy.cli.main import COMMANDS
-from swarmpy.client.address import resolve
+from swarmpy.client.targets import resolve
 from swarmpy.errors import Locked
 
 

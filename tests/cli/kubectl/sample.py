@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.streams import Changes
 from swarmpy.pb.access_pb2 import AccountSpec, RoleBindingSpec, RoleSpec
 from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
@@ -69,14 +69,14 @@ NOON_MS = 1_797_595_200_000
 MINUTE_MS = 60_000
 
 
-def sample_picture() -> Picture:
+def sample_cache() -> ObjectCache:
     """Return a snapshot of the sample swarm, as a watch would deliver it."""
     control = FakeControl()
     populate(control)
-    picture = Picture()
+    cache = ObjectCache()
     rows = tuple(row for table in control.rows.values() for row in table.values())
-    picture.take(Changes(1, True, rows, ()))
-    return picture
+    cache.take(Changes(1, True, rows, ()))
+    return cache
 
 
 class Sample:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from swarmpy.errors import AlreadyExists, Clash, InUse, InvalidInput, NotFound, SwarmPyError
+from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound, StateConflict, SwarmPyError
 from swarmpy.pb.objects_pb2 import Config, Network, Secret, Service
 from swarmpy.pb.specs_pb2 import (
     ConfigSpec,
@@ -108,9 +108,13 @@ def with_a_cycle_through_another_stack(cluster: StackFixture) -> StackSpec:
         (with_foreign_service, AlreadyExists, "service 'web' already exists outside this stack"),
         (with_foreign_config, AlreadyExists, "config 'conf' already exists outside this stack"),
         (with_foreign_secret, AlreadyExists, "secret 'key' already exists outside this stack"),
-        (with_another_subnet, Clash, "network 'back' cannot change its subnet from ''"),
-        (with_a_taken_subnet, Clash, "overlaps with 10.1.0.0/16 of network 'wan'"),
-        (with_the_subnet_of_a_node, Clash, "10.1.2.0/24, but node host-a has 10.1.0.0/20 on eth0"),
+        (with_another_subnet, StateConflict, "network 'back' cannot change its subnet from ''"),
+        (with_a_taken_subnet, StateConflict, "overlaps with 10.1.0.0/16 of network 'wan'"),
+        (
+            with_the_subnet_of_a_node,
+            StateConflict,
+            "10.1.2.0/24, but node host-a has 10.1.0.0/20 on eth0",
+        ),
         (
             with_another_mode,
             InvalidInput,

@@ -10,7 +10,7 @@ import pytest
 from swarmpy.daemon.install import compile_ingress, layout
 from swarmpy.daemon.install.activate import activate
 from swarmpy.daemon.install.layout import INSTALLER, Prefix
-from swarmpy.errors import Clash, WrongState
+from swarmpy.errors import StateConflict, WrongState
 
 ROOT = Path(__file__).parents[3]
 
@@ -73,7 +73,7 @@ def test_removal_keeps_what_was_not_installed(prefix, tmp_path):
 
 def test_one_change_at_a_time(prefix):
     installed(prefix, "1")
-    with prefix.locked(), pytest.raises(Clash), prefix.locked():
+    with prefix.locked(), pytest.raises(StateConflict), prefix.locked():
         pass
 
 

@@ -17,7 +17,7 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
 from swarmpy import SyncClient
-from swarmpy.errors import Clash, PermissionDenied, WrongState
+from swarmpy.errors import PermissionDenied, StateConflict, WrongState
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
 from swarmpy.pb.dashboard_pb2 import DashboardSettings
 from swarmpy.pb.specs_pb2 import ClusterSpec
@@ -88,7 +88,7 @@ def test_it_is_off_by_default_and_the_cli_enables_and_disables_it(swarm, admin, 
         browser.socket()
     with pytest.raises(WrongState, match="not enabled"):
         admin.create_dashboard_link()
-    with pytest.raises(Clash, match="port 6443 is used by manager"):
+    with pytest.raises(StateConflict, match="port 6443 is used by manager"):
         admin.update_cluster(ClusterSpec(dashboard=DashboardSettings(enabled=True, port=6443)))
 
     printed = swarm.swarmpy(1, "dashboard", "enable", "--allow-host", HOST).stdout

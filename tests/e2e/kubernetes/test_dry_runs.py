@@ -103,12 +103,12 @@ def swarm(files):
 def contents(swarm):
     """Return the registry logins, and table -> id -> the user-controlled part of each object."""
     with SyncClient.connect(swarm.host(1)) as client:
-        picture = fetch_tables(client, TABLES)
+        cache = fetch_tables(client, TABLES)
         logins = [row.registry for row in client.registries()]
     return logins, {
         table: {
             key: (getattr(row, "spec", None), getattr(row, "removing", False))
-            for key, row in picture.tables[table].items()
+            for key, row in cache.tables[table].items()
         }
         for table in TABLES
     }

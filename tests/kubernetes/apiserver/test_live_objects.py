@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from swarmpy.client.picture import TABLE_OF, Picture
+from swarmpy.client.cache import TABLE_OF, ObjectCache
 from swarmpy.client.streams import Changes
 from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION
 from swarmpy.kubernetes.apiserver.live_objects import LiveObjects
@@ -119,10 +119,10 @@ def random_row(rng: random.Random, kind: ResourceType) -> Any:
     )
 
 
-def random_change(rng: random.Random, kind: ResourceType, picture: Picture) -> Changes:
-    index, row = picture.index + 1, random_row(rng, kind)
+def random_change(rng: random.Random, kind: ResourceType, cache: ObjectCache) -> Changes:
+    index, row = cache.index + 1, random_row(rng, kind)
     if rng.random() < 0.02:
-        kept = (row for rows in picture.tables.values() for row in rows.values())
+        kept = (row for rows in cache.tables.values() for row in rows.values())
         return Changes(index, True, tuple(row for row in kept if rng.random() < 0.9), ())
     if rng.random() < 0.2:
         return Changes(index, False, (), (RemovedRow(table=TABLE_OF[type(row)], id=row.id),))
@@ -136,12 +136,12 @@ def random_change(rng: random.Random, kind: ResourceType, picture: Picture) -> C
 def test_updated_objects_equal_a_new_listing(plural: str, namespace: str | None) -> None:
     kind, rng = find_kind(plural), random.Random(f"{plural}{namespace}")
     namespace = namespace if kind.has_namespace else None
-    live, picture, updates = LiveObjects(kind, namespace), Picture(), 0
+    live, cache, updates = LiveObjects(kind, namespace), ObjectCache(), 0
     for _ in range(250):
-        change, before = random_change(rng, kind, picture), live.by_uid
+        change, before = random_change(rng, kind, cache), live.by_uid
         changed = live.apply(change)
-        picture.take(change)
-        assert live.by_uid == Listing.of(picture, ResourcePath(kind, namespace)).by_uid
+        cache.take(change)
+        assert live.by_uid == Listing.of(cache, ResourcePath(kind, namespace)).by_uid
         uids = {*before, *live.by_uid}
         differing = {uid for uid in uids if before.get(uid) != live.by_uid.get(uid)}
         assert change.resync or set(changed) == differing
@@ -183,7 +183,7 @@ def test_the_cost_of_a_change_does_not_depend_on_the_other_objects(plural: str) 
 
 
 def test_a_listing_of_one_namespace_does_not_encode_the_others() -> None:
-    picture = Picture()
-    picture.take(Changes(1, True, (STACK, service("web"), task("web", 0)), ()))
-    assert Listing.of(picture, ResourcePath(find_kind("pods"), "shop")).by_uid
-    assert not Listing.of(picture, ResourcePath(find_kind("pods"), "other")).by_uid
+    cache = ObjectCache()
+    cache.take(Changes(1, True, (STACK, service("web"), task("web", 0)), ()))
+    assert Listing.of(cache, ResourcePath(find_kind("pods"), "shop")).by_uid
+    assert not Listing.of(cache, ResourcePath(find_kind("pods"), "other")).by_uid

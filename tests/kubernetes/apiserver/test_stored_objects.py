@@ -243,11 +243,11 @@ def test_a_delete_precondition_is_checked_in_the_write():
     async def scenario(api):
         url = f"{CORE}/configmaps/old"
         resource = parse_resource_path(url)
-        picture = await fetch_snapshot(api.client, resource, "get")
+        cache = await fetch_snapshot(api.client, resource, "get")
         await api("PATCH", url, {"data": {"a": "newer"}}, MERGE_PATCH)
-        stale = find_entry(picture, resource).object
+        stale = find_entry(cache, resource).object
         with pytest.raises(ConcurrentWrite):
-            await remove(api.client, picture, resource.kind, stale, if_unchanged=True)
+            await remove(api.client, cache, resource.kind, stale, if_unchanged=True)
         assert (await api("GET", url)).code == 200
 
     with_api(scenario)

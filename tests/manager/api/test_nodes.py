@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.errors import AlreadyExists, Ambiguous, Clash, InUse, InvalidInput, NotFound
+from swarmpy.errors import AlreadyExists, Ambiguous, InUse, InvalidInput, NotFound, StateConflict
 from swarmpy.manager.api.lookup import find_node, find_target, find_task
 from swarmpy.manager.api.networks import Networks
 from swarmpy.manager.api.tasks import Explain, Tasks
@@ -187,14 +187,14 @@ async def test_networks_are_unique_do_not_overlap_and_stay_while_used() -> None:
     )
     with pytest.raises(AlreadyExists):
         await networks.create_network(CreateNetworkRequest(spec=NetworkSpec(name="net")))
-    with pytest.raises(Clash, match="net"):
+    with pytest.raises(StateConflict, match="net"):
         await networks.create_network(
             CreateNetworkRequest(spec=NetworkSpec(name="other", subnet="10.9.0.0/16"))
         )
     host = builders.node("n1")
     host.description.subnets.add(subnet="fd00:7::/64", interface="eth0")
     await put(ctx.store, nodes=[host])
-    with pytest.raises(Clash, match="node n1 has fd00:7::/64 on eth0"):
+    with pytest.raises(StateConflict, match="node n1 has fd00:7::/64 on eth0"):
         await networks.create_network(
             CreateNetworkRequest(spec=NetworkSpec(name="six", ipv6_subnet="fd00:7::/96"))
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.core.stack.history import REVISIONS_KEPT
-from swarmpy.errors import Clash, NotFound
+from swarmpy.errors import NotFound, StateConflict
 from swarmpy.manager.api.stacks import Stacks
 from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
@@ -81,7 +81,7 @@ async def test_a_plan_that_is_out_of_date_is_refused() -> None:
     ctx = await leader_context()
     first = await deploy(ctx, shop(), dry_run=True)
     deployed = await deploy(ctx, shop(), check_index=first.index)
-    with pytest.raises(Clash, match="has changed"):
+    with pytest.raises(StateConflict, match="has changed"):
         await deploy(ctx, shop("web:2"), check_index=first.index)
     again = await deploy(ctx, shop("web:2"), dry_run=True)
     assert again.index == deployed.index

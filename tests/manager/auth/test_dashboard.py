@@ -3,7 +3,7 @@
 import pytest
 
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
-from swarmpy.errors import Clash, InvalidInput, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, PermissionDenied, StateConflict, WrongState
 from swarmpy.manager.api.dashboard import LINKS_BURST
 from swarmpy.manager.auth.dashboard_tickets import LINK_TTL_S, check_ticket
 from swarmpy.manager.queries.selectors import served_routes
@@ -53,7 +53,7 @@ async def test_an_old_manager_prevents_enabling_it(swarm):
         ({"host": "a.example", "allowed_hosts": ["b"]}, InvalidInput, "cannot be combined"),
         ({"tls": {"acme": True}}, InvalidInput, "requires an ingress host"),
         ({"host": "a.example", "tls": {"secret": "none"}}, InvalidInput, "does not exist"),
-        ({"host": "B.test"}, Clash, "is used by route"),
+        ({"host": "B.test"}, StateConflict, "is used by route"),
     ],
 )
 async def test_invalid_settings_change_nothing(swarm, settings, error, message):

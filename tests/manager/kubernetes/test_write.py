@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.errors import AlreadyExists, Clash, InvalidInput, WrongState
+from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict, WrongState
 from swarmpy.pb.control_pb2 import KubernetesWrite, ObjectName
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
@@ -73,7 +73,7 @@ async def test_only_changes_outside_metadata_are_a_new_generation(swarm):
 async def test_a_stale_version_refuses_the_whole_request(swarm):
     [first] = await write(swarm.ed, config_map())
     await write(swarm.ed, config_map(value="2"))
-    with pytest.raises(Clash, match="has been modified"):
+    with pytest.raises(StateConflict, match="has been modified"):
         await write(
             swarm.ed, deployment(), put(config_map(value="3"), version=first.object.version)
         )

@@ -82,20 +82,18 @@ def _remove_named(args: list[str], flags: DeleteFlags) -> None:
     grace_s = flags.grace_period if flags.grace_period >= 0 else None
     pending: list[RowRef] = []
     with SyncClient.connect() as client:
-        picture = fetch_snapshot(client, parsed_targets, selection, TABLES)
+        cache = fetch_snapshot(client, parsed_targets, selection, TABLES)
         try:
-            found = select_objects(picture, parsed_targets, selection)
+            found = select_objects(cache, parsed_targets, selection)
         except NotFound:
             if flags.ignore_not_found:
                 return
             raise
         for kind, obj in found:
             if flags.dry_run:
-                client.run(check_removal(client.client, picture, kind, obj))
+                client.run(check_removal(client.client, cache, kind, obj))
             else:
-                removal = remove(
-                    client.client, picture, kind, obj, grace_s=grace_s, warn=render.warn
-                )
+                removal = remove(client.client, cache, kind, obj, grace_s=grace_s, warn=render.warn)
                 pending.extend(client.run(removal))
             write_lines(
                 [f'{kind.resource} "{obj["metadata"]["name"]}" deleted{dry_run_suffix(flags)}']

@@ -35,8 +35,8 @@ def edit(targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAMESPAC
     """Edit resources in your editor ($KUBE_EDITOR, $VISUAL or $EDITOR)."""
     parsed_targets, selection = parse_targets(targets), Selection(namespace)
     with SyncClient.connect() as client:
-        picture = fetch_snapshot(client, parsed_targets, selection)
-        for kind, obj in select_objects(picture, parsed_targets, selection):
+        cache = fetch_snapshot(client, parsed_targets, selection)
+        for kind, obj in select_objects(cache, parsed_targets, selection):
             name, before = (
                 f"{kind.resource}/{obj['metadata']['name']}",
                 as_yaml(without_managed_fields(obj)),

@@ -35,7 +35,7 @@ from swarmpy.cli.kubectl.output import (
 )
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import time
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.errors import NotFound
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.update.resource import stored_filter
@@ -72,7 +72,7 @@ def get(targets: TargetsArgument, flags: GetFlags) -> None:
     """Display one or more resources: nodes, pods, deployments, services, jobs, events, all, ..."""
     parsed_targets = parse_targets(targets)
     printer = _Printer(parsed_targets, flags)
-    picture = Picture()
+    cache = ObjectCache()
     with SyncClient.connect() as client:
         reads = required_permissions(parsed_targets, flags.selection)
         stored = stored_filter(target.kind for target in parsed_targets)
@@ -81,9 +81,9 @@ def get(targets: TargetsArgument, flags: GetFlags) -> None:
         for changes in client.watch(
             required_tables(parsed_targets), reads=reads, kubernetes=stored
         ):
-            picture.take(changes)
+            cache.take(changes)
             with _gc_disabled():
-                printer.show(picture)
+                printer.show(cache)
             if not flags.watch:
                 return
 
@@ -113,10 +113,10 @@ class _Printer:
         self._printed: dict[str, Any] | None = None
         """UID -> the last printed form of the object. None before the first listing."""
 
-    def show(self, picture: Picture) -> None:
+    def show(self, cache: ObjectCache) -> None:
         try:
             found = sort_objects(
-                select_objects(picture, self._targets, self._flags.selection), self._flags
+                select_objects(cache, self._targets, self._flags.selection), self._flags
             )
         except NotFound:
             if self._flags.ignore_not_found or self._printed is not None:

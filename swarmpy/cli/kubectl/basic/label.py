@@ -21,7 +21,7 @@ from swarmpy.cli.kubectl.flags import (
 from swarmpy.cli.kubectl.nodes import for_each_node
 from swarmpy.cli.kubectl.objects import parse_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.errors import Clash, InvalidInput
+from swarmpy.errors import InvalidInput, StateConflict
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.selectors import Selection
@@ -83,10 +83,10 @@ class MetadataUpdate:
         )
 
     def check_overwrite(self, name: str, current: Mapping[str, str]) -> None:
-        """Raise Clash if an existing value would be overwritten without --overwrite."""
+        """Raise StateConflict if an existing value would be overwritten without --overwrite."""
         conflicts = [key for key, value in self.added.items() if current.get(key, value) != value]
         if conflicts and not self.overwrite:
-            raise Clash(
+            raise StateConflict(
                 f"{name} already has the {self.noun} {conflicts[0]!r}", remedy="use --overwrite"
             )
 

@@ -87,7 +87,7 @@ def _wait_and_attach(
         finally:
             if removed:
                 targets, selection = parse_targets(["pod", name]), Selection(namespace)
-                picture = fetch_snapshot(client, targets, selection, TABLES)
-                [(kind, found)] = select_objects(picture, targets, selection)
-                client.run(remove(client.client, picture, kind, found))
+                cache = fetch_snapshot(client, targets, selection, TABLES)
+                [(kind, found)] = select_objects(cache, targets, selection)
+                client.run(remove(client.client, cache, kind, found))
                 write_lines([f'pod "{name}" deleted'])

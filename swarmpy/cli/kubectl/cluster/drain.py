@@ -15,7 +15,7 @@ from swarmpy.cli.kubectl.nodes import NodesArgument, for_each_node
 from swarmpy.cli.kubectl.objects import fetch_tables, wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.prompts import confirm_drain
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.service import kind_of
 from swarmpy.core.model.task import is_live, should_run
 from swarmpy.errors import NotFound
@@ -62,7 +62,7 @@ def drain(
             return "drained"
         client.update_node(node.id, availability=AVAILABILITY_DRAIN)
 
-        def is_empty(now: Picture) -> bool:
+        def is_empty(now: ObjectCache) -> bool:
             return not any(task.node_id == node.id and is_live(task) for task in now.tasks.values())
 
         description = f"{node.description.hostname} drained"
@@ -76,7 +76,7 @@ def _evict_except_daemon_sets(client: SyncClient, node: Node, timeout_s: float) 
     """Evict one pod at a time, whenever its budget allows, until only DaemonSet pods are left."""
     kind, deadline_s = find_kind("pod"), time.monotonic() + timeout_s
 
-    def remaining(now: Picture) -> list[Entry]:
+    def remaining(now: ObjectCache) -> list[Entry]:
         tasks = {
             task.id
             for task in now.tasks.values()
@@ -87,7 +87,7 @@ def _evict_except_daemon_sets(client: SyncClient, node: Node, timeout_s: float) 
         }
         return [entry for entry in kind.entries(ClusterView(now)) if entry.native_id in tasks]
 
-    def evictable(now: Picture) -> list[Entry]:
+    def evictable(now: ObjectCache) -> list[Entry]:
         return [
             entry
             for entry in remaining(now)
@@ -104,9 +104,9 @@ def _evict_except_daemon_sets(client: SyncClient, node: Node, timeout_s: float) 
             timeout_s=max(0, deadline_s - time.monotonic()),
             description=f"{node.description.hostname} drained",
         )
-        picture = fetch_tables(client, kind.tables)
-        if not remaining(picture):
+        cache = fetch_tables(client, kind.tables)
+        if not remaining(cache):
             return
-        for entry in evictable(picture)[:1]:
+        for entry in evictable(cache)[:1]:
             with suppress(NotFound):  # it has just ended
-                client.run(remove(client.client, picture, kind, entry.object))
+                client.run(remove(client.client, cache, kind, entry.object))

@@ -56,10 +56,8 @@ def pods(
     targets = [Target(find_kind("pod"), tuple(names or ()))]
     selection = Selection(None if everywhere else namespace, selector)
     with SyncClient.connect() as client:
-        picture = fetch_snapshot(client, targets, selection)
-        entries = (
-            entry_of(picture, *found) for found in select_objects(picture, targets, selection)
-        )
+        cache = fetch_snapshot(client, targets, selection)
+        entries = (entry_of(cache, *found) for found in select_objects(cache, targets, selection))
         by_id = {entry.native_id: entry.object["metadata"] for entry in entries if entry.view}
         usages = client.measure_tasks(list(by_id)) if by_id else []
     name_fields = ["namespace", "name"] if everywhere else ["name"]

@@ -12,7 +12,7 @@ from swarmpy.cli.kubectl.objects import find_pods, wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
 from swarmpy.cli.output.terminal import exec_in_task
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.errors import Unhealthy, WrongState
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import pod_status_text
@@ -72,8 +72,8 @@ def wait_for_pod_start(
     def is_this_pod(metadata: Object) -> bool:
         return (metadata["name"], metadata["namespace"]) == (name, namespace)
 
-    def has_started(picture: Picture) -> bool:
-        found[:] = [pod for pod in pods(ClusterView(picture)) if is_this_pod(pod["metadata"])]
+    def has_started(cache: ObjectCache) -> bool:
+        found[:] = [pod for pod in pods(ClusterView(cache)) if is_this_pod(pod["metadata"])]
         status = pod_status_text(found[0]) if found else "Pending"
         return status not in STARTING_STATUSES and not status.startswith("Init:")
 

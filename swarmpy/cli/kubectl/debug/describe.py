@@ -49,15 +49,15 @@ def describe(
     event, pod = find_kind("event"), find_kind("pod")
     parsed_targets, selection = parse_targets(targets), Selection(namespace, selector)
     with SyncClient.connect() as client:
-        picture = fetch_snapshot(
+        cache = fetch_snapshot(
             client, parsed_targets, selection, required_tables([Target(event), Target(pod)])
         )
-    found = select_objects(picture, parsed_targets, selection)
+    found = select_objects(cache, parsed_targets, selection)
     if not found:
         raise NotFound(f"no matching resources found in namespace {namespace}")
     all_namespaces = Selection(None)
-    events = [obj for _, obj in select_objects(picture, [Target(event)], all_namespaces)]
-    pods = [obj for _, obj in select_objects(picture, [Target(pod)], all_namespaces)]
+    events = [obj for _, obj in select_objects(cache, [Target(event)], all_namespaces)]
+    pods = [obj for _, obj in select_objects(cache, [Target(pod)], all_namespaces)]
     for number, (kind, obj) in enumerate(found):
         write_lines(["", ""] if number else [])
         write_lines(list(_describe_object(kind, obj, pods, events)))

@@ -35,13 +35,13 @@ def prune(client: SyncClient, applied: Manifests, labels: str, *, dry_run_note: 
     targets = [Target(find_kind(word)) for word in PRUNABLE_KINDS]
     for namespace in sorted({one.namespace for one in resources if one.namespace}):
         selection = Selection(namespace, labels)
-        picture = fetch_snapshot(client, targets, selection, TABLES)
-        for kind, obj in select_objects(picture, targets, selection):
+        cache = fetch_snapshot(client, targets, selection, TABLES)
+        for kind, obj in select_objects(cache, targets, selection):
             name = obj["metadata"]["name"]
             if (kind.name, namespace, name) in kept or "ownerReferences" in obj["metadata"]:
                 continue
             if not dry_run_note:
-                client.run(remove(client.client, picture, kind, obj))
+                client.run(remove(client.client, cache, kind, obj))
             write_lines([f"{kind.resource}/{name} pruned{dry_run_note}"])
 
 

@@ -27,7 +27,7 @@ from swarmpy.cli.kubectl.output import describe_fields
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output.table import align_rows, write_lines
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.client.progress import ServiceProgress
 from swarmpy.errors import InvalidInput, NotFound, WrongState
 from swarmpy.kubernetes.encode.cluster import ClusterView
@@ -49,15 +49,15 @@ def _find_workloads(
 ) -> list[tuple[ResourceType, Entry]]:
     """Return the selected workloads. Raises InvalidInput for a kind that has no rollouts."""
     parsed_targets = parse_targets(targets)
-    picture = fetch_snapshot(client, parsed_targets, selection)
-    found = select_objects(picture, parsed_targets, selection)
+    cache = fetch_snapshot(client, parsed_targets, selection)
+    found = select_objects(cache, parsed_targets, selection)
     for kind, _ in found:
         if kind.name not in ROLLOUT_KINDS:
             raise InvalidInput(
                 f"{kind.plural} have no rollouts",
                 remedy="name a deployment, daemonset or statefulset",
             )
-    return [(kind, entry_of(picture, kind, obj)) for kind, obj in found]
+    return [(kind, entry_of(cache, kind, obj)) for kind, obj in found]
 
 
 def _service_id(kind: ResourceType, entry: Entry) -> str:
@@ -78,7 +78,7 @@ def _wait_for_service(
         return _service_id(kind, entry)
     resource, found = ResourcePath.of(kind, entry.object), [entry]
 
-    def has_taken_effect(now: Picture) -> bool:
+    def has_taken_effect(now: ObjectCache) -> bool:
         found[0] = current = find_entry(now, resource)
         return not (current.row and current.row.waiting)
 

@@ -41,8 +41,8 @@ def scale(
     """Set the size of a deployment, replicaset, replicationcontroller or statefulset."""
     parsed_targets, selection = parse_targets(targets), Selection(namespace, selector)
     with SyncClient.connect() as client:
-        picture = fetch_snapshot(client, parsed_targets, selection)
-        for kind, obj in select_objects(picture, parsed_targets, selection):
+        cache = fetch_snapshot(client, parsed_targets, selection)
+        for kind, obj in select_objects(cache, parsed_targets, selection):
             name, actual = obj["metadata"]["name"], obj["spec"].get("replicas")
             if current_replicas not in {-1, actual}:
                 raise Conflict(f"expected {current_replicas} replicas of {name}, found {actual}")

@@ -24,7 +24,7 @@ from swarmpy.cli.kubectl.objects import (
 )
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes import jsonpath
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
@@ -85,10 +85,10 @@ def wait(
 
 def _snapshot_predicate(
     kind: ResourceType, uid: str, holds: Callable[[Object | None], bool]
-) -> Callable[[Picture], bool]:
+) -> Callable[[ObjectCache], bool]:
     """Return a predicate that checks the condition for one object in a snapshot."""
 
-    def is_met(now: Picture) -> bool:
+    def is_met(now: ObjectCache) -> bool:
         objects = kind.objects(ClusterView(now))
         return holds(next((obj for obj in objects if obj["metadata"]["uid"] == uid), None))
 
