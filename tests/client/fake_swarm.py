@@ -200,6 +200,7 @@ class FakeSwarm:
                 for _ in range(3):
                     task = self.put("tasks", self.new_task(service, slot, TASK_STATE_RUNNING))
                     self.end_task(task, TASK_STATE_FAILED, reason)
+                self.put("tasks", self.new_task(service, slot, TASK_STATE_PREPARING))
             case _:
                 raise AssertionError(outcome)
 
