@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.model.events import RecordEvent, node_display_name
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_NORMAL, EVENT_LEVEL_WARNING, Event, Node
 from swarmpy.store.transaction import Transaction
@@ -32,8 +32,3 @@ def record_node_event(
         message=message,
     )
     apply_actions(tx, [RecordEvent(event)], ctx.ids, ctx.now_ms)
-
-
-def node_display_name(node: Node) -> str:
-    """Return a node's hostname, or its id if it has not reported one yet."""
-    return node.description.hostname or node.id

@@ -28,6 +28,7 @@ from swarmpy.core.cluster.capabilities import (
     missing_capability,
     require_capability,
 )
+from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.field_search import can_have, has_any
 from swarmpy.errors import NoLeader, NotLeader, OutcomeUnknown, SwarmPyError
 from swarmpy.interfaces import Transport
@@ -42,7 +43,6 @@ from swarmpy.manager.auth.permission import require_control
 from swarmpy.manager.auth.rbac import Subject, authorize_call
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.events import node_display_name
 from swarmpy.manager.server import (
     Behaviour,
     Context,

@@ -19,10 +19,10 @@ from swarmpy.core.cluster.capabilities import (
     implied_capabilities,
     missing_capability,
 )
+from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.field_search import can_have, has_any
 from swarmpy.core.model.node import is_ready
 from swarmpy.errors import WrongState
-from swarmpy.manager.events import node_display_name
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.store.tables import SCHEMAS

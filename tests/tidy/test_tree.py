@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import ast
+import graphlib
 import re
 import subprocess
 from pathlib import Path
+
+import grimp
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = sorted(path.parent for path in (ROOT / "swarmpy").glob("*/__init__.py"))
@@ -46,6 +49,14 @@ def test_every_module_has_a_docstring() -> None:
 
 def test_no_module_deserializes_or_runs_untrusted_code() -> None:
     assert [named(path) for path in SOURCES if BANNED.search(path.read_text())] == []
+
+
+def test_no_modules_import_each_other() -> None:
+    """This includes imports inside functions and for type checking, except in the simulations."""
+    graph = grimp.build_graph("swarmpy", cache_dir=None)
+    modules = [name for name in graph.modules if not name.startswith("swarmpy.testing")]
+    imports = {name: graph.find_modules_directly_imported_by(name) - {name} for name in modules}
+    assert len(list(graphlib.TopologicalSorter(imports).static_order())) > 1000
 
 
 def test_links_in_the_docs_resolve() -> None:

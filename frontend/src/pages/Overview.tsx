@@ -82,6 +82,13 @@ function HealthSummary({ health }: { health: Live<Health> }) {
             </Notice>
           );
         }
+        if (!total && totals.replicas_ready < totals.replicas_desired) {
+          return (
+            <Notice tone="info" title="Replicas are starting">
+              There are no problems so far.
+            </Notice>
+          );
+        }
         if (!total) {
           return (
             <Notice tone="ok" title="Everything is healthy">

@@ -102,6 +102,11 @@ def node_name(node: Node | None, node_id: str) -> str:
     return (node.description.hostname if node is not None else "") or node_id
 
 
+def node_display_name(node: Node) -> str:
+    """Return a node's hostname, or its id if it has not reported one yet."""
+    return node_name(node, node.id)
+
+
 def port_name(protocol: int, number: int) -> str:
     """Format a port: "8080/tcp"."""
     return f"{number}/{format_protocol(protocol)}"

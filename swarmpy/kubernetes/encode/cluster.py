@@ -173,10 +173,6 @@ class ClusterView:
         cron_job: CronJob | None = self.find("cron_jobs", cron_job_id)
         return cron_job
 
-    @property
-    def nodes(self) -> Mapping[str, Node]:
-        return self._cache.tables["nodes"]
-
     def node(self, node_id: str) -> Node | None:
         node: Node | None = self.find("nodes", node_id)
         return node

@@ -9,12 +9,13 @@ They deliberately differ from core/status/replicas.py where Kubernetes does:
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from swarmpy.core.model.task import has_failed, is_live, is_up, should_run
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.kubernetes.encode.cluster import ClusterView
-from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.objects_pb2 import Node, Service
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,4 +51,22 @@ def job_counts(swarm: ClusterView, service: Service) -> dict[str, int]:
 
 
 def _replicas(swarm: ClusterView, service: Service) -> Replicas:
-    return Replicas(service, swarm.tasks_of(service.id), swarm.nodes)
+    return Replicas(service, swarm.tasks_of(service.id), _Nodes(swarm))
+
+
+class _Nodes(Mapping[str, Node]):
+    """The nodes by id. They are read through the view, which records what an object depends on."""
+
+    def __init__(self, swarm: ClusterView) -> None:
+        self._swarm = swarm
+
+    def __getitem__(self, node_id: str) -> Node:
+        if (node := self._swarm.node(node_id)) is None:
+            raise KeyError(node_id)
+        return node
+
+    def __iter__(self) -> Iterator[str]:
+        return (node.id for node in self._swarm.rows("nodes"))
+
+    def __len__(self) -> int:
+        return len(self._swarm.rows("nodes"))

@@ -6,10 +6,10 @@ import asyncio
 from typing import Any, Final
 
 from swarmpy.core.auth.audit import limit_of, merge
+from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Transport
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.events import node_display_name
 from swarmpy.pb.audit_pb2 import AuditEntries, AuditQuery
 from swarmpy.pb.audit_pb2_grpc import AuditStub
 from swarmpy.pb.objects_pb2 import Node

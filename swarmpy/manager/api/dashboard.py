@@ -6,6 +6,7 @@ from typing import Final
 
 from swarmpy.core.cluster.capabilities import DASHBOARD, require_capability
 from swarmpy.core.cluster.dashboard import dashboard_route, dashboard_urls, port_of
+from swarmpy.core.model.events import node_display_name
 from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.errors import InvalidInput, PermissionDenied, StateConflict, WrongState
@@ -13,7 +14,6 @@ from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.credential_check import PRESENTED, authenticate_token
 from swarmpy.manager.auth.dashboard_tickets import check_ticket, issue_ticket
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.events import node_display_name
 from swarmpy.manager.queries.route_status import certificate_problems
 from swarmpy.pb.dashboard_pb2 import (
     CreateDashboardLinkRequest,

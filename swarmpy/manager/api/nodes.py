@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from swarmpy.core.model.actions import Evict
+from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.volumes import local_data_warnings
 from swarmpy.core.network.policy import restricted_services
 from swarmpy.core.network.ports import probe_targets
@@ -17,7 +18,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.quorum import require_quorum_without
 from swarmpy.manager.dispatcher.attachments import remove_attachments
-from swarmpy.manager.events import node_display_name, record_node_event
+from swarmpy.manager.events import record_node_event
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.removal import record_node_removal

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.events import node_display_name
 from swarmpy.manager.leader import LeaderState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.storage_pb2 import (

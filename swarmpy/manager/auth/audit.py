@@ -14,13 +14,12 @@ from urllib.parse import unquote
 from google.protobuf.message import DecodeError
 
 from swarmpy.core.auth import audit
-from swarmpy.core.model.events import task_name
+from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.auth.credential_check import certificate_of
 from swarmpy.manager.auth.rbac import user_of
 from swarmpy.manager.auth.service_accounts import account_with_id
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.events import node_display_name
 from swarmpy.manager.forwarding import AUDITED, FOR_ACCOUNT
 from swarmpy.manager.server import Behaviour, Context, Method, prepended
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_STARTED, AuditEntry

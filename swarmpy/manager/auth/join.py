@@ -32,6 +32,7 @@ from swarmpy.core.cluster.protocol_versions import (
 )
 from swarmpy.core.cluster.settings import DAY_S, certificate_grace_s
 from swarmpy.core.model.actions import NO_ACTION, Decision, DeleteRow
+from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import (
     NoLeader,
     PermissionDenied,
@@ -46,7 +47,7 @@ from swarmpy.manager.auth.permission import require_member
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.dispatcher.session import effective_role
-from swarmpy.manager.events import node_display_name, record_node_event
+from swarmpy.manager.events import record_node_event
 from swarmpy.manager.version_gate import require_can_manage
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub

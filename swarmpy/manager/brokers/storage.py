@@ -16,12 +16,12 @@ from swarmpy.core.container.cleanup import (
     prunable_containers,
     unused_images,
 )
+from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.task import is_terminated
 from swarmpy.manager.brokers.fan_out import FanOut
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
-from swarmpy.manager.events import node_display_name
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.storage_pb2 import (

@@ -9,12 +9,12 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from swarmpy.core.cluster.capabilities import TRANSFERS, require_capability
+from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import NotFound, SwarmPyError, TimedOut, Unavailable
 from swarmpy.manager.auth.transfers import require_transfer_allowed
 from swarmpy.manager.cancel_scope import CancelScope
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
-from swarmpy.manager.events import node_display_name
 from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.transfer_pb2 import TransferFrame, TransferRequest

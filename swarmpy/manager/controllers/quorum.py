@@ -6,10 +6,11 @@ from collections.abc import Collection, Mapping
 
 import structlog
 
+from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import run_periodically
-from swarmpy.manager.events import node_display_name, record_node_event
+from swarmpy.manager.events import record_node_event
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.store.transaction import Transaction

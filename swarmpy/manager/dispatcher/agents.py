@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 import structlog
 
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
-from swarmpy.core.model.events import port_name
+from swarmpy.core.model.events import node_display_name, port_name
 from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY, subnet_conflicts
 from swarmpy.errors import InvalidInput, TimedOut
 from swarmpy.manager.auth.credential_check import require_valid
@@ -20,7 +20,7 @@ from swarmpy.manager.dispatcher.liveness import set_node_state
 from swarmpy.manager.dispatcher.session import Session, effective_role
 from swarmpy.manager.dispatcher.version_check import VersionCheck
 from swarmpy.manager.dispatcher.volume_inventory import record_inventory
-from swarmpy.manager.events import node_display_name, record_node_event
+from swarmpy.manager.events import record_node_event
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.core.allocator.addresses import held_addresses
+from swarmpy.core.model.events import node_display_name
 from swarmpy.core.network.attachments import (
     ATTACHMENT_LABEL,
     NAME_PREFIX,
@@ -18,7 +19,6 @@ from swarmpy.errors import AlreadyExists, InvalidInput, PermissionDenied, Unavai
 from swarmpy.manager.api.service_changes import init_service
 from swarmpy.manager.auth.permission import require_node
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.events import node_display_name
 from swarmpy.pb.dispatcher_pb2 import (
     AttachNetworkRequest,
     AttachNetworkResponse,

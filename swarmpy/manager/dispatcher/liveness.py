@@ -27,10 +27,11 @@ from contextlib import contextmanager
 import structlog
 
 from swarmpy.core.cluster.restart import RESTART_GRACE_S, Restart, next_restarts
+from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import Conflict, StorageFull
 from swarmpy.manager.context import HEARTBEAT_S, ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
-from swarmpy.manager.events import node_display_name, record_node_event
+from swarmpy.manager.events import record_node_event
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, NODE_STATE_READY, NodeState

@@ -18,6 +18,7 @@ from swarmpy.core.container.pushed_images import (
     subject_of,
     validate_name,
 )
+from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_down
 from swarmpy.errors import (
     Ambiguous,
@@ -33,7 +34,6 @@ from swarmpy.errors import (
 )
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.events import node_display_name
 from swarmpy.manager.images.keeper import COPY_ATTEMPTS, can_store, next_frame
 from swarmpy.manager.images.queries import stack_id_of, used_in
 from swarmpy.manager.leader import LeaderState

@@ -17,13 +17,13 @@ from swarmpy.core.container.pushed_images import (
     missing_copies,
     subject_of,
 )
+from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_drained, is_ready
 from swarmpy.errors import SwarmPyError, TimedOut, Unavailable
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
-from swarmpy.manager.events import node_display_name
 from swarmpy.manager.images.queries import as_source, expired_ids, stack_id_of
 from swarmpy.pb.images_pb2 import ImageCopyReport, ImageSweep, ImageSweepReport
 from swarmpy.pb.objects_pb2 import Node

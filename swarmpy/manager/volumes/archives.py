@@ -13,7 +13,7 @@ from functools import partial
 
 from swarmpy.core.allocator.volume_reattach import reattach
 from swarmpy.core.container.volume_archive import EXPORT, IMPORT, RESTORE_PREFIX
-from swarmpy.core.model.events import task_name, volume_event
+from swarmpy.core.model.events import node_display_name, task_name, volume_event
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.volumes.archive_node import backup_node, restore_node
@@ -31,7 +31,6 @@ from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.manager.events import node_display_name
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
 from swarmpy.manager.volumes.holds import Hold, hold_volume

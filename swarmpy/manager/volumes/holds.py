@@ -16,12 +16,11 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
-from swarmpy.core.model.events import task_name
+from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.volumes.hold import check_available, writers
 from swarmpy.errors import SwarmPyError, Unavailable, WrongState
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.events import node_display_name
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_move_pb2 import VolumeHold
 from swarmpy.store.transaction import Transaction

@@ -22,7 +22,7 @@ def swarm_address(run, tmp_path, monkeypatch):
     address = os.environ["SWARMPY_HOST"]
     monkeypatch.delenv("SWARMPY_HOST")
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
-    monkeypatch.setattr("swarmpy.client.address.default_socket", lambda *_, **__: tmp_path / "none")
+    monkeypatch.setattr("swarmpy.client.targets.default_socket", lambda *_, **__: tmp_path / "none")
     monkeypatch.setattr(status, "default_state_dir", lambda: tmp_path / "state")
     return address
 
