@@ -16,6 +16,7 @@ from swarmpy.errors import Conflict, NotLeader
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.manager.auth.admission import admit
+from swarmpy.manager.ignored_fields import warn_of_ignored_fields
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.kubernetes.native_changes import reflect_native_changes
 from swarmpy.manager.settings import ManagerSettings
@@ -173,6 +174,7 @@ class ManagerContext:
         tx = Transaction(await self.read())
         result = admit(tx, decide)
         self.store.check(tx)
+        warn_of_ignored_fields(tx, self.store.view.nodes)
         check_write_size(tx.view, tx, len(tx.entry("dry run", self.now_ms)))
         return result
 
@@ -193,6 +195,7 @@ class ManagerContext:
         def decide_as_leader(tx: Transaction) -> T:
             self.require_leader()
             result = admit(tx, decide)
+            warn_of_ignored_fields(tx, self.store.view.nodes)
             if self.kubernetes is not None:
                 reflect_native_changes(self.kubernetes, tx)
             self.store.check(tx)

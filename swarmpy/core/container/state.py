@@ -47,7 +47,7 @@ class Container:
     image_digests: tuple[tuple[str, str], ...] = ()
     """(image name in the spec, digest), for images that have a registry digest."""
     warnings: tuple[str, ...] = ()
-    """What the engine warned of when it created the container."""
+    """What the engine warned of when it created the container, and what the runtime ignores."""
     stop_grace_s: float = 0.0
     """The grace period it was created with; 0 if the runtime has no record of it."""
 

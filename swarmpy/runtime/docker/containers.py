@@ -19,6 +19,7 @@ from docker.errors import APIError, ImageNotFound, NotFound
 
 from swarmpy.core.auth.pod_security import RESTRICTED, non_root_user
 from swarmpy.core.container.messages import describe_start_error
+from swarmpy.core.container.unsupported import DOCKER
 from swarmpy.core.model.pod import SANDBOX, all_containers, is_pod
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.errors import EngineUnavailable, TaskRefused
@@ -422,6 +423,9 @@ class Containers:
     async def _create(self, task: Task, name: str, plan: ContainerPlan) -> str | None:
         """Create and connect a container. Return its id, or None if its image is missing."""
         warnings: list[str] = []
+        if name in {"", SANDBOX}:  # once for each task
+            on_host = plan.body["HostConfig"]["NetworkMode"] == "host"
+            warnings += DOCKER.task_warnings(task.spec, on_host_network=on_host)
         try:
             async with self._gpus.allocate(task, name, plan) as final_plan:
                 created_id = await self._engine.change(

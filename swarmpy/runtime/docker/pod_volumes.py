@@ -61,6 +61,7 @@ class VolumeSetup:
             source=mount.source,
             in_memory=mount.in_memory,
             tmpfs_bytes=mount.tmpfs_bytes,
+            tmpfs_mode=mount.tmpfs_mode,
             create=mount.create,
         )
         if mount.type == MOUNT_TYPE_BIND:

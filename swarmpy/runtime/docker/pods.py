@@ -80,6 +80,7 @@ def plan_sandbox(
     if setup is not None:
         spec.mounts.extend(setup.sandbox_mounts())
         spec.labels[SETUP_LABEL] = setup.to_label()
+    spec.host.no_network = task.spec.containers[0].host.no_network
     _copy_shared_settings(spec, all_containers(task.spec))
     single = _single_container_task(task, spec)
     single.spec.ClearField("limits")
@@ -123,8 +124,10 @@ def plan_volumes(task: Task, node_id: str, setup: VolumeSetup | None = None) -> 
         options: Json = {}
         if mount.in_memory:
             options = {"type": "tmpfs", "device": "tmpfs"}
-            if mount.tmpfs_bytes:
-                options["o"] = f"size={mount.tmpfs_bytes}"
+            size = mount.tmpfs_bytes and f"size={mount.tmpfs_bytes}"
+            mode = mount.tmpfs_mode and f"mode={mount.tmpfs_mode:o}"
+            if size or mode:
+                options["o"] = ",".join(text for text in (size, mode) if text)
         before = plans.get(mount.source)
         if before is None or options:
             name = volume_name(task, mount.source)

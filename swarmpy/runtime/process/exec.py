@@ -155,6 +155,7 @@ async def _start(launch: Launch, argv: Sequence[str], stdin: int, output: int = 
         env=launch.environment,
         user=launch.uid,
         group=launch.gid,
+        extra_groups=None if launch.uid is None else [],
         start_new_session=True,
     )
 

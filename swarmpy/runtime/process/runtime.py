@@ -19,6 +19,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Se
 from pathlib import Path
 
 import psutil
+import structlog
 
 from swarmpy import __version__
 from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
@@ -43,9 +44,10 @@ from swarmpy.runtime.process.state import (
     SIGKILL_CODE,
     container_of,
     session_usage,
-    signal_of,
+    stop_signal_of,
     task_usages,
     wait_for_exit,
+    warnings_of,
 )
 from swarmpy.runtime.process.task_directory import (
     CONTAINER_SEPARATOR,
@@ -58,6 +60,8 @@ from swarmpy.runtime.task_files import HostFile
 from swarmpy.runtime.volume_data.local import LocalVolumeData
 from swarmpy.runtime.volume_name import volume_id, volume_name
 from swarmpy.runtime.volume_tree import open_sub_path
+
+log = structlog.get_logger()
 
 
 def describe_host(disk_bytes: int) -> NodeDescription:
@@ -133,6 +137,8 @@ def ephemeral_volumes(task: Task, root: Path) -> list[HostFile]:
         if mount.type == MOUNT_TYPE_EPHEMERAL:
             directory = root / mount.source
             directory.mkdir(parents=True, exist_ok=True, mode=0o777)
+            if mount.sub_path:
+                directory = _sub_path(directory, mount.sub_path)
             mounts.append(HostFile(mount.target, directory))
     return mounts
 
@@ -275,6 +281,8 @@ class ProcessRuntime:
             files = self._file_directories(directory)[0]
             directory.set_ports(ports)
             directory.set_launch(launch_of(task, directory, ports, self._address, files))
+            if warnings := warnings_of(task.spec, directory):
+                log.warning("engine_warning", task=task_id, container=container, warnings=warnings)
             await self._launch(directory)
         return self._container(directory)
 
@@ -315,13 +323,13 @@ class ProcessRuntime:
     async def _stop(self, directory: TaskDirectory, grace_s: float) -> None:
         if self._container(directory).running is False:
             return
-        wanted = directory.task().spec.containers[0].stop_signal or "SIGTERM"
+        wanted = stop_signal_of(directory.task().spec.containers[0])
         await self._signal_until_exit(
-            directory, (signal_of(wanted), grace_s), (signal.SIGKILL, KILL_TIMEOUT_S)
+            directory, (wanted, grace_s), (signal.SIGKILL, KILL_TIMEOUT_S)
         )
 
     async def _signal_until_exit(
-        self, directory: TaskDirectory, *signals: tuple[signal.Signals, float]
+        self, directory: TaskDirectory, *signals: tuple[int, float]
     ) -> None:
         """Send each (signal, timeout) in turn until the process exits."""
         for number, timeout_s in signals:

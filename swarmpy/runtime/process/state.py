@@ -11,8 +11,11 @@ from pathlib import Path
 
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.container.step import stop_grace_period_s
+from swarmpy.core.container.unsupported import PROCESS
+from swarmpy.core.model.requests import limits_of
 from swarmpy.interfaces import Usage
 from swarmpy.linux import pidfd_open
+from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process.task_directory import TaskDirectory, directories_of
@@ -81,6 +84,7 @@ def _stat(pid: int) -> list[str]:
 
 SIGKILL_CODE = 128 + signal.SIGKILL
 SHUT_DOWN = "stopped from outside the swarm, as in a host shutdown"
+NO_CGROUPS = "CPU and process limits are not enforced: the daemon cannot create cgroups"
 
 
 def container_of(directory: TaskDirectory, health: Health) -> Container:
@@ -88,7 +92,8 @@ def container_of(directory: TaskDirectory, health: Health) -> Container:
     ended = exit_of(directory)
     started = directory.started()
     running = started is not None and ended is None
-    spec = directory.task().spec.containers[0]
+    task = directory.task().spec
+    spec = task.containers[0]
     checked = schedule_of(spec.health_check) is not None
     return Container(
         task_id=directory.task_id,
@@ -101,8 +106,17 @@ def container_of(directory: TaskDirectory, health: Health) -> Container:
         name=directory.container,
         run_id=f"{started.pid}-{started.at_ms}" if started else "",
         pid=started.pid if started and running else 0,
+        warnings=warnings_of(task, directory) if started else (),
         stop_grace_s=stop_grace_period_s(spec),
     )
+
+
+def warnings_of(spec: TaskSpec, directory: TaskDirectory) -> tuple[str, ...]:
+    """Return the warnings about a container whose launch parameters have been written."""
+    limits = limits_of(spec, spec.containers[0])
+    if (limits.nano_cpus or limits.pids) and not directory.launch().cgroups:
+        return (*PROCESS.task_warnings(spec), NO_CGROUPS)
+    return PROCESS.task_warnings(spec)
 
 
 def exit_of(directory: TaskDirectory) -> Exit | None:
@@ -125,10 +139,14 @@ def exit_of(directory: TaskDirectory) -> Exit | None:
     return Exit(code, oom_killed=oom_killed, error=error, interrupted=interrupted)
 
 
-def signal_of(name: str) -> signal.Signals:
-    """Return the signal of "SIGTERM", "TERM" or "15"."""
+def stop_signal_of(spec: ContainerSpec) -> int:
+    return signal_of(spec.stop_signal or "SIGTERM")
+
+
+def signal_of(name: str) -> int:
+    """Return the number of the signal "SIGTERM", "TERM" or "15"."""
     if name.isdecimal():
-        return signal.Signals(int(name))
+        return int(name)  # `signal.Signals` lacks most real-time signals
     return signal.Signals["SIG" + name.upper().removeprefix("SIG")]
 
 

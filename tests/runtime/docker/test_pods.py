@@ -228,3 +228,16 @@ async def test_logs_are_kept_across_a_restart(runtime: DockerRuntime, node_id: s
     wanted = LogOptions(tail=-1, container="web")
     lines = [line.data async for line in runtime.logs(task.id, wanted)]
     assert lines == [b"run", b"run"]
+
+
+async def test_a_pod_can_be_without_a_network_and_set_the_mode_of_a_volume(
+    runtime: DockerRuntime, node_id: str
+) -> None:
+    main, other = container("main", SLEEP, scratch(in_memory=True)), container("other")
+    main.host.no_network, main.mounts[0].tmpfs_mode, other.hostname = True, 0o750, "ignored"
+    task = pod(node_id, main, other)
+    await start_pod(runtime, task)
+    assert await run_in(runtime, task, "other", "ls /sys/class/net") == "lo"
+    assert await run_in(runtime, task, "main", "stat -c %a /scratch") == "750"
+    sandbox = (await runtime.inspect_pod(task.id))[SANDBOX]
+    assert sandbox.warnings == ("the docker runtime ignores hostname",)

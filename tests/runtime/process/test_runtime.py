@@ -28,8 +28,9 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     Resources,
 )
+from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process.runtime import ProcessRuntime
-from swarmpy.runtime.process.state import is_alive
+from swarmpy.runtime.process.state import NO_CGROUPS, is_alive
 from swarmpy.runtime.process.task_directory import TaskDirectory
 from tests.dataplane.backends import free_port
 
@@ -250,3 +251,22 @@ async def test_a_host_shutdown_is_not_a_completion(runtime, tmp_path):
     ended = await runtime.wait("t1")
     assert ended.code == 0
     assert "host shutdown" in ended.interrupted
+
+
+async def test_a_started_task_reports_the_fields_that_are_ignored(runtime: ProcessRuntime) -> None:
+    container = await started(runtime, task("sleep", "60", read_only=True, cap_drop=["ALL"]))
+    assert container.warnings == ("the process runtime ignores cap_drop, read_only",)
+
+
+async def test_limits_that_need_cgroups_are_reported_without_them(
+    runtime: ProcessRuntime, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cgroup, "ROOT", Path(os.devnull))
+    container = await started(runtime, task("sleep", "60", limits=Resources(pids=10)))
+    assert container.warnings == (NO_CGROUPS,)
+
+
+async def test_a_real_time_signal_can_be_the_stop_signal(runtime: ProcessRuntime) -> None:
+    await started(runtime, task("sleep", "60", stop_signal="37"))
+    await runtime.stop("t1", 30)
+    assert (await runtime.wait("t1")).code == 128 + 37
