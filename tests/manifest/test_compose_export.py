@@ -90,3 +90,9 @@ def test_two_objects_with_one_key_are_reported(tmp_path):
     text = SERVICE % "volumes: ['data:/data', 'old:/old']"
     spec = read(tmp_path, text + "volumes: {data: {}, old: {name: data, external: true}}")
     assert export_stack_file(spec)[1] == ["volumes.data (external, and its key data is taken)"]
+
+
+def test_several_platforms_are_reported(tmp_path):
+    spec = read(tmp_path, SERVICE % "platform: linux/amd64")
+    spec.services[0].task.placement.platforms.add(os="linux", architecture="arm64")
+    assert export_stack_file(spec)[1] == ["web.task.placement.platforms"]

@@ -12,6 +12,7 @@ from swarmpy.manifest.compose.service.mounts import TYPES
 from swarmpy.manifest.export.formatting import (
     copy_of,
     duration,
+    fields_among,
     keyword_for,
     non_empty,
     remaining_fields,
@@ -71,9 +72,18 @@ def export_container(spec: ContainerSpec, short: ShortName) -> tuple[dict[str, A
     for flag, key, empty in EXPLICITLY_EMPTY:
         if take(rest, flag):
             keys.setdefault(key, copy(empty))
-    return keys, remaining_fields(rest, name)
+    return keys, [*remaining_fields(rest, name), *fields_among(spec, WITHOUT_KEY, name)]
 
 
+WITHOUT_KEY = frozenset(
+    {
+        "mounts.sub_path",
+        "configs.optional",
+        "secrets.optional",
+        "environment_from.config.version",
+        "environment_from.secret.version",
+    }
+)
 EXPLICITLY_EMPTY: tuple[tuple[str, str, object], ...] = (
     ("no_entrypoint", "entrypoint", []),
     ("no_args", "command", []),
@@ -86,7 +96,7 @@ SAME_NAME = ("read_only", "init", "tty", "stdin_open", "cap_add", "cap_drop", "e
 
 def _mount(mount: Mount, short: ShortName) -> dict[str, Any]:
     kind = keyword_for(TYPES, mount.type)
-    return {
+    keys = {
         "type": kind,
         **non_empty(
             {
@@ -103,6 +113,9 @@ def _mount(mount: Mount, short: ShortName) -> dict[str, Any]:
             }
         ),
     }
+    if mount.in_memory:
+        keys.setdefault("tmpfs", {})
+    return keys
 
 
 def _file(file: FileReference, short: ShortName) -> dict[str, Any]:

@@ -7,11 +7,13 @@ are reported to the user.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from collections.abc import Set as AbstractSet
 from decimal import Decimal
 from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 
+from swarmpy.core.model.fields import set_fields
 from swarmpy.pb.types_pb2 import Budget
 
 M = TypeVar("M", bound=Message)
@@ -44,6 +46,11 @@ def _detached(value: Any) -> Any:
 def remaining_fields(message: Message, path: str) -> list[str]:
     """Return the paths of the fields that are still set."""
     return [f"{path}.{field.name}" for field, _ in message.ListFields()]
+
+
+def fields_among(message: Message, paths: AbstractSet[str], path: str) -> list[str]:
+    """Return those of `paths` that are set. It is for nested fields, which are not taken out."""
+    return [f"{path}.{name}" for name in sorted(paths & set(set_fields(message)))]
 
 
 def non_empty(values: Mapping[str, Any]) -> dict[str, Any]:

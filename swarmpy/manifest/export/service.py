@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from swarmpy.core.model.pod import is_pod
 from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.core.scheduler.score import STRATEGIES
 from swarmpy.core.scheduler.taint import EFFECTS
@@ -19,6 +20,7 @@ from swarmpy.manifest.export.formatting import (
     budget,
     copy_of,
     duration,
+    fields_among,
     keyword_for,
     non_empty,
     remaining_fields,
@@ -28,6 +30,12 @@ from swarmpy.manifest.export.formatting import (
 from swarmpy.pb.specs_pb2 import CronJobSpec, NetworkAttachment, Placement, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PortConfig, Resources, RestartPolicy, UpdateConfig
 
+WITHOUT_KEY = frozenset({"endpoint.drain_s", "task.restart.max_delay_s"})
+WITHOUT_KEY_IN_POD = frozenset(
+    {"hostname", "host.no_network", "reservations.generic", "reservations.disk_bytes"}
+)
+"""Fields that only the main container or the task has a key for."""
+
 
 def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any], list[str]]:
     """Return a service's Compose keys, and the fields that have no key."""
@@ -36,6 +44,9 @@ def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any],
     task = task or TaskSpec()
     main, *others = take(task, "containers")
     keys, missing = export_container(main, short)
+    missing += fields_among(spec, WITHOUT_KEY, name)
+    if is_pod(spec.task) and main.name not in {name, spec.name}:
+        missing.append(f"{main.name}.name")
     extension = keys.pop("x-swarmpy", {})
     mode, replicas = _mode(rest, extension)
     placement = take(task, "placement") or Placement()
@@ -59,6 +70,8 @@ def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any],
         ),
     }
     platforms = [f"{item.os}/{item.architecture}" for item in take(placement, "platforms")]
+    if len(platforms) > 1:
+        missing.append(f"{name}.task.placement.platforms")
     _pod(task, others, extension, short, missing)
     _policies(rest, task, extension)
     dependencies = {
@@ -204,10 +217,11 @@ def _port(port: PortConfig) -> dict[str, Any]:
 
 
 def _networks(attachments: Iterable[NetworkAttachment], short: ShortName) -> dict[str, Any]:
-    return {
-        short(item.network): non_empty({"aliases": list(item.aliases)}) or None
-        for item in attachments
-    }
+    return {short(item.network): _attachment(item) or None for item in attachments}
+
+
+def _attachment(item: NetworkAttachment) -> dict[str, Any]:
+    return non_empty({"aliases": list(item.aliases), "ipv4_address": item.address})
 
 
 def _pod(
@@ -223,12 +237,16 @@ def _pod(
     ):
         section: dict[str, Any] = {}
         for item in containers:
+            missing += fields_among(item, WITHOUT_KEY_IN_POD, item.name)
             bounds = {kind: _resource_keys(take(item, kind)) for kind in ("limits", "reservations")}
+            bounds["reservations"].pop("generic_resources", None)
             keys, unsaid = export_container(item, short)
+            for service_key in ("hostname", "network_mode"):
+                keys.pop(service_key, None)
             inner = keys.pop("x-swarmpy", {})
             sources = {"environment_from": inner.pop("environment_from", None)}
-            section[item.name] = non_empty(
-                {**keys, **inner, "resources": non_empty(bounds), "x-swarmpy": non_empty(sources)}
+            section[item.name] = keys | non_empty(
+                {**inner, "resources": non_empty(bounds), "x-swarmpy": non_empty(sources)}
             )
             missing.extend(unsaid)
         extension[key] = section

@@ -5,7 +5,7 @@ Names lose their stack prefix (`shop_web` becomes `web`), and other stacks' obje
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import yaml
@@ -104,12 +104,21 @@ def _referenced_names(services: Iterable[dict[str, Any]]) -> dict[str, set[str]]
     }
     for service in services:
         found["networks"].update(set(service.get("networks", ())) - {"default"})
-        for mount in service.get("volumes", ()):
-            if mount["type"] == "volume" and mount.get("source"):
-                found["volumes"].add(mount["source"])
-        for section in ("configs", "secrets"):
-            found[section].update(item["source"] for item in service.get(section, ()))
+        for container in _containers(service):
+            for mount in container.get("volumes", ()):
+                if mount["type"] == "volume" and mount.get("source"):
+                    found["volumes"].add(mount["source"])
+            sources = container.get("x-swarmpy", {}).get("environment_from", ())
+            for kind in ("config", "secret"):
+                found[f"{kind}s"].update(item["source"] for item in container.get(f"{kind}s", ()))
+                found[f"{kind}s"].update(item[kind] for item in sources if kind in item)
     return found
+
+
+def _containers(service: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    yield service
+    for key in ("containers", "init_containers"):
+        yield from service.get("x-swarmpy", {}).get(key, {}).values()
 
 
 def _network(network: NetworkSpec) -> dict[str, Any]:
