@@ -77,7 +77,7 @@ def test_fields_missing_from_the_kubernetes_form_are_kept() -> None:
     assert dict(stored.labels) == {"other": "kept"}
 
 
-def test_a_list_of_different_length_replaces_the_stored_list() -> None:
+def test_an_added_item_is_appended_to_the_stored_list() -> None:
     after, stored = visible_spec(), full_spec()
     after.task.containers.add(name="b", image="b:1")
     merge_changes(visible_spec(), after, stored)
@@ -91,3 +91,21 @@ def test_a_spec_without_hidden_fields_becomes_the_edited_spec(
     stored = ServiceSpec(labels=before)
     merge_changes(ServiceSpec(labels=before), ServiceSpec(labels=after), stored)
     assert dict(stored.labels) == after
+
+
+def test_hidden_fields_follow_their_item_when_another_one_is_replaced() -> None:
+    before, after, stored = visible_spec(), visible_spec(), visible_spec()
+    for spec, targets in ((before, "ab"), (after, "bc"), (stored, "ab")):
+        for target in targets:
+            spec.task.containers[0].mounts.add(target=f"/{target}")
+    stored.task.containers[0].mounts[1].no_copy = True
+    merge_changes(before, after, stored)
+    mounts = stored.task.containers[0].mounts
+    assert [(mount.target, mount.no_copy) for mount in mounts] == [("/b", True), ("/c", False)]
+
+
+def test_a_renamed_container_keeps_its_hidden_fields() -> None:
+    after, stored = visible_spec(), full_spec()
+    after.task.containers[0].name = "b"
+    merge_changes(visible_spec(), after, stored)
+    assert [(one.name, one.stop_signal) for one in stored.task.containers] == [("b", "SIGINT")]

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import Any
 
 from swarmpy.core.model.events import RecordEvent
+from swarmpy.core.model.fields import outermost, set_fields
 from swarmpy.core.model.first_release_pods import is_same_template
 from swarmpy.core.model.kubernetes_object import FORMAT, display_name, object_of
 from swarmpy.core.stack.services import FIELDS as POLICY_FIELDS
-from swarmpy.errors import AlreadyExists
+from swarmpy.errors import AlreadyExists, InvalidInput
 from swarmpy.manager.api.objects import apply_request
 from swarmpy.manager.api.stacks import StackChanges
 from swarmpy.manager.api.volumes import mark_volume_removing, users_of
+from swarmpy.manager.auth.pod_security import task_template
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.kubernetes.derived import (
@@ -30,10 +34,10 @@ from swarmpy.manager.kubernetes.derived import (
     request_to_apply,
     set_parts,
 )
-from swarmpy.manager.kubernetes.interface import Derivation
+from swarmpy.manager.kubernetes.interface import Derivation, KubernetesBackend, ObjectSet
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, KubernetesObject
-from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -198,6 +202,42 @@ class NativeChanges:
         for name in ("declared", "networks", "care", "unsized", "roles", "role_bindings"):
             items = getattr(merged, name)
             items.extend([item for item in getattr(request, name) if item not in items])
+
+
+def warn_of_lost_fields(
+    backend: KubernetesBackend, view: View, row: KubernetesObject, derivation: Derivation
+) -> None:
+    """Warn if a new pod template drops fields that only a native command could have set.
+
+    These are the fields of the running spec that neither the old nor the new template sets.
+    """
+    stored = view.kubernetes_objects.find(row.id)
+    if stored is None or row.template_hash in {"", derivation.template_hash}:
+        return
+    main = mergeable_spec(derivation.request or ApplyObjectsRequest())
+    if main is None:
+        return
+    part, spec = main
+    for native in native_rows(view, part):
+        lost = _task_fields(native.spec) - _task_fields(spec)
+        if lost:
+            with suppress(InvalidInput):  # the old object's class or definition may be gone
+                old = backend.derive(stored, ObjectSet(view)).request
+                previous = mergeable_spec(old) if old is not None else None
+                if previous and (lost := lost - _task_fields(previous[1])):
+                    warn(
+                        f"{display_name(row)}: the new pod template removes settings that were "
+                        f"made outside Kubernetes: {', '.join(outermost(lost))}; "
+                        f"set them again with swarmpy {part.kind.replace(' ', '')} update"
+                    )
+
+
+def _task_fields(spec: Any) -> set[str]:
+    """Return the fields that users set in a workload's tasks. `host` alone would say too little."""
+    task = spec.task if isinstance(spec, ServiceSpec) else spec.job.task
+    return {
+        path for path in set_fields(task_template(task)) if not path.endswith("containers.host")
+    }
 
 
 def _keeping_native_state(

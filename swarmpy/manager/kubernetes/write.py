@@ -36,6 +36,7 @@ from swarmpy.manager.kubernetes.apply import (
     needs_apply,
     record_format,
     set_waiting,
+    warn_of_lost_fields,
 )
 from swarmpy.manager.kubernetes.authors import add_author, current_author
 from swarmpy.manager.kubernetes.interface import Derivation, KubernetesBackend, ObjectSet
@@ -282,6 +283,7 @@ class _Batch:
         elif separately and (obstacle := self._obstacle(row, derivation)):
             waiting, reason = obstacle, "Waiting"
         else:
+            warn_of_lost_fields(self._backend, view, row, derivation)
             self._native.derive(row, derivation)
         set_waiting(self._ctx, self._tx, row, waiting, reason)
 

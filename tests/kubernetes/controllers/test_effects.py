@@ -1,8 +1,11 @@
 """What references, classes, LimitRanges and quotas do to the derived objects."""
 
+import copy
+
 import pytest
 
 from swarmpy.errors import PermissionDenied
+from swarmpy.rpc.call_warnings import handled_by
 from tests.kubernetes.controllers import cluster as k
 from tests.kubernetes.controllers.cluster import with_cluster
 
@@ -174,3 +177,20 @@ async def test_a_suspended_job_starts_when_it_is_resumed(cluster):
         spec = {"suspend": suspend, "template": template}
         await cluster.put(k.new("batch/v1", "Job", "once", spec=spec))
         assert (cluster.native("services", "once") is None) == suspend
+
+
+@simulated
+async def test_a_new_template_warns_of_the_native_settings_that_it_removes(cluster):
+    await cluster.put(k.deployment(container={"tty": True}))
+    service = cluster.native("services", "web")
+    spec = copy.deepcopy(service.spec)
+    spec.task.containers[0].init = True
+    spec.task.containers[0].host.ulimits.add(name="nofile", soft=5, hard=5)
+    await cluster.client.update_service(service.id, spec)
+    warnings = []
+    with handled_by(warnings.append):
+        await cluster.put(k.deployment(container={"image": "hello:2"}))
+        await cluster.put(k.deployment(container={"image": "hello:3"}))
+    [warning] = warnings
+    assert "outside Kubernetes: containers.host.ulimits, containers.init; set them" in warning
+    assert not cluster.native("services", "web").spec.task.containers[0].init
