@@ -27,6 +27,7 @@ from swarmpy.cli.flags.ports import ports
 from swarmpy.cli.flags.service import ChangeFlags, SpecFlags
 from swarmpy.cli.flags.unsupported import REGISTRY_AUTH_WARNING
 from swarmpy.cli.output.messages import warn
+from swarmpy.core.model.requests import limits_of
 from swarmpy.core.model.service import SCALABLE_MODES, resize
 from swarmpy.core.update.strategies import clear_batch_settings, set_update_all_at_once
 from swarmpy.pb.specs_pb2 import (
@@ -177,23 +178,28 @@ def _apply_job(spec: ServiceSpec, flags: SpecFlags) -> None:
 
 
 def _apply_resources(spec: ServiceSpec, flags: SpecFlags) -> None:
+    """Change the main container's own resources if it has them, as a Kubernetes pod does."""
+    main = spec.task.containers[0]
+    limits = limits_of(spec.task, main)
+    reservations = (main if main.HasField("reservations") else spec.task).reservations
     if flags.reserve_cpu:
-        spec.task.reservations.nano_cpus = nano_cpus(flags.reserve_cpu)
+        reservations.nano_cpus = nano_cpus(flags.reserve_cpu)
     if flags.reserve_memory:
-        spec.task.reservations.memory_bytes = size_bytes(flags.reserve_memory)
+        reservations.memory_bytes = size_bytes(flags.reserve_memory)
     if flags.reserve_disk:
-        spec.task.reservations.disk_bytes = size_bytes(flags.reserve_disk)
+        reservations.disk_bytes = size_bytes(flags.reserve_disk)
     spec.task.reservations.generic.update(counts(flags.generic_resource))
     if flags.limit_cpu:
-        spec.task.limits.nano_cpus = nano_cpus(flags.limit_cpu)
+        limits.nano_cpus = nano_cpus(flags.limit_cpu)
     _apply_memory(spec, flags)
     if flags.limit_pids is not None:
-        spec.task.limits.pids = max(flags.limit_pids, 0)
+        limits.pids = max(flags.limit_pids, 0)
 
 
 def _apply_memory(spec: ServiceSpec, flags: SpecFlags) -> None:
     """Apply the memory and swap limits. The engine's swap limit is the sum of the two."""
-    limits, host = spec.task.limits, spec.task.containers[0].host
+    main = spec.task.containers[0]
+    limits, host = limits_of(spec.task, main), main.host
     swap_bytes = host.swap_bytes - limits.memory_bytes if host.swap_bytes > 0 else None
     if flags.limit_memory:
         limits.memory_bytes = size_bytes(flags.limit_memory)

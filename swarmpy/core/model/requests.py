@@ -30,6 +30,9 @@ def reservations_of(spec: TaskSpec) -> Resources:
     total.memory_bytes += _effective_request(
         (item.memory_bytes for item in mains), (item.memory_bytes for item in inits)
     )
+    total.disk_bytes += _effective_request(
+        (item.disk_bytes for item in mains), (item.disk_bytes for item in inits)
+    )
     for kind in {kind for item in (*mains, *inits) for kind in item.generic}:
         total.generic[kind] += _effective_request(
             (item.generic.get(kind, 0) for item in mains),
