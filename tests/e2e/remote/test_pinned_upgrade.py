@@ -19,11 +19,11 @@ def test_a_host_with_an_older_installer_gets_the_pinned_versions(make_hosts):
     laptop = ssh_hosts.set_up([host], client, 80)
     offer_newer_dependency(client.root / "wheels")
     install = f"{REPO_ROOT}/install.sh --no-apt --no-compile {wheel_without_pins(client.root)}"
-    client.exec("ssh", "root@h1", f"{install} && swarmpy init")
+    client.exec("ssh", "root@h1", install, timeout_s=ssh_hosts.COMMAND_S)
     show = ("/opt/swarmpy/current/bin/python", "-c", SHOW_VERSION)
     assert host.exec(*show).strip() == NEWEST
 
-    upgrade = ("machine", "upgrade", "root@h1", "--no-compile", "--monitor", "1s")
-    assert "(was 0.2.0)" in laptop.swarmpy(*upgrade).stderr
+    upgrade = ("machine", "upgrade", "root@h1", "--no-compile")
+    assert f"swarmpy is now {__version__}" in laptop.swarmpy(*upgrade).stderr
     assert host.exec(*show).strip() == version("cronsim")
     assert f"SwarmPy {__version__} is already installed" in laptop.swarmpy(*upgrade).stderr
