@@ -49,7 +49,7 @@ class Cluster:
             },
             stdin=stdin,
             timeout_s=timeout_s,
-            inside=host.inside(),
+            namespaces=host.namespace_files,
         )
         if check and result.returncode:
             raise AssertionError(

@@ -5,6 +5,7 @@
 
 Imports dominate a command's run time, and the tests run about a thousand commands. Each still gets
 its own process, starting at `main`. Tests of startup itself run the installed executable.
+A second fork server runs `swarmpy.daemon.wipe`, which removes a node after a test.
 """
 
 from __future__ import annotations
@@ -22,9 +23,12 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+
+from swarmpy.linux import libc
 
 SWARMPY = str(Path(sys.executable).parent / "swarmpy")
 """Path of the installed executable."""
@@ -33,9 +37,13 @@ CommandResult = subprocess.CompletedProcess[str]
 
 MESSAGE_BYTES = 128 * 1024
 EXIT_TIMEOUT_S = 10
+WIPE_TIMEOUT_S = 300
 
-_fork_servers: dict[tuple[str, ...], tuple[subprocess.Popen[bytes], socket.socket]] = {}
-"""Fork servers, keyed by the command prefix that enters their host."""
+CLI, WIPE = "swarmpy.cli.main", "swarmpy.daemon.wipe"
+
+_fork_servers: dict[str, tuple[subprocess.Popen[bytes], socket.socket]] = {}
+"""Fork servers, keyed by the module that they run."""
+_starting = threading.Lock()
 
 
 def swarmpy(
@@ -44,14 +52,17 @@ def swarmpy(
     *,
     stdin: str = "",
     timeout_s: float = 60,
-    inside: Sequence[str] = (),
+    namespaces: Sequence[str] = (),
+    module: str = CLI,
 ) -> CommandResult:
-    """Run a command without checking its exit code. `inside` is a prefix that enters a host.
+    """Run a command without a terminal and without checking its exit code.
+
+    `namespaces` are the files of the namespaces to run it in.
 
     Raises:
         TimeoutExpired: the command timed out and was killed.
     """
-    message = json.dumps([list(args), dict(environment), str(Path.cwd())]).encode()
+    message = json.dumps([list(args), dict(environment), str(Path.cwd()), namespaces]).encode()
     with contextlib.ExitStack() as stack:
         streams = [stack.enter_context(tempfile.TemporaryFile("w+")) for _ in range(3)]
         streams[0].write(stdin)
@@ -60,7 +71,7 @@ def swarmpy(
         stack.enter_context(replies)
         with remote_end:
             fds = [*(stream.fileno() for stream in streams), remote_end.fileno()]
-            socket.send_fds(_fork_server(tuple(inside)), [message], fds)
+            socket.send_fds(_fork_server(module), [message], fds)
         pid = int(replies.recv(MESSAGE_BYTES))
         replies.settimeout(timeout_s)
         try:
@@ -73,19 +84,26 @@ def swarmpy(
         return CommandResult(["swarmpy", *args], code, streams[1].read(), streams[2].read())
 
 
-def _fork_server(inside: tuple[str, ...]) -> socket.socket:
-    known = _fork_servers.get(inside)
-    if known and known[0].poll() is None:
-        return known[1]
-    if known:
-        known[1].close()  # its host was removed, and a new host has the same name
-    local_end, remote_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    with remote_end:
-        number = remote_end.fileno()
-        argv = [*inside, sys.executable, "-m", "tests.e2e.command_line", str(number)]
-        process = subprocess.Popen(argv, pass_fds=[number], stdin=subprocess.DEVNULL)
-    _fork_servers[inside] = (process, local_end)
-    return local_end
+def wipe(state_dir: Path) -> None:
+    """Stop and remove everything that a node runs. A failure is only printed."""
+    result = swarmpy([str(state_dir)], os.environ, timeout_s=WIPE_TIMEOUT_S, module=WIPE)
+    sys.stderr.write(result.stderr)
+
+
+def _fork_server(module: str) -> socket.socket:
+    with _starting:
+        if module not in _fork_servers:
+            local_end, remote_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+            with remote_end:
+                number = remote_end.fileno()
+                process = subprocess.Popen(
+                    [sys.executable, "-m", "tests.e2e.command_line", module, str(number)],
+                    pass_fds=[number],
+                    stdin=subprocess.DEVNULL,
+                    start_new_session=True,
+                )
+            _fork_servers[module] = (process, local_end)
+        return _fork_servers[module][1]
 
 
 @atexit.register
@@ -96,11 +114,18 @@ def _stop_fork_servers() -> None:
         process.wait(EXIT_TIMEOUT_S)
 
 
+def _import(module: str) -> Callable[[], None]:
+    """Import everything that the program needs, and return its entry point."""
+    program = importlib.import_module(module)
+    if module == WIPE:
+        return lambda: sys.exit(program.run(Path(sys.argv[1])))
+    for command in pkgutil.walk_packages(sys.modules["swarmpy.cli"].__path__, "swarmpy.cli."):
+        importlib.import_module(command.name)
+    return program.main
+
+
 def _serve(requests: socket.socket) -> None:
     """Fork for each request until the socket closes. Returns only in a command's process."""
-    package = importlib.import_module("swarmpy.cli")
-    for module in pkgutil.walk_packages(package.__path__, "swarmpy.cli."):
-        importlib.import_module(module.name)
     gc.freeze()
     while True:
         message, fds, _, _ = socket.recv_fds(requests, MESSAGE_BYTES, 4)
@@ -134,8 +159,14 @@ def _fork_command(fds: list[int]) -> bool:
     os._exit(0)
 
 
-def _prepare(args: list[str], environment: dict[str, str], directory: str) -> None:
+def _prepare(
+    args: list[str], environment: dict[str, str], directory: str, namespaces: list[str]
+) -> None:
     """Give the forked process the state of a freshly started program."""
+    for path in namespaces:
+        with Path(path).open("rb") as namespace:
+            libc("setns", namespace.fileno(), 0)
+    os.chdir(directory)
     sys.argv = ["swarmpy", *args]
     # only read when the interpreter starts
     if environment.get("PYTHONPATH") != os.environ.get("PYTHONPATH"):
@@ -143,7 +174,6 @@ def _prepare(args: list[str], environment: dict[str, str], directory: str) -> No
     sys.modules["__main__"].__package__ = None
     os.environ.clear()
     os.environ.update(environment)
-    os.chdir(directory)
     time.tzset()
     random.seed()
 
@@ -159,9 +189,10 @@ def _exit_early(codes: list[int]) -> None:
 def _main() -> None:
     codes: list[int] = []
     atexit.register(_exit_early, codes)  # before the CLI's imports, so it runs after their handlers
-    _serve(socket.socket(fileno=int(sys.argv[1])))
+    main = _import(sys.argv[1])
+    _serve(socket.socket(fileno=int(sys.argv[2])))
     try:
-        importlib.import_module("swarmpy.cli.main").main()
+        main()
     except SystemExit as ended:
         if isinstance(ended.code, int):
             codes.append(ended.code)

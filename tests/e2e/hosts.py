@@ -85,6 +85,10 @@ class Host:
     def _mounts(self) -> Path:
         return ROOT / "mnt" / self.name
 
+    @property
+    def namespace_files(self) -> list[str]:
+        return [f"/run/netns/{self.namespace}", str(self._mounts)]
+
     def inside(self, *argv: str) -> list[str]:
         """Return the command that runs `argv` in this host."""
         enter = ["nsenter", f"--net=/run/netns/{self.namespace}"]

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.e2e.cluster import until
-from tests.e2e.command_line import SWARMPY, CommandResult, swarmpy
+from tests.e2e.command_line import SWARMPY, CommandResult, swarmpy, wipe
 
 START_S = 90.0
 """Timeout for a daemon to start and respond, which can be slow on a loaded machine."""
@@ -208,9 +208,7 @@ class LoopbackSwarm:
                 if str(path.parent) in Path(f"/proc/{pid}/cmdline").read_text():
                     os.kill(pid, signal.SIGTERM)
         for path in self.root.glob("n*/node.json"):
-            subprocess.run(
-                [sys.executable, "-m", "swarmpy.daemon.wipe", str(path.parent)], check=False
-            )
+            wipe(path.parent)
 
     # --- internals
 

@@ -20,7 +20,6 @@ import pytest
 
 from tests.e2e import command_line
 from tests.e2e.hosts import Host, run, run_detached
-from tests.e2e.paths import REPO_ROOT
 from tests.e2e.upgrade.installer import offline_pip
 
 PYTHON = Path(sys.executable).resolve()
@@ -138,7 +137,7 @@ class Laptop:
             self.environment | environment,
             stdin=stdin,
             timeout_s=COMMAND_S,
-            inside=self.host.inside("setsid", "env", "-C", str(REPO_ROOT)),
+            namespaces=self.host.namespace_files,
         )
         assert code in {None, result.returncode}, result.stdout + result.stderr
         assert "Traceback" not in result.stderr, result.stderr
