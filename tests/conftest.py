@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 import tempfile
@@ -69,6 +70,12 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
         return None
     files = {config.rootpath / test.partition("::")[0] for test in config.stash[_RETRIED]}
     return None if collection_path in files else True
+
+
+def pytest_collection_finish() -> None:
+    """Exempt the modules and the collected tests from the cyclic GC; one pass takes a second."""
+    gc.collect()
+    gc.freeze()
 
 
 def _unexpected_skips(reporter: pytest.TerminalReporter) -> list[pytest.TestReport]:
