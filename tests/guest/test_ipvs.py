@@ -61,7 +61,9 @@ async def test_ipvs_passes_the_conformance_suite(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(("verb", "when"), [("-I", "upgrade"), ("-A", "after")])
+@pytest.mark.parametrize(
+    ("verb", "when"), [("-I", "upgrade"), pytest.param("-A", "after", marks=pytest.mark.long)]
+)
 async def test_docker_user_applies_to_ipvs(
     monkeypatch: pytest.MonkeyPatch, verb: str, when: str
 ) -> None:

@@ -27,18 +27,18 @@ import sys
 from mypyc.build import mypycify
 from setuptools import setup
 options = ["--ignore-missing-imports", "--follow-imports=silent"]
-modules = mypycify([*sys.argv[1:], *options], opt_level="3", debug_level="0")
+modules = mypycify([*sys.argv[2:], *options], opt_level=sys.argv[1], debug_level="0")
 command = ["-q", "build_ext", "--inplace"]
 setup(name="swarmpy", packages=[], ext_modules=modules, script_args=command)
 """
 
 
-def compile_copy(folder: Path) -> list[Path]:
+def compile_copy(folder: Path, opt_level: str = "3") -> list[Path]:
     """Copy the package into `folder`, compile it there, and return the extension modules."""
     ignored = shutil.ignore_patterns("__pycache__", "*.so", "*.md")
     shutil.copytree(PACKAGE, folder / "swarmpy", ignore=ignored)
     sources = map(str, _sources(folder))
-    subprocess.run([sys.executable, "-c", BUILD, *sources], cwd=folder, check=True)
+    subprocess.run([sys.executable, "-c", BUILD, opt_level, *sources], cwd=folder, check=True)
     shutil.rmtree(folder / "build", ignore_errors=True)
     return sorted(folder.rglob("*.so"))
 

@@ -222,6 +222,7 @@ def test_stopping_a_host_fires_an_alert_and_fails_status(healthy):
     until(lambda: alert not in healthy.firing(), 120, "the alert is resolved")
 
 
+@pytest.mark.long
 def test_loss_of_quorum_fires_alerts_without_a_leader(healthy):
     healthy.swarm.kill(1, 2)
     try:

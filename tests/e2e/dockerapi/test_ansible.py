@@ -24,10 +24,12 @@ SERVICE_FILES = (
     "configs", "logging", "mounts", "networks", "options", "placement", "resources",
     "restart_config", "rollback_config", "secrets", "update_config",
 )  # fmt: skip
-FAST = ("docker_secret", "docker_config", "docker_stack", "docker_swarm_service/misc")
+FAST = ("docker_stack", "docker_swarm_service/misc")
 SLOW = (
+    "docker_config",
     "docker_node",
     "docker_node_info",
+    "docker_secret",
     "docker_stack_info",
     "docker_stack_task_info",
     "docker_swarm_service_info",

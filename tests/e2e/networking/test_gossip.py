@@ -13,6 +13,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.request import urlopen
 
+import pytest
+
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 
@@ -90,6 +92,7 @@ def test_new_endpoints_propagate_while_all_managers_are_down(
     )
 
 
+@pytest.mark.long
 def test_a_node_whose_gossip_process_hangs_is_reported_but_stays_ready(
     swarm: LoopbackSwarm,
 ) -> None:
@@ -114,6 +117,7 @@ def test_a_node_whose_gossip_process_hangs_is_reported_but_stays_ready(
     until(lambda: column() == ["alive"] * 3, 20, "it is back")
 
 
+@pytest.mark.long
 def test_a_leaving_node_is_marked_left_immediately_and_forgotten_after_removal(
     swarm: LoopbackSwarm,
 ) -> None:
@@ -174,5 +178,8 @@ def gossip_pid(swarm: LoopbackSwarm, number: int) -> int:
 def responding_tasks(swarm: LoopbackSwarm, number: int, port: int) -> set[str]:
     """Return the names of the tasks that respond on a node's published port."""
     url = f"http://{swarm.address(number)}:{port}/"
-    pages = [urlopen(url, timeout=1).read().decode() for _ in range(4)]
+    try:
+        pages = [urlopen(url, timeout=1).read().decode() for _ in range(4)]
+    except OSError as error:  # a task can pass its health check before it listens
+        return {repr(error)}
     return {name for page in pages for name in re.findall(r"shop_web\.\d", page)}

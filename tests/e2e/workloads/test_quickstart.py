@@ -81,7 +81,11 @@ def test_hello_process_runs_as_processes_without_an_engine() -> None:
     assert_cleaned_up(printed)
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "terminate"])
+@pytest.mark.parametrize(
+    "number",
+    [signal.SIGINT, pytest.param(signal.SIGTERM, marks=pytest.mark.long)],
+    ids=["ctrl-c", "terminate"],
+)
 def test_a_signal_shuts_everything_down(number: signal.Signals) -> None:
     printed = ""
     deadline = time.monotonic() + READY_S
