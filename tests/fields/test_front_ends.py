@@ -18,7 +18,7 @@ import typer
 from swarmpy.cli.flags.base import drop, with_flags
 from swarmpy.cli.flags.service import ChangeFlags
 from swarmpy.cli.flags.service_spec import apply_change
-from swarmpy.client.picture import Picture
+from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.requests import limits_of
 from swarmpy.dockerapi.swarm.from_native import from_native
 from swarmpy.dockerapi.swarm.schema import decode_service_spec
@@ -102,10 +102,10 @@ def update_with_docker(stored: ServiceSpec) -> tuple[ServiceSpec, ServiceSpec]:
 
 
 def deployment_of(spec: ServiceSpec) -> dict[str, Any]:
-    picture = Picture()
-    picture.tables["stacks"] = {"st": Stack(id="st", name="shop")}
-    picture.tables["services"] = {"s": Service(id="s", stack_id="st", spec=spec)}
-    [deployment] = find_kind("Deployment").objects(ClusterView(picture))
+    objects = ObjectCache()
+    objects.tables["stacks"] = {"st": Stack(id="st", name="shop")}
+    objects.tables["services"] = {"s": Service(id="s", stack_id="st", spec=spec)}
+    [deployment] = find_kind("Deployment").objects(ClusterView(objects))
     return deployment
 
 
