@@ -54,7 +54,6 @@ def offline_pip(root):
         "PIP_CONFIG_FILE": os.devnull,
         "PIP_NO_INDEX": "1",
         "PIP_NO_CACHE_DIR": "1",
-        "PIP_COMPILE": "no",
         "PIP_FIND_LINKS": f"{WHEELHOUSE} {wheels}",
     }
 

@@ -50,7 +50,7 @@ def installed_version(host, name):
 def host(swarm):
     host = InstalledHost(swarm)
     (host.root / "tmp dir").mkdir()
-    host.environment["TMPDIR"] = str(host.root / "tmp dir")
+    host.environment |= {"PIP_COMPILE": "no", "TMPDIR": str(host.root / "tmp dir")}
     offer_newer_dependency(host.root / "wheels")
     return host
 
