@@ -61,9 +61,8 @@ async def test_ipvs_passes_the_conformance_suite(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(
-    ("verb", "when"), [("-I", "upgrade"), pytest.param("-A", "after", marks=pytest.mark.long)]
-)
+@pytest.mark.long
+@pytest.mark.parametrize(("verb", "when"), [("-I", "upgrade"), ("-A", "after")])
 async def test_docker_user_applies_to_ipvs(
     monkeypatch: pytest.MonkeyPatch, verb: str, when: str
 ) -> None:

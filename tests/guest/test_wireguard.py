@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import subprocess
 
+import pytest
+
 from swarmpy.dataplane.overlay.wireguard import (
     WIREGUARD_BACKENDS,
     KernelWireGuard,
@@ -32,6 +34,7 @@ def test_traffic_flows_and_cannot_be_read_or_injected() -> None:
         assert not one.receives_from(other, CANARY)
 
 
+@pytest.mark.long
 def test_kernel_and_userspace_interoperate_with_either_initiator() -> None:
     subprocess.run(["modprobe", "tun"], check=True)
     with two_hosts(WIREGUARD_BACKENDS, (UserspaceWireGuard(),)) as ends:
