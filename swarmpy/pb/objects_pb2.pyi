@@ -142,6 +142,30 @@ EVENT_LEVEL_NORMAL: EventLevel.ValueType  # 0
 EVENT_LEVEL_WARNING: EventLevel.ValueType  # 1
 Global___EventLevel: _TypeAlias = EventLevel  # noqa: Y015
 
+class _VolumeBinding:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _VolumeBindingEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_VolumeBinding.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    VOLUME_BINDING_UNSPECIFIED: _VolumeBinding.ValueType  # 0
+    """nothing yet; it has a copy on each node that uses it"""
+    VOLUME_BINDING_BOUND: _VolumeBinding.ValueType  # 1
+    """it is on one node, as if pinned, and moves when its tasks have to"""
+    VOLUME_BINDING_PER_NODE: _VolumeBinding.ValueType  # 2
+    """its tasks need several nodes, so each has its own copy"""
+
+class VolumeBinding(_VolumeBinding, metaclass=_VolumeBindingEnumTypeWrapper):
+    """What the leader has decided for a local volume of scope node that is not `per_node`."""
+
+VOLUME_BINDING_UNSPECIFIED: VolumeBinding.ValueType  # 0
+"""nothing yet; it has a copy on each node that uses it"""
+VOLUME_BINDING_BOUND: VolumeBinding.ValueType  # 1
+"""it is on one node, as if pinned, and moves when its tasks have to"""
+VOLUME_BINDING_PER_NODE: VolumeBinding.ValueType  # 2
+"""its tasks need several nodes, so each has its own copy"""
+Global___VolumeBinding: _TypeAlias = VolumeBinding  # noqa: Y015
+
 @_typing.final
 class Cluster(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
@@ -802,6 +826,7 @@ class Service(_message.Message):
     PROVEN_REVISION_FIELD_NUMBER: _builtins.int
     PREVIOUS_IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     POD_SECURITY_FIELD_NUMBER: _builtins.int
+    VOLUME_ERROR_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -829,6 +854,8 @@ class Service(_message.Message):
     """latest revision that succeeded; the target of an automatic rollback"""
     pod_security: _builtins.str
     """the standard that its task template was admitted under; empty: none"""
+    volume_error: _builtins.str
+    """why its bound volume cannot move to a node that can run its tasks"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
@@ -881,10 +908,11 @@ class Service(_message.Message):
         proven_revision: _builtins.int = ...,
         previous_image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         pod_security: _builtins.str = ...,
+        volume_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image_pins", b"image_pins", "job", b"job", "previous_spec", b"previous_spec", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "removing", b"removing", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "removing", b"removing", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1445,6 +1473,8 @@ class Task(_message.Message):
     HOSTNAME_FIELD_NUMBER: _builtins.int
     BOUND_BY_FIELD_NUMBER: _builtins.int
     VOLUME_DRIVERS_FIELD_NUMBER: _builtins.int
+    VOLUME_CONSTRAINTS_FIELD_NUMBER: _builtins.int
+    PREFERRED_NODE_IDS_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     PUSHED_IMAGES_FIELD_NUMBER: _builtins.int
     SEQUENCE_FIELD_NUMBER: _builtins.int
@@ -1513,6 +1543,14 @@ class Task(_message.Message):
         """drivers of its volumes; every engine has "local" """
 
     @_builtins.property
+    def volume_constraints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """constraints of the other services that share a volume which this task is about to bind"""
+
+    @_builtins.property
+    def preferred_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """nodes that have a copy of its per-node volumes, best first"""
+
+    @_builtins.property
     def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """image -> digest to run"""
 
@@ -1560,6 +1598,8 @@ class Task(_message.Message):
         hostname: _builtins.str = ...,
         bound_by: _builtins.str = ...,
         volume_drivers: _abc.Iterable[_builtins.str] | None = ...,
+        volume_constraints: _abc.Iterable[_builtins.str] | None = ...,
+        preferred_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         pushed_images: _abc.Mapping[_builtins.str, _images_pb2.PushedImage] | None = ...,
         sequence: _builtins.int = ...,
@@ -1571,7 +1611,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["eviction", b"eviction", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "previous", b"previous", "pushed_images", b"pushed_images", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2102,6 +2142,11 @@ class Volume(_message.Message):
     HOLD_FIELD_NUMBER: _builtins.int
     MOVE_FIELD_NUMBER: _builtins.int
     COPIES_FIELD_NUMBER: _builtins.int
+    BINDING_FIELD_NUMBER: _builtins.int
+    ENGINE_NAME_FIELD_NUMBER: _builtins.int
+    IMPLICIT_FIELD_NUMBER: _builtins.int
+    IDENTITY_FIELD_NUMBER: _builtins.int
+    MISSING_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2121,11 +2166,20 @@ class Volume(_message.Message):
     """Mounts honor `sub_path`. The first release mounted the whole volume in place of a sub-path, so
     a volume that it may have written keeps that layout.
     """
+    binding: Global___VolumeBinding.ValueType
+    engine_name: _builtins.str
+    """set when the scope changes; empty: it follows from the scope"""
+    implicit: _builtins.bool
+    """not declared: the leader created it to bind a name that a service mounts"""
+    identity: _builtins.str
+    """Identifies the data on its one node, as the runtime reports it; empty until a task has used it."""
+    missing: _builtins.str
+    """why its node no longer has that data; no task starts while it is set"""
     @_builtins.property
     def spec(self) -> _specs_pb2.VolumeSpec: ...
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """nodes that have it or may have it; at most one if pinned or slot"""
+        """nodes that have it or may have it; at most one if pinned, slot or bound"""
 
     @_builtins.property
     def candidate_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -2157,10 +2211,15 @@ class Volume(_message.Message):
         hold: _volume_move_pb2.VolumeHold | None = ...,
         move: _volume_move_pb2.VolumeMove | None = ...,
         copies: _abc.Iterable[_volume_move_pb2.VolumeCopy] | None = ...,
+        binding: Global___VolumeBinding.ValueType = ...,
+        engine_name: _builtins.str = ...,
+        implicit: _builtins.bool = ...,
+        identity: _builtins.str = ...,
+        missing: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["hold", b"hold", "move", b"move", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["candidate_node_ids", b"candidate_node_ids", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "created_at_ms", b"created_at_ms", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "made_like", b"made_like", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "created_at_ms", b"created_at_ms", "engine_name", b"engine_name", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "identity", b"identity", "implicit", b"implicit", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

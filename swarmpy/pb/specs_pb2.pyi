@@ -124,7 +124,7 @@ class _VolumeScope:
 class _VolumeScopeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_VolumeScope.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     VOLUME_SCOPE_NODE: _VolumeScope.ValueType  # 0
-    """a separate volume on each node that runs a task with it"""
+    """a separate volume on each node that runs a task with it, unless Volume.binding binds it to one"""
     VOLUME_SCOPE_PINNED: _VolumeScope.ValueType  # 1
     """one volume, on the node of its first task; all its tasks run there"""
     VOLUME_SCOPE_SLOT: _VolumeScope.ValueType  # 2
@@ -133,7 +133,7 @@ class _VolumeScopeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_VolumeSco
 class VolumeScope(_VolumeScope, metaclass=_VolumeScopeEnumTypeWrapper): ...
 
 VOLUME_SCOPE_NODE: VolumeScope.ValueType  # 0
-"""a separate volume on each node that runs a task with it"""
+"""a separate volume on each node that runs a task with it, unless Volume.binding binds it to one"""
 VOLUME_SCOPE_PINNED: VolumeScope.ValueType  # 1
 """one volume, on the node of its first task; all its tasks run there"""
 VOLUME_SCOPE_SLOT: VolumeScope.ValueType  # 2
@@ -2043,6 +2043,7 @@ class ClusterSpec(_message.Message):
     DEFAULT_POD_SECURITY_FIELD_NUMBER: _builtins.int
     IMAGE_CLEANUP_FIELD_NUMBER: _builtins.int
     DASHBOARD_FIELD_NUMBER: _builtins.int
+    PER_NODE_VOLUMES_FIELD_NUMBER: _builtins.int
     DOCKER_FIELD_NUMBER: _builtins.int
     heartbeat_s: _builtins.float
     """default 2"""
@@ -2062,6 +2063,8 @@ class ClusterSpec(_message.Message):
     """The Pod Security Standard for accounts that are not cluster administrators, in namespaces
     without an enforce label: "privileged", "baseline" or "restricted". Empty: none is enforced.
     """
+    per_node_volumes: _builtins.bool
+    """treat every volume of scope node as `per_node`"""
     @_builtins.property
     def address_pools(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """CIDRs to allocate subnets from; default 10.48.0.0/12"""
@@ -2099,15 +2102,21 @@ class ClusterSpec(_message.Message):
         default_pod_security: _builtins.str = ...,
         image_cleanup: Global___ImageCleanupPolicy | None = ...,
         dashboard: _dashboard_pb2.DashboardSettings | None = ...,
+        per_node_volumes: _builtins.bool | None = ...,
         docker: Global___DockerSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "dashboard", b"dashboard", "docker", b"docker", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "rebalance", b"rebalance"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "_per_node_volumes", b"_per_node_volumes", "acme", b"acme", "dashboard", b"dashboard", "docker", b"docker", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "per_node_volumes", b"per_node_volumes", "rebalance", b"rebalance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "dashboard", b"dashboard", "default_pod_security", b"default_pod_security", "docker", b"docker", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "shared_hosts", b"shared_hosts", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "_per_node_volumes", b"_per_node_volumes", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "dashboard", b"dashboard", "default_pod_security", b"default_pod_security", "docker", b"docker", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "per_node_volumes", b"per_node_volumes", "rebalance", b"rebalance", "shared_hosts", b"shared_hosts", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__node_certificate_grace_s: _TypeAlias = _typing.Literal["node_certificate_grace_s"]  # noqa: Y015
     _WhichOneofArgType__node_certificate_grace_s: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s"]  # noqa: Y015
+    _WhichOneofReturnType__per_node_volumes: _TypeAlias = _typing.Literal["per_node_volumes"]  # noqa: Y015
+    _WhichOneofArgType__per_node_volumes: _TypeAlias = _typing.Literal["_per_node_volumes", b"_per_node_volumes"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__node_certificate_grace_s) -> _WhichOneofReturnType__node_certificate_grace_s | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__per_node_volumes) -> _WhichOneofReturnType__per_node_volumes | None: ...
 
 Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
 
@@ -2284,6 +2293,7 @@ class VolumeSpec(_message.Message):
     SCOPE_FIELD_NUMBER: _builtins.int
     WHEN_DELETED_FIELD_NUMBER: _builtins.int
     WHEN_SCALED_FIELD_NUMBER: _builtins.int
+    PER_NODE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique, referenced by mounts; in a stack "stack_name" """
     driver: _builtins.str
@@ -2293,6 +2303,8 @@ class VolumeSpec(_message.Message):
     """scope slot only: applies when the service is removed"""
     when_scaled: Global___VolumeRetention.ValueType
     """scope slot only: applies when the service is scaled down"""
+    per_node: _builtins.bool
+    """scope node was stated explicitly, so the volume is never bound to one node"""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -2309,10 +2321,11 @@ class VolumeSpec(_message.Message):
         scope: Global___VolumeScope.ValueType = ...,
         when_deleted: Global___VolumeRetention.ValueType = ...,
         when_scaled: Global___VolumeRetention.ValueType = ...,
+        per_node: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["driver", b"driver", "labels", b"labels", "name", b"name", "options", b"options", "scope", b"scope", "when_deleted", b"when_deleted", "when_scaled", b"when_scaled"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["driver", b"driver", "labels", b"labels", "name", b"name", "options", b"options", "per_node", b"per_node", "scope", b"scope", "when_deleted", b"when_deleted", "when_scaled", b"when_scaled"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

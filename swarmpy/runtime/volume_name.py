@@ -2,20 +2,13 @@
 
 from __future__ import annotations
 
+from swarmpy.core.model.volumes import engine_name
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 
 
 def volume_name(volume: Volume) -> str:
-    """Return the engine's name for a volume.
-
-    A node-scoped volume keeps its own name, as in Swarm. Other volumes are unique in the swarm and
-    get their id as a suffix, so that there are no collisions between nodes that share an engine or
-    with an earlier volume of the same name.
-    """
-    if volume.spec.scope == VOLUME_SCOPE_NODE:
-        return volume.spec.name
-    return f"{volume.spec.name}.{volume.id}"
+    """Return the engine's name for a volume."""
+    return engine_name(volume)
 
 
 def volume_id(name: str) -> str:

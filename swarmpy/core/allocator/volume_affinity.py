@@ -39,7 +39,7 @@ class VolumeAffinityResolver:
         affinity = volume_affinity_of(task, used)
         if affinity.conflict or affinity.node_id:
             return affinity
-        unbound = [use for use in used if use.is_unbound_pinned]
+        unbound = [use for use in used if use.awaits_first_task]
         if not unbound:
             return affinity
         binding = self._binding_tasks()
@@ -62,6 +62,6 @@ class VolumeAffinityResolver:
                 use.declared.id: task
                 for task in pending
                 for use in volume_uses(task, self._find)
-                if use.is_unbound_pinned
+                if use.awaits_first_task
             }
         return self._first

@@ -1,4 +1,4 @@
-"""Decides when a pinned or slot volume is bound to another node that holds its data.
+"""Decides when a bound volume is reattached to another node that holds its data.
 
 A host gets a new node id when it rejoins after `restore`, `--force-new-cluster` or `leave`.
 Nodes report the volumes they hold, and holders other than the owner become the volume's candidates.
@@ -27,7 +27,7 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
-from swarmpy.core.model.volumes import is_kept, is_slot_volume
+from swarmpy.core.model.volumes import follows_tasks, is_kept, is_slot_volume
 from swarmpy.errors import InUse, WrongState
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
@@ -37,8 +37,8 @@ from swarmpy.pb.volume_move_pb2 import COPY_STATE_KEPT, COPY_STATE_OBSOLETE, Vol
 
 def can_be_reattached(volume: Volume) -> bool:
     """Return whether the volume's data is on a single node and is to be kept."""
-    is_single = volume.spec.scope == VOLUME_SCOPE_PINNED or is_slot_volume(volume)
-    return is_single and not volume.removing
+    is_shared = volume.spec.scope == VOLUME_SCOPE_PINNED or follows_tasks(volume)
+    return (is_shared or is_slot_volume(volume)) and not volume.removing
 
 
 def owner_id(volume: Volume) -> str:

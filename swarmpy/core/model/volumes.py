@@ -2,15 +2,17 @@
 
 | scope  | volume                                                            | its tasks run |
 |--------|-------------------------------------------------------------------|---------------|
-| node   | a separate one on each node; the default for undeclared volumes   | anywhere      |
+| none   | a plain volume: bound like a pinned one, or else one per node     | either        |
+| node   | a separate one on each node                                       | anywhere      |
 | pinned | a single one, on the node of the first task that uses it          | on that node  |
 | slot   | one per task of a stateful service ("data-db-0"), bound likewise  | on that node  |
 
-A volume is bound in the same transaction that assigns its first task, so a second task can never
-be placed elsewhere.
+A plain volume has the scope node without `per_node`; volumes/binding.py decides whether to bind it.
+A volume gets its node in the same transaction that assigns its first task, so a second task can
+never be placed elsewhere.
 
-Draining a node leaves its data behind. Tasks with pinned or slot volumes wait for the node, and
-tasks with node-scoped volumes start elsewhere with an empty volume.
+When a node is drained, its bound plain volumes move with their tasks (volumes/relocation.py). Tasks
+with pinned or slot volumes wait for the node, and those with per-node volumes use another copy.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from typing import TypeAlias
 
 from swarmpy.core.model.events import RecordEvent, node_event
 from swarmpy.core.model.task import is_live, occupies_slot
-from swarmpy.pb.objects_pb2 import Node, Task, Volume
+from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Task, Volume
 from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_NODE,
     VOLUME_SCOPE_PINNED,
@@ -70,14 +72,39 @@ class VolumeUse:
         return self.volume.made_like not in {"", self.source}
 
     @property
-    def is_unbound_pinned(self) -> bool:
-        """Whether this is an unbound pinned volume, whose first task decides the node for all."""
-        return self.declared.spec.scope == VOLUME_SCOPE_PINNED and not self.declared.node_ids
+    def awaits_first_task(self) -> bool:
+        """Whether this is a shared volume without a node, whose first task decides for all."""
+        declared = self.declared
+        is_shared = declared.spec.scope == VOLUME_SCOPE_PINNED or follows_tasks(declared)
+        return is_shared and not declared.node_ids
+
+
+def follows_tasks(volume: Volume) -> bool:
+    """Return whether this is a bound plain volume, which moves when its tasks have to."""
+    return volume.binding == VOLUME_BINDING_BOUND
+
+
+def is_per_node(volume: Volume) -> bool:
+    """Return whether each node that uses the volume has its own copy."""
+    return volume.spec.scope == VOLUME_SCOPE_NODE and not follows_tasks(volume)
 
 
 def is_bound(volume: Volume) -> bool:
     """Return whether the volume, and with it its tasks, is bound to one node."""
-    return volume.spec.scope != VOLUME_SCOPE_NODE and bool(volume.node_ids)
+    return not is_per_node(volume) and bool(volume.node_ids)
+
+
+def engine_name(volume: Volume) -> str:
+    """Return the name of a volume on its nodes.
+
+    A volume of scope node keeps its own name, as in Swarm. Other volumes are unique in the swarm
+    and get their id as a suffix, so that there are no collisions between nodes that share an engine
+    or with an earlier volume of the same name. A change of scope does not change the name.
+    """
+    if volume.engine_name:
+        return volume.engine_name
+    is_plain = volume.spec.scope == VOLUME_SCOPE_NODE
+    return volume.spec.name if is_plain else f"{volume.spec.name}.{volume.id}"
 
 
 def has_external_storage(volume: Volume) -> bool:
@@ -292,7 +319,8 @@ def local_data_warnings(
         f"{services} would start with an empty volume {name} on another node"
         for name, services in volumes_empty_elsewhere(remaining, tasks).items()
     ]
-    if names := sorted(volume.spec.name for volume in remaining if is_bound(volume)):
+    staying = (volume for volume in remaining if is_bound(volume) and not follows_tasks(volume))
+    if names := sorted(volume.spec.name for volume in staying):
         warnings.insert(
             0, f"tasks that use {', '.join(names)} wait until this node is active again"
         )
@@ -313,11 +341,12 @@ def volumes_empty_elsewhere(volumes: Iterable[Volume], tasks: Iterable[Task]) ->
         for source in mounted_volumes(task.spec):
             volume = by_id.get(task.volumes.get(source, ""))
             is_undeclared = source not in task.volumes
-            if is_undeclared or (volume is not None and _is_node_local(volume.spec)):
+            if is_undeclared or (volume is not None and _is_node_local(volume)):
                 users.setdefault(source, set()).add(task.service_name)
     return {name: " and ".join(sorted(services)) for name, services in sorted(users.items())}
 
 
-def _is_node_local(spec: VolumeSpec) -> bool:
+def _is_node_local(volume: Volume) -> bool:
+    spec = volume.spec
     is_shared = spec.driver not in {"", "local"} or spec.options.get("type") in SHARED_MOUNT_TYPES
-    return spec.scope == VOLUME_SCOPE_NODE and not is_shared
+    return is_per_node(volume) and not is_shared

@@ -97,7 +97,7 @@ def _placements(
             yield placed
             if isinstance(placed, AssignTask):
                 for use in volume_uses(ready[placed.task_id], find):
-                    if use.is_unbound_pinned:
+                    if use.awaits_first_task:
                         pinned[use.name] = _bound_to(use.declared, placed.node_id)
         if len(pinned) == before:
             break

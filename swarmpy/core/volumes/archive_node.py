@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping
 
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready, is_schedulable
-from swarmpy.core.model.volumes import is_bound, is_slot_volume, nonlocal_data_reason
+from swarmpy.core.model.volumes import is_bound, is_per_node, is_slot_volume, nonlocal_data_reason
 from swarmpy.errors import Ambiguous, WrongState
 from swarmpy.pb.objects_pb2 import Node, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_SLOT
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 
 Nodes = Mapping[str, Node]
 """The members of the swarm, by id."""
@@ -19,7 +19,7 @@ def backup_node(volume: Volume, nodes: Nodes, requested: Node | None) -> Node:
     """Return the node to back up. Raises WrongState or Ambiguous."""
     _check_volume(volume, "back up")
     node = _holder(volume, nodes, requested)
-    if node is None and volume.spec.scope == VOLUME_SCOPE_NODE:
+    if node is None and is_per_node(volume):
         node = requested  # the engine's volume can be older than the declaration
     if node is None:
         raise WrongState(
@@ -58,7 +58,7 @@ def restore_node(
     )
     if not usable:
         raise WrongState(f"no node is available for volume {name!r}", remedy="swarmpy node ls")
-    if len(usable) > 1 and (has_constraints or volume.spec.scope == VOLUME_SCOPE_NODE):
+    if len(usable) > 1 and (has_constraints or is_per_node(volume)):
         raise Ambiguous(
             f"volume {name!r} is on no node, and its tasks may not run where it is restored",
             remedy=f"add --node with the node that they will run on: {_names(usable)}",

@@ -18,6 +18,7 @@ from swarmpy.core.model.service import desired_slots, is_stateful
 from swarmpy.core.model.task import has_node, is_live, should_run
 from swarmpy.core.model.volumes import (
     VolumeLookup,
+    engine_name,
     has_external_storage,
     is_kept,
     mounted_volumes,
@@ -257,7 +258,8 @@ def _check_no_data(group: _Group, target: Node, state: ClusterState) -> None:
         if target.id in volume.candidate_node_ids:
             raise AlreadyExists(
                 f"node {where} already has data of volume {name!r}, which a move never overwrites",
-                remedy=f"use it with swarmpy volume reattach, or remove {name}.{volume.id} there",
+                remedy="use that data with swarmpy volume reattach; or, if it is outdated and "
+                f"can be lost, run on {where}: docker volume rm {engine_name(volume)}",
             )
 
 

@@ -50,13 +50,12 @@ from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
 from swarmpy.core.model.service import NO_STACK, resize
 from swarmpy.core.model.task import is_serving, is_valid_transition
-from swarmpy.core.model.volumes import VolumeLookup, is_held, new_volume, volume_uses
+from swarmpy.core.model.volumes import VolumeLookup, is_held, is_per_node, new_volume, volume_uses
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
 from swarmpy.core.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
 from swarmpy.manager.queries.service_revisions import revert_to_revision
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_PENDING,
@@ -103,7 +102,7 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
         assert row is not None, "it is in the view"
         tx.volumes.check(row.id)  # it may be reattached before this transaction is applied
         holders = row.node_ids or row.candidate_node_ids
-        if row.spec.scope != VOLUME_SCOPE_NODE and holders and node_id not in holders:
+        if not is_per_node(row) and holders and node_id not in holders:
             return False
         _bind_volume(tx, row, use.declared.id, task, node_id)
         claimed[use.source] = row.id

@@ -15,7 +15,7 @@ from swarmpy.core.allocator.volume_reattach import reattach
 from swarmpy.core.container.volume_archive import EXPORT, IMPORT, RESTORE_PREFIX
 from swarmpy.core.model.events import node_display_name, task_name, volume_event
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.model.volumes import mounted_volumes
+from swarmpy.core.model.volumes import is_per_node, mounted_volumes
 from swarmpy.core.volumes.archive_node import backup_node, restore_node
 from swarmpy.core.volumes.hold import writers
 from swarmpy.errors import (
@@ -35,7 +35,6 @@ from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
 from swarmpy.manager.volumes.holds import Hold, hold_volume
 from swarmpy.pb.objects_pb2 import Node, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 from swarmpy.pb.volume_archive_pb2 import (
     VOLUME_ARCHIVE_PHASE_COPYING,
     VOLUME_ARCHIVE_PHASE_DONE,
@@ -94,7 +93,7 @@ class VolumeArchives:
         view = await ctx.read()
         row = _find(view, reference)
         node = choose(view, row)
-        only_on = node.id if row.spec.scope == VOLUME_SCOPE_NODE else ""
+        only_on = node.id if is_per_node(row) else ""
         kind = EXPORT if purpose == "backup" else IMPORT
         async with (
             self._leader_state().transfers.open(node.id, kind, row.id) as stream,
@@ -210,7 +209,7 @@ class _Session:
         """Raise Unavailable if a bound volume has changed its node since it was chosen."""
         row = self._ctx.store.view.volumes.get(before.id)
         is_elsewhere = row.node_ids not in (before.node_ids, [self._node.id])
-        if row.spec.scope != VOLUME_SCOPE_NODE and is_elsewhere:
+        if not is_per_node(row) and is_elsewhere:
             raise Unavailable(
                 f"volume {row.spec.name!r} has just changed its node", remedy="repeat the command"
             )
@@ -232,7 +231,7 @@ class _Session:
         apply_actions(tx, [volume_event(row, "VolumeRestored", message)], ctx.ids, ctx.now_ms)
         if node.id in row.node_ids:
             return
-        if row.spec.scope == VOLUME_SCOPE_NODE:
+        if is_per_node(row):
             with tx.volumes.edit(row.id) as volume:
                 volume.node_ids.append(node.id)
             return
