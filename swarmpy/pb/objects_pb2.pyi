@@ -142,6 +142,26 @@ EVENT_LEVEL_NORMAL: EventLevel.ValueType  # 0
 EVENT_LEVEL_WARNING: EventLevel.ValueType  # 1
 Global___EventLevel: _TypeAlias = EventLevel  # noqa: Y015
 
+class _ReclaimPolicy:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _ReclaimPolicyEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReclaimPolicy.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    RECLAIM_POLICY_UNSPECIFIED: _ReclaimPolicy.ValueType  # 0
+    """retain if it has the label swarmpy.io/reclaim-policy=Retain"""
+    RECLAIM_POLICY_RETAIN: _ReclaimPolicy.ValueType  # 1
+    RECLAIM_POLICY_DELETE: _ReclaimPolicy.ValueType  # 2
+
+class ReclaimPolicy(_ReclaimPolicy, metaclass=_ReclaimPolicyEnumTypeWrapper):
+    """What happens to a volume when its claim or namespace is deleted."""
+
+RECLAIM_POLICY_UNSPECIFIED: ReclaimPolicy.ValueType  # 0
+"""retain if it has the label swarmpy.io/reclaim-policy=Retain"""
+RECLAIM_POLICY_RETAIN: ReclaimPolicy.ValueType  # 1
+RECLAIM_POLICY_DELETE: ReclaimPolicy.ValueType  # 2
+Global___ReclaimPolicy: _TypeAlias = ReclaimPolicy  # noqa: Y015
+
 class _VolumeBinding:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -2151,6 +2171,7 @@ class Volume(_message.Message):
     IMPLICIT_FIELD_NUMBER: _builtins.int
     IDENTITY_FIELD_NUMBER: _builtins.int
     MISSING_FIELD_NUMBER: _builtins.int
+    CLAIM_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2195,6 +2216,8 @@ class Volume(_message.Message):
     def move(self) -> _volume_move_pb2.VolumeMove: ...
     @_builtins.property
     def copies(self) -> _containers.RepeatedCompositeFieldContainer[_volume_move_pb2.VolumeCopy]: ...
+    @_builtins.property
+    def claim(self) -> Global___ClaimState: ...
     def __init__(
         self,
         *,
@@ -2220,14 +2243,59 @@ class Volume(_message.Message):
         implicit: _builtins.bool = ...,
         identity: _builtins.str = ...,
         missing: _builtins.str = ...,
+        claim: Global___ClaimState | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["hold", b"hold", "move", b"move", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim", "hold", b"hold", "move", b"move", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "created_at_ms", b"created_at_ms", "engine_name", b"engine_name", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "identity", b"identity", "implicit", b"implicit", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "created_at_ms", b"created_at_ms", "engine_name", b"engine_name", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "identity", b"identity", "implicit", b"implicit", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Volume: _TypeAlias = Volume  # noqa: Y015
+
+@_typing.final
+class ClaimState(_message.Message):
+    """What a volume gets from its Kubernetes claim, StorageClass and PersistentVolume."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RECLAIM_POLICY_FIELD_NUMBER: _builtins.int
+    RELEASED_FIELD_NUMBER: _builtins.int
+    CONSTRAINTS_FIELD_NUMBER: _builtins.int
+    STORAGE_CLASS_FIELD_NUMBER: _builtins.int
+    HAS_CLAIM_REF_FIELD_NUMBER: _builtins.int
+    AWAITS_BINDING_FIELD_NUMBER: _builtins.int
+    reclaim_policy: Global___ReclaimPolicy.ValueType
+    released: _builtins.bool
+    """its claim was deleted; the data is kept for a claim of the same name"""
+    storage_class: _builtins.str
+    has_claim_ref: _builtins.bool
+    """the stored PersistentVolume has named this claim in its claimRef"""
+    awaits_binding: _builtins.bool
+    """Templates only: a task waits until the Kubernetes controller has created its volume, which
+    may be a PersistentVolume.
+    """
+    @_builtins.property
+    def constraints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the nodeAffinity; ignored once the volume is bound to a node"""
+
+    def __init__(
+        self,
+        *,
+        reclaim_policy: Global___ReclaimPolicy.ValueType = ...,
+        released: _builtins.bool = ...,
+        constraints: _abc.Iterable[_builtins.str] | None = ...,
+        storage_class: _builtins.str = ...,
+        has_claim_ref: _builtins.bool = ...,
+        awaits_binding: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_binding", b"awaits_binding", "constraints", b"constraints", "has_claim_ref", b"has_claim_ref", "reclaim_policy", b"reclaim_policy", "released", b"released", "storage_class", b"storage_class"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ClaimState: _TypeAlias = ClaimState  # noqa: Y015
 
 @_typing.final
 class LoadBalancer(_message.Message):

@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
+from swarmpy.core.model.claims import persistent_volume_name
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes_index import index_terms
 from swarmpy.core.model.kubernetes_object import key_of
@@ -182,6 +183,9 @@ SCHEMAS: tuple[Schema, ...] = (
         Volume,
         {
             "name": names_of,
+            "persistent_volume": lambda volume: tuple(
+                filter(None, [persistent_volume_name(volume)])
+            ),
             "stack_id": _STACK,
             "service_id": lambda volume: (volume.service_id,),
             "node_id": lambda volume: tuple(volume.node_ids),

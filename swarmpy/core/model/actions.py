@@ -224,6 +224,13 @@ class RemoveVolume:
 
 
 @dataclass(frozen=True, slots=True)
+class ReleaseVolume:
+    """Keep a volume whose claim is deleted, for a new claim of the same name."""
+
+    volume_id: str
+
+
+@dataclass(frozen=True, slots=True)
 class SetVolumeNodes:
     """Set the node of a pinned or slot volume, and the other nodes that hold its data."""
 
@@ -299,6 +306,7 @@ Action: TypeAlias = (
     | CreateRun
     | RecordSchedule
     | RemoveVolume
+    | ReleaseVolume
     | SetVolumeNodes
     | SetVolumeHold
     | SetVolumeMove

@@ -211,6 +211,9 @@ def new_volume(use: VolumeUse, task: Task) -> Volume:
     )
     volume.spec.CopyFrom(use.declared.spec)
     volume.spec.name = use.name
+    if use.declared.HasField("claim"):
+        volume.claim.CopyFrom(use.declared.claim)
+        volume.claim.awaits_binding = False
     return volume
 
 
@@ -224,6 +227,8 @@ class VolumeAffinity:
     """The names of the bound volumes, or "" if none is bound yet."""
     drivers: tuple[str, ...] = ()
     """The volume drivers that the node's engine needs, other than the built-in one."""
+    node_affinity: tuple[str, ...] = ()
+    """The placement constraints of their PersistentVolumes."""
     conflict: str = ""
     """Why no node can satisfy the volumes."""
 
@@ -233,6 +238,7 @@ class VolumeAffinity:
         task.volume_drivers.extend(self.drivers)
         if self.node_id:
             task.node_id, task.bound_by = self.node_id, self.bound_by
+        task.volume_constraints.extend(self.node_affinity)
 
 
 NO_AFFINITY = VolumeAffinity()
@@ -246,7 +252,7 @@ def volume_affinity_of(task: Task, used: list[VolumeUse]) -> VolumeAffinity:
             return VolumeAffinity(conflict=reason)
     bound = [use for use in used if use.node_id]
     if not bound:
-        return VolumeAffinity(drivers=drivers)
+        return VolumeAffinity(drivers=drivers, node_affinity=node_affinity_of(used))
     first = bound[0]
     for use in bound:
         if use.node_id != first.node_id:
@@ -260,7 +266,14 @@ def volume_affinity_of(task: Task, used: list[VolumeUse]) -> VolumeAffinity:
             conflict=f"volume {first.name} is on node {first.node_id}, and this task must run on "
             f"node {task.node_id}; use volume scope node, or do not use global mode"
         )
-    return VolumeAffinity(first.node_id, ", ".join(use.name for use in bound), drivers)
+    names = ", ".join(use.name for use in bound)
+    return VolumeAffinity(first.node_id, names, drivers, node_affinity_of(used))
+
+
+def node_affinity_of(used: Iterable[VolumeUse]) -> tuple[str, ...]:
+    """Return the nodeAffinity of the volumes. One that is bound to a node stays there."""
+    unbound = (use.volume for use in used if use.volume is not None and not use.node_id)
+    return tuple(dict.fromkeys(text for volume in unbound for text in volume.claim.constraints))
 
 
 def _unavailable_reason(use: VolumeUse) -> str:
@@ -270,6 +283,8 @@ def _unavailable_reason(use: VolumeUse) -> str:
             f"volume {use.name} belongs to another service; rename volume {use.source} or this "
             "service"
         )
+    if use.volume is None and use.declared.claim.awaits_binding:
+        return f"its claim from the template {use.source} is not bound yet (kubectl get pv)"
     if use.volume is not None and is_held(use.volume):
         return (
             f"volume {use.name} is held for a {use.volume.hold.purpose}; the task starts when "

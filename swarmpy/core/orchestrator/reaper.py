@@ -22,10 +22,12 @@ from swarmpy.core.model.actions import (
     Decision,
     DeleteRow,
     DeleteTask,
+    ReleaseVolume,
     RemoveVolume,
     SetDesiredState,
     batch_steps,
 )
+from swarmpy.core.model.claims import outlives_claim
 from swarmpy.core.model.file_versions import config_references, family_of, secret_references
 from swarmpy.core.model.job_status import failures_to_retain
 from swarmpy.core.model.references import task_spec
@@ -66,7 +68,7 @@ def reap_volume(
         if any(node_id in nodes for node_id in holders):
             return NO_ACTION
         return Decision((DeleteRow("volumes", volume.id),))
-    if not is_slot_volume(volume):
+    if not is_slot_volume(volume) or volume.claim.released:
         return NO_ACTION
     if service is None:
         should_remove = volume.spec.when_deleted == VOLUME_RETENTION_DELETE
@@ -74,7 +76,11 @@ def reap_volume(
         should_remove = volume.spec.when_scaled == VOLUME_RETENTION_DELETE and _is_scaled_away(
             volume, service, tasks
         )
-    return Decision((RemoveVolume(volume.id),)) if should_remove else NO_ACTION
+    if not should_remove:
+        return NO_ACTION
+    return Decision(
+        (ReleaseVolume(volume.id) if outlives_claim(volume) else RemoveVolume(volume.id),)
+    )
 
 
 def _is_scaled_away(volume: Volume, service: Service, tasks: Iterable[Task]) -> bool:

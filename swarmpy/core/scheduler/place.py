@@ -98,7 +98,8 @@ def _group_key(task: Task) -> tuple[object, ...]:
     if not task.service_id:
         return (task.id,)
     ports = host_ports(task.ports) if task.ports else None
-    return (task.service_id, task.spec_version, task.node_id, task.bound_by, ports)
+    constraints = tuple(task.volume_constraints) if task.volume_constraints else None
+    return (task.service_id, task.spec_version, task.node_id, task.bound_by, ports, constraints)
 
 
 class FeasibilityCache:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
 
+from swarmpy.core.model.claims import BOUND_LABEL
 from swarmpy.core.model.volumes import VolumeLookup, invalid_slot_mounts
 from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict
 from swarmpy.pb.objects_pb2 import Volume
@@ -12,8 +13,6 @@ from swarmpy.pb.specs_pb2 import ServiceSpec, VolumeSpec
 
 IMMUTABLE_FIELDS = ("driver", "options", "scope")
 """Fields that determine where the data is stored, and cannot change while the volume exists."""
-BOUND_LABEL = "swarmpy.io/persistent-volume"
-"""On the volume of a Kubernetes claim: the name of the PersistentVolume that it is bound to."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarmpy.core.model.claims import BOUND_LABEL
 from swarmpy.core.model.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes_object import Object, key_of
 from swarmpy.core.model.labels import selects
-from swarmpy.core.stack.volumes import BOUND_LABEL
 from swarmpy.kubernetes.controllers.stored import content, decoded, default_class, native_name
 from swarmpy.kubernetes.decode.classes import NO_PROVISIONER
 from swarmpy.kubernetes.machinery.quantity import parse_quantity

@@ -30,6 +30,7 @@ from swarmpy.core.model.actions import (
     Evict,
     Nominate,
     RecordSchedule,
+    ReleaseVolume,
     RemoveService,
     RemoveVolume,
     SetDesiredState,
@@ -50,7 +51,16 @@ from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
 from swarmpy.core.model.service import NO_STACK, resize
 from swarmpy.core.model.task import is_serving, is_valid_transition
-from swarmpy.core.model.volumes import VolumeLookup, is_held, is_per_node, new_volume, volume_uses
+from swarmpy.core.model.volumes import (
+    VolumeLookup,
+    is_held,
+    is_per_node,
+    is_slot_volume,
+    names_of,
+    new_volume,
+    node_affinity_of,
+    volume_uses,
+)
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
 from swarmpy.core.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
@@ -86,9 +96,12 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
         return True
     if any(use.volume is not None and is_held(use.volume) for use in used):
         return False
+    if not set(node_affinity_of(used)) <= set(task.volume_constraints):
+        return False  # a claim got its PersistentVolume after the task was allocated
     claimed: dict[str, str] = {}
     for use in used:
-        if use.has_name_conflict or (use.volume is None and _is_service_removing(tx, task)):
+        needs_claim = use.volume is None or use.volume.claim.released
+        if use.has_name_conflict or (needs_claim and _is_service_removing(tx, task)):
             return False
         tx.volumes.check(use.declared.id)
         if use.volume is None:
@@ -104,7 +117,7 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
         holders = row.node_ids or row.candidate_node_ids
         if not is_per_node(row) and holders and node_id not in holders:
             return False
-        _bind_volume(tx, row, use.declared.id, task, node_id)
+        _bind_volume(tx, row, use.source, task, node_id)
         claimed[use.source] = row.id
     task.volumes.update(claimed)
     return True
@@ -117,12 +130,18 @@ def _is_service_removing(tx: Transaction, task: Task) -> bool:
     return service is not None and service.removing
 
 
-def _bind_volume(tx: Transaction, row: Volume, declared_id: str, task: Task, node_id: str) -> None:
+def _bind_volume(tx: Transaction, row: Volume, source: str, task: Task, node_id: str) -> None:
     """Record a volume's node and its current owner, since its service may have been recreated."""
-    is_per_slot = row.id != declared_id
-    if node_id in row.node_ids and (not is_per_slot or row.service_id == task.service_id):
+    is_per_slot = is_slot_volume(row) and source not in names_of(row)
+    has_new_owner = row.claim.released or (is_per_slot and row.service_id != task.service_id)
+    if node_id in row.node_ids and not has_new_owner:
         return
     with tx.volumes.edit(row.id) as volume:
+        if row.claim.released and (template := volume_finder(tx.view)(source)) is not None:
+            volume.claim.released, volume.stack_id = False, template.stack_id
+            if is_per_slot:
+                volume.spec.when_deleted = template.spec.when_deleted
+                volume.spec.when_scaled = template.spec.when_scaled
         if not volume.node_ids and _may_ignore_sub_paths(tx, task, node_id):
             volume.has_sub_paths = False
         if node_id not in volume.node_ids:
@@ -165,6 +184,7 @@ def apply_actions(tx: Transaction, actions: Iterable[Action], ids: IdSource, now
                 AllocateBalancer()
                 | AllocateSubnet()
                 | AllocateVxlanId()
+                | ReleaseVolume()
                 | RemoveVolume()
                 | SetVolumeNodes()
                 | SetRevisionOutcome()
@@ -290,6 +310,7 @@ def _edit_other(
         AllocateBalancer
         | AllocateSubnet
         | AllocateVxlanId
+        | ReleaseVolume
         | RemoveVolume
         | SetVolumeNodes
         | SetRevisionOutcome
@@ -312,6 +333,9 @@ def _edit_other(
         case AllocateVxlanId(network_id, vxlan_id):
             with tx.networks.edit(network_id) as network:
                 network.vxlan_id = vxlan_id
+        case ReleaseVolume(volume_id):
+            with tx.volumes.edit(volume_id) as volume:
+                volume.claim.released = True
         case RemoveVolume(volume_id):
             with tx.volumes.edit(volume_id) as volume:
                 volume.removing = True

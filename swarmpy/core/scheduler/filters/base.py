@@ -76,7 +76,7 @@ class TaskRequirements:
             reserved.memory_bytes,
             reserved.disk_bytes,
             tuple(sorted(reserved.generic.items())),
-            tuple(placement.constraints),
+            (*placement.constraints, *task.volume_constraints),
             frozenset(platform_key(p.os, p.architecture) for p in placement.platforms),
             placement.max_replicas_per_node,
             host_ports(task.ports),
