@@ -193,7 +193,12 @@ def failure_since(replica: Replica, version: int) -> str:
 
 def _blocked(replicas: Replicas) -> str:
     has_no_node = replicas.lacks_tasks and not replicas.size
-    return replicas.service.allocation_error or ("no suitable node" if has_no_node else "")
+    service = replicas.service
+    return (
+        service.allocation_error
+        or service.volume_error
+        or ("no suitable node" if has_no_node else "")
+    )
 
 
 def _task_progress(replica: Replica, nodes: Mapping[str, Node]) -> TaskProgress:

@@ -2425,6 +2425,7 @@ class DeployStackResponse(_message.Message):
     INDEX_FIELD_NUMBER: _builtins.int
     FORECASTS_FIELD_NUMBER: _builtins.int
     KEPT_CONTENT_FIELD_NUMBER: _builtins.int
+    VOLUME_NOTES_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """identifies the stack's state after the call; a dry run leaves it unchanged"""
     kept_content: _builtins.bool
@@ -2439,6 +2440,10 @@ class DeployStackResponse(_message.Message):
     def forecasts(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskForecast]:
         """dry run only"""
 
+    @_builtins.property
+    def volume_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """dry run only: where the data of its volumes will be"""
+
     def __init__(
         self,
         *,
@@ -2448,10 +2453,11 @@ class DeployStackResponse(_message.Message):
         index: _builtins.int = ...,
         forecasts: _abc.Iterable[Global___TaskForecast] | None = ...,
         kept_content: _builtins.bool = ...,
+        volume_notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "forecasts", b"forecasts", "index", b"index", "kept_content", b"kept_content", "services", b"services", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "forecasts", b"forecasts", "index", b"index", "kept_content", b"kept_content", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -14,7 +14,7 @@ from swarmpy.core.model.kubernetes_index import index_terms
 from swarmpy.core.model.kubernetes_object import key_of
 from swarmpy.core.model.labels import first_label, label_strings
 from swarmpy.core.model.references import files_of, networks_of
-from swarmpy.core.model.volumes import names_of
+from swarmpy.core.model.volumes import mounted_volumes, names_of
 from swarmpy.core.routes.status import match_keys
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import (
@@ -114,6 +114,8 @@ SCHEMAS: tuple[Schema, ...] = (
             "cron_job_id": lambda service: (service.cron_job_id,) if service.cron_job_id else (),
             "file": lambda service: files_of((service.spec, service.previous_spec)),
             "network": lambda service: networks_of((service.spec, service.previous_spec)),
+            "volume": lambda service: tuple(mounted_volumes(service.spec.task)),
+            "has_volume_error": lambda service: ("yes",) if service.volume_error else (),
             "prioritized": lambda service: ("yes",) if service.spec.task.priority else (),
             "published": lambda service: {
                 str(port.published) for port in (*service.ports, *service.spec.endpoint.ports)

@@ -80,6 +80,15 @@ class UpdateFlags(ClusterFlags):
             help="Pod Security Standard for accounts, in namespaces without an enforce label.",
         ),
     ] = ""
+    per_node_volumes: Annotated[
+        bool | None,
+        typer.Option(
+            "--per-node-volumes/--no-per-node-volumes",
+            help="Give volumes without a scope a separate copy on each node, as Docker Swarm does, "
+            "instead of binding them to one node. A task can then start empty. Default: off.",
+            show_default=False,
+        ),
+    ] = None
     image_cleanup: Annotated[
         bool | None,
         typer.Option(
@@ -127,6 +136,8 @@ def update(flags: UpdateFlags) -> None:
         settings.rebalance.automatic = flags.rebalance
         settings.rebalance.moves_at_once = flags.rebalance_moves
     settings.default_pod_security = flags.default_pod_security
+    if flags.per_node_volumes is not None:
+        settings.per_node_volumes = flags.per_node_volumes
     if flags.cleanup_changes():
         settings.image_cleanup.SetInParent()
     changes = [field.name for field, _ in settings.ListFields()]

@@ -28,6 +28,7 @@ from swarmpy.cli.flags.stack import (
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import show_changes
+from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import show_services
@@ -200,6 +201,8 @@ def plan(
     differs = show_changes(response.changes)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
+    for note in response.volume_notes:
+        render.echo(escape_controls(note))
     if differs:
         index = response.index
         render.echo(

@@ -94,9 +94,11 @@ class VolumeFlags:
         typer.Option(
             metavar="node|pinned|slot",
             help="node: one volume on each node that needs it; pinned: a single volume in "
-            "the swarm; slot: one volume for each task of a stateful service.",
+            "the swarm; slot: one volume for each task of a stateful service. Default: bound to "
+            "the node of a service with one replica that writes to it, and otherwise as node.",
+            show_default=False,
         ),
-    ] = "node"
+    ] = ""
     driver: Annotated[str, typer.Option(help="Volume driver of the container engine.")] = "local"
     opt: Annotated[
         list[str],
@@ -141,7 +143,8 @@ def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: VolumeFl
         driver="" if flags.driver == "local" else flags.driver,
         options=pairs(flags.opt),
         labels=pairs(flags.label),
-        scope=parse_choice(SCOPES, flags.scope, "--scope"),
+        scope=parse_choice(SCOPES, flags.scope or "node", "--scope"),
+        per_node=flags.scope == "node",
         when_deleted=parse_choice(RETENTIONS, flags.when_deleted, "--when-deleted"),
         when_scaled=parse_choice(RETENTIONS, flags.when_scaled, "--when-scaled"),
     )

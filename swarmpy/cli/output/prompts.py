@@ -13,7 +13,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.core.model.volumes import is_bound, volumes_empty_elsewhere
+from swarmpy.core.model.volumes import follows_tasks, is_bound, volumes_empty_elsewhere
 from swarmpy.errors import InvalidInput, WrongState
 
 MAX_LINE_CHARS = 4096
@@ -72,7 +72,7 @@ def _warn_about_volumes(client: SyncClient, node: str) -> bool:
             f"volume {name} stays on {node}: on another node, {services} will start "
             "with an empty volume"
         )
-    bound = [summary for summary in found if is_bound(summary.volume)]
+    bound = [item for item in found if is_bound(item.volume) and not follows_tasks(item.volume)]
     for summary in bound:
         waiting = f": {', '.join(summary.tasks)} will be down until the node is active again"
         name = summary.volume.spec.name

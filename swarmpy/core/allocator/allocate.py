@@ -6,7 +6,7 @@ its first tasks are allocated in one transaction.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Interface
 
@@ -43,6 +43,9 @@ class AllocatorInput:
     pools: tuple[str, ...] = ()
     vxlan_ids: range = VXLAN_IDS
     find_volume: VolumeLookup = lambda _name: None
+    users_of: Callable[[str], Iterable[Service]] = lambda _name: ()
+    """Returns the services that mount a volume."""
+    tasks_of: Callable[[str], Iterable[Task]] = lambda _service_id: ()
     stranded_tasks: Iterable[Task] | None = None
     """The tasks with an address in a removed network. If not given, `tasks` are searched."""
     holdings: Holdings | None = None
@@ -83,7 +86,9 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
     addresses = AddressPools(subnet_of, state.held, holdings, "" if pods is None else pods.id)
     yield from allocate_virtual_addresses(state.services.values(), networks, addresses)
     yield from allocate_balancers(state.balancers, holders, networks, addresses)
-    affinities = VolumeAffinityResolver(state.tasks, state.find_volume)
+    affinities = VolumeAffinityResolver(
+        state.tasks, state.find_volume, state.users_of, state.tasks_of
+    )
     yield from allocate_tasks(state.new_tasks, networks, affinities, addresses)
 
 

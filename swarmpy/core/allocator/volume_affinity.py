@@ -1,12 +1,13 @@
 """Resolves the volume node affinity of new tasks before they are scheduled.
 
-An unbound pinned volume is bound to the node of its first task. Only one of its tasks is therefore
+A pinned or bound plain volume gets the node of its first task. Only one of its tasks is therefore
 scheduled at a time, and the others wait until that task has a node.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.task import occupies_slot
@@ -14,22 +15,36 @@ from swarmpy.core.model.volumes import (
     NO_AFFINITY,
     VolumeAffinity,
     VolumeLookup,
+    VolumeUse,
+    follows_tasks,
+    has_separate_copies,
     mounted_volumes,
     volume_affinity_of,
     volume_uses,
 )
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
 
 class VolumeAffinityResolver:
-    """Tracks where volumes are bound, and which task will bind each unbound pinned volume."""
+    """Tracks where volumes are bound, and which task will bind each that has no node."""
 
-    def __init__(self, tasks: Iterable[Task], find: VolumeLookup) -> None:
+    def __init__(
+        self,
+        tasks: Iterable[Task],
+        find: VolumeLookup,
+        users_of: Callable[[str], Iterable[Service]] = lambda _name: (),
+        tasks_of: Callable[[str], Iterable[Task]] = lambda _service_id: (),
+    ) -> None:
+        """`users_of` returns the services that mount a name, and `tasks_of` a service's tasks."""
         self._tasks = tasks
         self._find = find
+        self._users_of = users_of
+        self._tasks_of = tasks_of
         self._first: dict[str, Task] | None = None
         """Volume id -> the task that will bind it. Computed on first use."""
+        self._taken: dict[str, set[str]] = {}
+        """Service id -> the nodes that its tasks are on or prefer. Computed on first use."""
 
     def resolve(self, task: Task) -> VolumeAffinity:
         """Return a NEW task's affinity. A non-empty `conflict` is the reason it must wait."""
@@ -41,7 +56,7 @@ class VolumeAffinityResolver:
             return affinity
         unbound = [use for use in used if use.awaits_first_task]
         if not unbound:
-            return affinity
+            return replace(affinity, preferred_node_id=self._unused_copy(task, used))
         binding = self._binding_tasks()
         for use in unbound:
             first = binding.get(use.declared.id)
@@ -49,7 +64,33 @@ class VolumeAffinityResolver:
                 reason = f"volume {use.name} has no node until {task_name(first)} is scheduled"
                 return VolumeAffinity(conflict=reason)
         binding.update((use.declared.id, task) for use in unbound)
-        return affinity
+        return replace(affinity, constraints=self._shared_constraints(task, unbound))
+
+    def _shared_constraints(self, task: Task, unbound: Iterable[VolumeUse]) -> tuple[str, ...]:
+        """Return the constraints of the other services that mount these plain volumes."""
+        names = (use.name for use in unbound if follows_tasks(use.declared))
+        users = (service for name in names for service in self._users_of(name))
+        others = (service for service in users if service.id != task.service_id)
+        found = {text for service in others for text in service.spec.task.placement.constraints}
+        return tuple(sorted(found.difference(task.spec.placement.constraints)))
+
+    def _unused_copy(self, task: Task, used: Iterable[VolumeUse]) -> str:
+        """Return a node with a per-node volume of a task that has no predecessor, or ""."""
+        separate = (use.declared for use in used if has_separate_copies(use.declared))
+        copies = [node_id for volume in separate for node_id in reversed(volume.node_ids)]
+        if task.node_id or task.preferred_node_ids or not copies:
+            return ""
+        if task.service_id not in self._taken:
+            holders = filter(occupies_slot, self._tasks_of(task.service_id))
+            self._taken[task.service_id] = {
+                node_id
+                for other in holders
+                for node_id in (other.node_id, *other.preferred_node_ids)
+            }
+        taken = self._taken[task.service_id]
+        free = next((node_id for node_id in copies if node_id not in taken), "")
+        taken.add(free)
+        return free
 
     def _binding_tasks(self) -> dict[str, Task]:
         if self._first is None:

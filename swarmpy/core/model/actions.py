@@ -16,6 +16,7 @@ from swarmpy.pb.objects_pb2 import (
     Service,
     Task,
     VirtualAddress,
+    Volume,
 )
 from swarmpy.pb.specs_pb2 import BalancedPort
 from swarmpy.pb.types_pb2 import PortConfig, TaskState
@@ -232,12 +233,29 @@ class ReleaseVolume:
 
 @dataclass(frozen=True, slots=True)
 class SetVolumeNodes:
-    """Set the node of a pinned or slot volume, and the other nodes that hold its data."""
+    """Set the node of a bound volume, and the other nodes that hold its data."""
 
     volume_id: str
     node_id: str
     candidate_node_ids: tuple[str, ...]
     confirmed_at_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class BindVolume:
+    """Store a volume with a changed binding. It is created if its id is empty."""
+
+    volume: Volume
+    task_ids: tuple[str, ...]
+    """The tasks that have mounted it while it was not declared."""
+
+
+@dataclass(frozen=True, slots=True)
+class SetVolumeError:
+    """Record why a service's volume cannot move with it, or with "" clear that."""
+
+    service_id: str
+    error: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -308,6 +326,8 @@ Action: TypeAlias = (
     | RemoveVolume
     | ReleaseVolume
     | SetVolumeNodes
+    | BindVolume
+    | SetVolumeError
     | SetVolumeHold
     | SetVolumeMove
     | SetVolumeCopies

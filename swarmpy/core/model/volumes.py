@@ -19,9 +19,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from typing import TypeAlias
 
-from swarmpy.core.model.events import RecordEvent, node_event
+from swarmpy.core.model.events import RecordEvent, node_event, node_name, task_event
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Task, Volume
 from swarmpy.pb.specs_pb2 import (
@@ -42,6 +43,11 @@ from swarmpy.pb.volume_move_pb2 import (
 
 VolumeLookup: TypeAlias = Callable[[str], Volume | None]
 """Looks up a volume by name, ignoring volumes that are being removed."""
+VolumeById: TypeAlias = Callable[[str], Volume | None]
+
+
+def no_volume(_key: str) -> None:
+    """A lookup that finds nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +179,11 @@ def mounted_volumes(spec: TaskSpec) -> Iterator[str]:
                 yield mount.source
 
 
+def keeps_data_on_node(task: Task) -> bool:
+    """Return whether a task may have data on its node, in named or anonymous volumes."""
+    return task.status.has_anonymous_volumes or any(mounted_volumes(task.spec))
+
+
 def volume_uses(task: Task, find: VolumeLookup) -> list[VolumeUse]:
     """Return the declared volumes that a task uses. Only named tasks have slot volumes."""
     found = []
@@ -231,11 +242,21 @@ class VolumeAffinity:
     """The placement constraints of their PersistentVolumes."""
     conflict: str = ""
     """Why no node can satisfy the volumes."""
+    can_move: bool = False
+    """Whether all the bound volumes follow their tasks."""
+    constraints: tuple[str, ...] = ()
+    """Those of the other services that will have to run on the node that the task binds."""
+    preferred_node_id: str = ""
+    """A node that has a copy of a per-node volume which no task of the service uses."""
 
     def apply_to(self, task: Task) -> None:
         """Write these constraints into an unassigned task, where the scheduler reads them."""
         del task.volume_drivers[:]
         task.volume_drivers.extend(self.drivers)
+        task.volume_constraints[:] = self.constraints
+        task.resumes_on_node &= self.can_move and self.node_id in task.preferred_node_ids
+        if self.preferred_node_id:
+            task.preferred_node_ids.append(self.preferred_node_id)
         if self.node_id:
             task.node_id, task.bound_by = self.node_id, self.bound_by
         task.volume_constraints.extend(self.node_affinity)
@@ -266,8 +287,11 @@ def volume_affinity_of(task: Task, used: list[VolumeUse]) -> VolumeAffinity:
             conflict=f"volume {first.name} is on node {first.node_id}, and this task must run on "
             f"node {task.node_id}; use volume scope node, or do not use global mode"
         )
+    can_move = all(follows_tasks(use.declared) for use in bound)
     names = ", ".join(use.name for use in bound)
-    return VolumeAffinity(first.node_id, names, drivers, node_affinity_of(used))
+    return VolumeAffinity(
+        first.node_id, names, drivers, node_affinity=node_affinity_of(used), can_move=can_move
+    )
 
 
 def node_affinity_of(used: Iterable[VolumeUse]) -> tuple[str, ...]:
@@ -325,6 +349,31 @@ def nonlocal_data_reason(spec: VolumeSpec) -> str:
     return ""
 
 
+def empty_copy_warning(
+    task: Task, node_id: str, used: list[VolumeUse], find_node: Callable[[str], Node | None]
+) -> RecordEvent | None:
+    """Return a warning if a task that is assigned to a node leaves data behind on other nodes."""
+
+    def names(node_ids: Iterable[str]) -> str:
+        return ", ".join(node_name(find_node(key), key) for key in islice(node_ids, 5))
+
+    for volume in (use.declared for use in used if has_separate_copies(use.declared)):
+        if volume.node_ids and node_id not in volume.node_ids:
+            message = (
+                f"starts on {names([node_id])} with a new, empty copy of volume "
+                f"{volume.spec.name}; the existing data is on {names(volume.node_ids)}"
+            )
+            return task_event(task, "EmptyVolume", message, warning=True)
+    has_unknown = not used or len(used) < sum(1 for _ in mounted_volumes(task.spec))
+    if has_unknown and task.preferred_node_ids and node_id not in task.preferred_node_ids:
+        message = (
+            f"starts on {names([node_id])}, where its local volumes do not have the data that its "
+            f"predecessor wrote on {names(task.preferred_node_ids)}"
+        )
+        return task_event(task, "EmptyVolume", message, warning=True)
+    return None
+
+
 def local_data_warnings(
     node: Node, volumes: Iterable[Volume], tasks: Iterable[Task]
 ) -> Iterator[RecordEvent]:
@@ -356,12 +405,13 @@ def volumes_empty_elsewhere(volumes: Iterable[Volume], tasks: Iterable[Task]) ->
         for source in mounted_volumes(task.spec):
             volume = by_id.get(task.volumes.get(source, ""))
             is_undeclared = source not in task.volumes
-            if is_undeclared or (volume is not None and _is_node_local(volume)):
+            if is_undeclared or (volume is not None and has_separate_copies(volume)):
                 users.setdefault(source, set()).add(task.service_name)
     return {name: " and ".join(sorted(services)) for name, services in sorted(users.items())}
 
 
-def _is_node_local(volume: Volume) -> bool:
+def has_separate_copies(volume: Volume) -> bool:
+    """Return whether a task that changes its node finds other data in the volume."""
     spec = volume.spec
     is_shared = spec.driver not in {"", "local"} or spec.options.get("type") in SHARED_MOUNT_TYPES
     return is_per_node(volume) and not is_shared

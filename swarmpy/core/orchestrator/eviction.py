@@ -43,7 +43,13 @@ from swarmpy.core.model.task import (
     occupies_slot,
     should_run,
 )
-from swarmpy.core.model.volumes import mounted_volumes
+from swarmpy.core.model.volumes import (
+    VolumeById,
+    follows_tasks,
+    is_bound,
+    mounted_volumes,
+    no_volume,
+)
 from swarmpy.core.orchestrator.disruption import RemainingBudget
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import successor
@@ -165,11 +171,15 @@ class EvictionCause:
 
 
 def eviction_steps(
-    service: Service, slots: Iterable[Slot], nodes: Mapping[str, Node], now_ms: int
+    service: Service,
+    slots: Iterable[Slot],
+    nodes: Mapping[str, Node],
+    now_ms: int,
+    find_volume: VolumeById = no_volume,
 ) -> Iterator[tuple[Action, ...]]:
     """Yield a step for each task to evict now. `slots` must be all the desired slots."""
     kept = list(slots)
-    due = list(_pending_evictions(kept, nodes, now_ms))
+    due = list(_pending_evictions(kept, nodes, now_ms, find_volume))
     if not due:
         return
     budget = RemainingBudget.of(service, kept)
@@ -212,7 +222,7 @@ def _create_replacement(slot: Slot, task: Task) -> Action:
 
 
 def _pending_evictions(
-    slots: Iterable[Slot], nodes: Mapping[str, Node], now_ms: int
+    slots: Iterable[Slot], nodes: Mapping[str, Node], now_ms: int, find_volume: VolumeById
 ) -> Iterator[tuple[Slot, Task, EvictionCause]]:
     """Yield the tasks that must or should leave their nodes, each with the cause."""
     causes: dict[tuple[str, int], EvictionCause | None] = {}
@@ -223,9 +233,22 @@ def _pending_evictions(
             key = (task.node_id, task.spec_version)
             if key not in causes:
                 causes[key] = _node_cause(task, nodes.get(task.node_id), now_ms)
-            cause = causes[key] or _requested_cause(task)
-            if cause is not None:
+            cause = causes[key]
+            if cause is not None and _stays_with_data(task, nodes.get(task.node_id), find_volume):
+                cause = None
+            if (cause := cause or _requested_cause(task)) is not None:
                 yield slot, task, cause
+
+
+def _stays_with_data(task: Task, node: Node | None, find_volume: VolumeById) -> bool:
+    """Return whether a task stays on a node that it would otherwise have to leave.
+
+    A task with a bound volume cannot be replaced while its node is down, and may still be running.
+    If its volumes are plain ones, their move takes it away (volumes/relocation.py).
+    """
+    rows = filter(None, map(find_volume, task.volumes.values()))
+    bound = [volume for volume in rows if is_bound(volume) and not volume.removing]
+    return node is not None and bool(bound) and (is_down(node) or all(map(follows_tasks, bound)))
 
 
 def _node_cause(task: Task, node: Node | None, now_ms: int) -> EvictionCause | None:

@@ -37,6 +37,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import is_live, should_run
+from swarmpy.core.model.volumes import VolumeById, no_volume
 from swarmpy.core.orchestrator.eviction import eviction_steps, next_taint_eviction_ms
 from swarmpy.core.orchestrator.global_mode import fill_node_slots, tasks_to_stop
 from swarmpy.core.orchestrator.reaper import removal_steps
@@ -60,6 +61,7 @@ def reconcile(
     now_ms: int,
     *,
     may_start: bool = True,
+    find_volume: VolumeById = no_volume,
 ) -> Decision:
     """Return the actions that advance the job. `tasks` are all its tasks, and `nodes` all nodes.
 
@@ -79,6 +81,9 @@ def reconcile(
         chain(
             removal_steps(task for task in all_tasks if not is_current_version(service, task)),
             _record_status(service, status),
+            ()
+            if status.state == JOB_STATE_FAILED
+            else _evict(service, slots, nodes, now_ms, find_volume),
             _advance(service, status, slots, nodes, now_ms),
             start_steps(current_tasks, nodes, now_ms),
         ),
@@ -109,7 +114,6 @@ def _advance(
     if status.state == JOB_STATE_FAILED:
         yield from _stop(slots)
         return
-    yield from _evict(service, slots, nodes, now_ms)
     ends_once = bool(service.cron_job_id) or mode_of(service) == REPLICATED_JOB
     is_final = status.state == JOB_STATE_COMPLETE and ends_once
     if status.started_at_ms and not is_final and can_create_tasks(service):
@@ -142,7 +146,11 @@ def _fill(
 
 
 def _evict(
-    service: Service, slots: list[Slot], nodes: Mapping[str, Node], now_ms: int
+    service: Service,
+    slots: list[Slot],
+    nodes: Mapping[str, Node],
+    now_ms: int,
+    find_volume: VolumeById,
 ) -> Iterator[tuple[Action, ...]]:
     """Yield the steps that evict tasks from unsuitable nodes and remove those of dropped slots."""
     if mode_of(service) == REPLICATED_JOB:
@@ -151,7 +159,7 @@ def _evict(
             if slot.number > completions and slot.is_live:
                 yield from removal_steps(slot.tasks)
         kept = (slot for slot in slots if slot.number <= completions)
-        yield from eviction_steps(service, kept, nodes, now_ms)
+        yield from eviction_steps(service, kept, nodes, now_ms, find_volume)
         return
     for slot in slots:
         node = nodes.get(slot.node_id)

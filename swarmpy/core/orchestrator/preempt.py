@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from swarmpy.core.model.actions import Action, Decision, Evict, Nominate, batch_steps
 from swarmpy.core.model.service import REPLICATED, REPLICATED_JOB, mode_of
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
-from swarmpy.core.model.volumes import mounted_volumes
+from swarmpy.core.model.volumes import keeps_data_on_node
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.pipeline import (
     NODE_FILTERS,
@@ -88,7 +88,7 @@ class _Preemptor:
         self._preemptible: dict[str, list[Task]] = {node_id: [] for node_id in self._node_infos}
         for task in staying:
             service = services.get(task.service_id)
-            has_data = any(mounted_volumes(task.spec))
+            has_data = keeps_data_on_node(task)
             is_movable = (
                 service is not None and mode_of(service) in PREEMPTIBLE_MODES and not has_data
             )

@@ -20,7 +20,7 @@ from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.node import is_schedulable
 from swarmpy.core.model.service import REPLICATED, SETTLED_ROLLOUT_STATES, mode_of
 from swarmpy.core.model.task import is_live, is_serving, occupies_slot
-from swarmpy.core.model.volumes import mounted_volumes
+from swarmpy.core.model.volumes import keeps_data_on_node
 from swarmpy.core.scheduler.constraint import value_of
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
@@ -90,7 +90,7 @@ def _balance_service(
 
 def _is_tied(task: Task) -> bool:
     """Return whether a required affinity or a volume ties the task to its node."""
-    return has_required_affinity(task) or any(mounted_volumes(task.spec))
+    return has_required_affinity(task) or keeps_data_on_node(task)
 
 
 def _crowding(task: Task, node_infos: Mapping[str, NodeInfo]) -> tuple[int, ...]:

@@ -14,6 +14,7 @@ from itertools import chain, count, islice
 
 from swarmpy.core.model.actions import Action, CreateTask, Decision, batch_steps
 from swarmpy.core.model.slots import Slot, SlotKey, occupied_slots
+from swarmpy.core.model.volumes import VolumeById, no_volume
 from swarmpy.core.orchestrator.eviction import (
     eviction_steps,
     next_surge_deadline_ms,
@@ -31,6 +32,7 @@ def reconcile(
     now_ms: int,
     *,
     may_start: bool = True,
+    find_volume: VolumeById = no_volume,
 ) -> Decision:
     """Return the actions that bring `service` to its desired replica count.
 
@@ -49,7 +51,7 @@ def reconcile(
     return batch_steps(
         chain(
             (step for slot in surplus for step in removal_steps(slot.tasks)),
-            eviction_steps(service, kept, nodes, now_ms),
+            eviction_steps(service, kept, nodes, now_ms, find_volume),
             _fill(service, occupied, desired - len(occupied)) if may_fill else (),
         ),
         requeue_at_ms=min(

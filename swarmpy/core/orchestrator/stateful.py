@@ -15,7 +15,7 @@ Source: Kubernetes, StatefulSet, deployment and scaling guarantees.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
 from swarmpy.core.model.service import (
@@ -26,12 +26,13 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import has_completed, is_live, occupies_slot
+from swarmpy.core.model.volumes import VolumeById, no_volume
 from swarmpy.core.orchestrator.eviction import eviction_steps, next_taint_eviction_ms
 from swarmpy.core.orchestrator.reaper import removal_steps
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current, new_task, successor
 from swarmpy.pb.objects_pb2 import Node, Service, Task
-from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_SHUTDOWN
+from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
 
 def reconcile(
@@ -41,12 +42,12 @@ def reconcile(
     now_ms: int,
     *,
     may_start: bool = True,
-    bound: Collection[str] = (),
+    find_volume: VolumeById = no_volume,
 ) -> Decision:
     """Return the actions that bring `service` to its desired slots.
 
-    `tasks` are all of its tasks, and `nodes` must include their nodes. `bound` holds the ids of the
-    tasks whose data is on their node. No slot is filled unless `may_start` is true.
+    `tasks` are all of its tasks, and `nodes` must include their nodes. No slot is filled unless
+    `may_start` is true.
     """
     all_tasks = list(tasks)
     if service.removing:
@@ -54,12 +55,11 @@ def reconcile(
     slots = {slot.number: slot for slot in slots_of(all_tasks)}
     desired = desired_slots(service)
     kept = [slots[number] for number in desired if number in slots and slots[number].holders]
-    movable = [slot for slot in kept if not _is_bound_to_down_node(slot, nodes, bound)]
     may_fill = may_start and can_create_tasks(service)
     return batch_steps(
         (
             *_scale_down(service, [slot for slot in slots.values() if slot.number not in desired]),
-            *eviction_steps(service, movable, nodes, now_ms),
+            *eviction_steps(service, kept, nodes, now_ms, find_volume),
             *(_fill(service, slots) if may_fill else ()),
         ),
         requeue_at_ms=next_taint_eviction_ms(kept, nodes, now_ms),
@@ -116,11 +116,3 @@ def _is_ready(service: Service, slot: Slot) -> bool:
     return slot.is_available or any(
         has_completed(task) and may_complete(service, task) for task in slot.holders
     )
-
-
-def _is_bound_to_down_node(slot: Slot, nodes: Mapping[str, Node], bound: Collection[str]) -> bool:
-    for task in slot.holders:
-        node = nodes.get(task.node_id)
-        if task.id in bound and node is not None and node.status.state == NODE_STATE_DOWN:
-            return True
-    return False

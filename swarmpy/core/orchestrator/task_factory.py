@@ -16,7 +16,8 @@ from swarmpy.core.model.service import (
     mode_of,
     set_stateful_identity,
 )
-from swarmpy.core.model.volumes import mounted_volumes
+from swarmpy.core.model.task import has_node
+from swarmpy.core.model.volumes import keeps_data_on_node, mounted_volumes
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
     PUBLISH_MODE_HOST,
@@ -106,9 +107,21 @@ def successor(task: Task, *, start_after_ms: int = 0) -> Task:
         hostname=task.hostname,
         image_digests=task.image_digests,
         pod_security=task.pod_security,
+        resumes_on_node=bool(task.volumes) or task.resumes_on_node,  # the allocator confirms it
     )
     replacement.status.state = _initial_state(replacement)
-    return replacement
+    return near_data_of(replacement, task)
+
+
+def near_data_of(task: Task, predecessor: Task) -> Task:
+    """Return a new task, made to prefer the node on which its predecessor may have left data."""
+    if not task.slot:
+        return task
+    if has_node(predecessor) and keeps_data_on_node(predecessor):
+        task.preferred_node_ids[:] = [predecessor.node_id]
+    elif predecessor.preferred_node_ids:
+        task.preferred_node_ids[:] = predecessor.preferred_node_ids
+    return task
 
 
 def _initial_state(task: Task) -> TaskState.ValueType:

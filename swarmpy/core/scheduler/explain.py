@@ -184,6 +184,8 @@ def explain_service(service: Service, state: ExplainInput) -> Explanation:
     summary = _summary(service, kept, tasks, view)
     if pause_reason := update_pause_reason(service):
         summary += f"; updates are paused: {pause_reason}"
+    if service.volume_error:
+        summary += f"; {service.volume_error}"
     return Explanation(summary=summary, tasks=tasks)
 
 

@@ -16,6 +16,7 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
+from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.scheduler.context import EMPTY_CONTEXT, SchedulingContext
 from swarmpy.core.scheduler.filters.base import TaskRequirements
@@ -49,7 +50,8 @@ def place(
 ) -> Iterator[Placement]:
     """Yield an action for each pending task, except where its pending reason is unchanged.
 
-    Tasks that already have a node id (global modes) are only checked against that node. A
+    Tasks that already have a node id (global modes) are only checked against that node. One
+    with a preferred node gets it if it passes the filters, regardless of rank. A
     feasibility cache from earlier decisions may be passed in as long as the nodes have not changed.
     `on_unschedulable` is called for the tasks of each group that stay pending.
 
@@ -91,6 +93,16 @@ def _groups(tasks: Iterable[Task]) -> dict[tuple[object, ...], Group]:
         if is_pending(task):
             groups.setdefault(_group_key(task), deque()).append(task)
     return groups
+
+
+def _accepts(info: NodeInfo, task: Task, requirements: TaskRequirements) -> bool:
+    is_running = is_ready(info.node) and not info.node.status.engine_silence
+    filters = USAGE_FILTERS if task.resumes_on_node and task.bound_by and is_running else FILTERS
+    return pass_all(applicable_filters(filters, requirements), requirements, info)
+
+
+def _preferred_node_id(task: Task) -> str:
+    return next(iter(task.preferred_node_ids), "")
 
 
 def _group_key(task: Task) -> tuple[object, ...]:
@@ -153,10 +165,14 @@ class _SchedulingPass:
             return
         requirements = self._requirements(group[0])
         if group[0].node_id:
-            yield from self._assign_preselected(group, requirements)
+            yield from self._assign_preselected(group, requirements, lambda task: task.node_id)
             return
         if self._reasons and _shared(requirements) in self._reasons:
             return
+        if any(task.preferred_node_ids for task in group):
+            yield from self._assign_preselected(group, requirements, _preferred_node_id)
+            if not group:
+                return
         filters = applicable_filters(USAGE_FILTERS, requirements)
 
         def has_capacity(info: NodeInfo) -> bool:
@@ -170,14 +186,12 @@ class _SchedulingPass:
             yield self._assign(group.popleft(), footprint, info, requirements)
 
     def _assign_preselected(
-        self, group: Group, requirements: TaskRequirements
+        self, group: Group, requirements: TaskRequirements, node_of: Callable[[Task], str]
     ) -> Iterator[AssignTask]:
         for _ in range(len(group)):
             task = group.popleft()
-            info = self._node_infos.get(task.node_id)
-            if info is not None and pass_all(
-                applicable_filters(FILTERS, requirements), requirements, info
-            ):
+            info = self._node_infos.get(node_of(task))
+            if info is not None and _accepts(info, task, requirements):
                 yield self._assign(task, footprint_of(task), info, requirements)
             else:
                 group.append(task)

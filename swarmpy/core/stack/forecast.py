@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import count, islice
 
 from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
@@ -16,9 +17,9 @@ from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import desired_replicas, desired_slots, mode_of
 from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.task import occupies_slot
-from swarmpy.core.model.volumes import VolumeAffinity, VolumeLookup, volume_uses
+from swarmpy.core.model.volumes import VolumeAffinity, VolumeLookup, mounted_volumes, volume_uses
 from swarmpy.core.orchestrator.eviction import is_eligible_node
-from swarmpy.core.orchestrator.task_factory import is_current, new_task
+from swarmpy.core.orchestrator.task_factory import is_current, near_data_of, new_task
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
@@ -45,6 +46,7 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
     for task in cluster.tasks:
         if occupies_slot(task):
             own.setdefault(task.service_id, []).append(task)
+    services = list(services)
     changes = [_Change.of(service, own.get(service.id, []), cluster) for service in services]
     changes = [change for change in changes if change.created or change.stopped]
     gone = {task.id for change in changes for task in change.stopped}
@@ -54,7 +56,7 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
     assigned: dict[str, str] = {}
     reasons: dict[str, str] = {}
     created = [task for change in changes for task in change.created]
-    for placed in _placements(created, staying, node_infos, cluster):
+    for placed in _placements(created, staying, services, node_infos, cluster):
         match placed:
             case AssignTask(task_id, node_id):
                 assigned[task_id] = names[node_id]
@@ -66,6 +68,7 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
 def _placements(
     created: Iterable[Task],
     staying: Sequence[Task],
+    services: Sequence[Service],
     node_infos: Mapping[str, NodeInfo],
     cluster: ClusterSnapshot,
 ) -> Iterator[Placement]:
@@ -82,7 +85,7 @@ def _placements(
     waiting = {task.id: task for task in created}
     found: dict[str, VolumeAffinity] = {}
     while waiting:
-        resolver = VolumeAffinityResolver(staying, find)
+        resolver = VolumeAffinityResolver(staying, find, partial(_users, services))
         found = {task_id: resolver.resolve(task) for task_id, task in waiting.items()}
         ready = {
             task_id: waiting[task_id]
@@ -103,6 +106,10 @@ def _placements(
             break
     for task_id in waiting:
         yield SetPendingReason(task_id, found[task_id].conflict)
+
+
+def _users(services: Iterable[Service], name: str) -> Iterator[Service]:
+    return (row for row in services if name in mounted_volumes(row.spec.task))
 
 
 def _bound_to(volume: Volume, node_id: str) -> Volume:
@@ -128,9 +135,12 @@ class _Change:
         up_to_date = {slot_key(task) for task in existing if is_current(service, task)} & slots
         waiting = {(0, node.id) for node in cluster.nodes if is_down(node)}
         stopped = [task for task in existing if slot_key(task) not in up_to_date | waiting]
-        return cls(
-            name, stopped, [_pending_task(service, slot) for slot in sorted(slots - up_to_date)]
-        )
+        previous = {slot_key(task): task for task in stopped}
+        created = [_pending_task(service, slot) for slot in sorted(slots - up_to_date)]
+        for task in created:
+            if slot_key(task) in previous:
+                near_data_of(task, previous[slot_key(task)])
+        return cls(name, stopped, created)
 
     def to_forecast(self, assigned: Mapping[str, str], reasons: Mapping[str, str]) -> TaskForecast:
         replaced = min(len(self.stopped), len(self.created))

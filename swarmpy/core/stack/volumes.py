@@ -9,9 +9,9 @@ from swarmpy.core.model.claims import BOUND_LABEL
 from swarmpy.core.model.volumes import VolumeLookup, invalid_slot_mounts
 from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.pb.specs_pb2 import ServiceSpec, VolumeSpec
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, ServiceSpec, VolumeSpec
 
-IMMUTABLE_FIELDS = ("driver", "options", "scope")
+IMMUTABLE_FIELDS = ("driver", "options")
 """Fields that determine where the data is stored, and cannot change while the volume exists."""
 
 
@@ -53,14 +53,14 @@ def plan_volumes(
             actions[spec.name] = "created"
             continue
         is_orphaned = bool(volume.stack_id) and volume.stack_id not in stacks
-        if volume.stack_id != stack_id and not is_orphaned:
+        if volume.stack_id != stack_id and not (is_orphaned or volume.implicit):
             raise AlreadyExists(
                 f"volume {spec.name!r} already exists outside this stack",
                 remedy="rename it in the stack, or declare it external",
             )
         if not _is_first_binding(volume, spec):
-            _reject_immutable_change(volume.spec, spec)
-        if volume.spec == spec and not is_orphaned:
+            reject_immutable_change(volume.spec, spec)
+        if volume.spec == spec and not (is_orphaned or volume.implicit):
             actions[spec.name] = "unchanged"
         else:
             update.append((volume.id, spec))
@@ -90,11 +90,14 @@ def _is_first_binding(volume: Volume, new: VolumeSpec) -> bool:
     return is_unused and BOUND_LABEL in new.labels and BOUND_LABEL not in volume.spec.labels
 
 
-def _reject_immutable_change(old: VolumeSpec, new: VolumeSpec) -> None:
-    for field in IMMUTABLE_FIELDS:
-        if getattr(old, field) != getattr(new, field):
-            raise StateConflict(
-                f"volume {new.name!r} cannot change its {field} while it exists",
-                remedy="rename it in the manifest, or remove it first: "
-                f"swarmpy volume rm {new.name}",
-            )
+def reject_immutable_change(old: VolumeSpec, new: VolumeSpec) -> None:
+    """Raise StateConflict if a change of a spec would change where the data is stored."""
+    changed = [field for field in IMMUTABLE_FIELDS if getattr(old, field) != getattr(new, field)]
+    if (old.scope == VOLUME_SCOPE_SLOT) != (new.scope == VOLUME_SCOPE_SLOT):
+        changed.append("scope to or from slot")
+    if changed:
+        raise StateConflict(
+            f"volume {new.name!r} cannot change its {changed[0]} while it exists",
+            remedy="give it another name in the manifest, which keeps the old volume, and copy "
+            "the data with swarmpy volume backup and swarmpy volume restore",
+        )

@@ -80,6 +80,11 @@ class ServiceStatus:
         return self.replicas.service
 
     @property
+    def needs_tasks(self) -> bool:
+        """Whether any of its tasks should be running."""
+        return bool(self.replicas.desired) and self.state is not ServiceState.FAILED
+
+    @property
     def is_healthy(self) -> bool:
         """Whether it has no problem and, unless it is a job, all the replicas it should have."""
         ready, desired = self.replicas.ready, self.replicas.desired
@@ -125,6 +130,7 @@ def _state(
 
 _STATE_OF: Final = {
     "AllocationFailed": ServiceState.BLOCKED,
+    "VolumeMoveFailed": ServiceState.BLOCKED,
     "TasksFailing": ServiceState.FAILING,
     "TasksPending": ServiceState.PENDING,
     "TasksNotReady": ServiceState.NOT_READY,
@@ -141,6 +147,9 @@ def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> li
     if error := service.allocation_error or service.virtual_address_error:
         remedy = f"free the port or address, or change the service: swarmpy why {name}"
         problems.append(Problem(severity, "AllocationFailed", error, remedy))
+    if service.volume_error:
+        remedy = "its tasks stay on that node until the volume has moved: swarmpy volume ls"
+        problems.append(Problem(severity, "VolumeMoveFailed", service.volume_error, remedy))
     if cause := _pending_cause(replicas, now_ms):
         problems.append(Problem(severity, "TasksPending", cause, f"swarmpy why {name}"))
     if service.cron_job_id:

@@ -48,12 +48,17 @@ from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
 
 def roll_out(
-    service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node], now_ms: int
+    service: Service,
+    tasks: Iterable[Task],
+    nodes: Mapping[str, Node],
+    now_ms: int,
+    *,
+    is_delayed: bool = False,
 ) -> Decision:
     """Return the next steps of the service's update. `tasks` are all its tasks.
 
     `nodes` must include the nodes of the tasks. Tasks that wait for a predecessor in their slot are
-    started even if no update is in progress.
+    started even if no update is in progress. `is_delayed` holds the update, as a pause does.
     """
     all_tasks = list(tasks)
     if _is_up_to_date(service, all_tasks):
@@ -66,7 +71,7 @@ def roll_out(
         *_adopt(service, all_tasks),
         *_retire(update.progress),
     )
-    if not update.is_active:
+    if is_delayed or not update.is_active:
         has_superseded = any(entry.superseded for entry in update.progress.slots)
         return batch_steps(cleanup, update.progress.next_ms if has_superseded else None)
     if update.has_failed:

@@ -23,7 +23,7 @@ from swarmpy.core.model.service import resolve_budget
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import has_node, is_live, is_serving
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, stop_deadline_ms
-from swarmpy.core.orchestrator.task_factory import new_task
+from swarmpy.core.orchestrator.task_factory import near_data_of, new_task
 from swarmpy.core.update.progress import SlotProgress, UpdateStage
 from swarmpy.core.update.update import Update
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, UPDATE_ORDER_START_FIRST, UpdateConfig
@@ -47,7 +47,7 @@ def batch_size(config: UpdateConfig) -> int:
 def start_first(update: Update, slot: Slot) -> tuple[Action, ...]:
     """Create the new task. The old one keeps running until the new one is stable."""
     new = new_task(update.service, slot=slot.number, node_id=slot.node_id)
-    return (CreateTask(hold_for_predecessors(new, slot.tasks)),)
+    return (CreateTask(hold_for_predecessors(near_data_of(new, slot.tasks[-1]), slot.tasks)),)
 
 
 def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
@@ -61,7 +61,10 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
         stop_first=bool(stopping),
     )
     stops = (SetDesiredState(task.id, TASK_STATE_SHUTDOWN) for task in slot.holders)
-    return (*stops, CreateTask(hold_for_predecessors(new, slot.tasks)))
+    return (
+        *stops,
+        CreateTask(hold_for_predecessors(near_data_of(new, slot.tasks[-1]), slot.tasks)),
+    )
 
 
 def has_budgets(config: UpdateConfig) -> bool:

@@ -10,6 +10,7 @@ from functools import partial
 from swarmpy.core.container.template import FUNCTIONS, check_template
 from swarmpy.core.validation.errors import NAME, ErrorList
 from swarmpy.pb.specs_pb2 import (
+    VOLUME_SCOPE_NODE,
     VOLUME_SCOPE_SLOT,
     ConfigSpec,
     ContainerSpec,
@@ -46,6 +47,12 @@ def check_volume(spec: VolumeSpec, errors: ErrorList) -> None:
         size = sum(len(key) + len(value) for key, value in pairs.items())
         if size > OPTIONS_MAX_BYTES:
             errors.add(field, f"has {size} bytes", f"at most {OPTIONS_MAX_BYTES}", "shorten it")
+    _check_scope_options(spec, errors)
+
+
+def _check_scope_options(spec: VolumeSpec, errors: ErrorList) -> None:
+    if spec.per_node and spec.scope != VOLUME_SCOPE_NODE:
+        errors.reject("per_node", "is only allowed for volumes with scope node", "remove it")
     for field in ("when_deleted", "when_scaled"):
         retention = getattr(spec, field)
         if retention not in VolumeRetention.values():

@@ -14,7 +14,12 @@ from swarmpy.core.allocator.volume_reattach import can_be_reattached, owner_id
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready, is_schedulable
-from swarmpy.core.model.service import desired_slots, is_stateful
+from swarmpy.core.model.service import (
+    desired_slots,
+    is_current_version,
+    is_stateful,
+    update_pause_reason,
+)
 from swarmpy.core.model.task import has_node, is_live, should_run
 from swarmpy.core.model.volumes import (
     VolumeLookup,
@@ -119,6 +124,17 @@ def plan_move(
     )
 
 
+def fits_on_source(volume: Volume, state: ClusterState) -> bool:
+    """Return whether the volume's own node could run all the tasks that would move with it."""
+    group = _group_of(volume, state)
+    infos = _node_infos(group, state)
+    try:
+        _check_placement(group, infos[owner_id(volume)], infos, state)
+    except CannotBePlaced:
+        return False
+    return True
+
+
 def check_movable(volume: Volume) -> None:
     """Raise WrongState unless the volume's data is a directory on exactly one node."""
     name, spec = volume.spec.name, volume.spec
@@ -126,9 +142,8 @@ def check_movable(volume: Volume) -> None:
         raise WrongState(f"volume {name!r} is being removed", remedy="swarmpy volume ls")
     if not can_be_reattached(volume):
         raise WrongState(
-            f"volume {name!r} cannot be moved: it must be a pinned volume, or the slot volume of "
-            "one task",
-            remedy="see swarmpy volume ls; the data of a node-scoped volume can be copied with "
+            f"volume {name!r} cannot be moved: it is not bound to one node, or is a template",
+            remedy="see swarmpy volume ls; the data of a per-node volume can be copied with "
             "swarmpy volume backup and restore",
         )
     if not volume.node_ids:
@@ -280,7 +295,7 @@ def _check_placement(
     """Raise CannotBePlaced unless the scheduler would assign all the group's tasks to the node."""
     for template in (*group.templates, Task()):
         _require(NODE_FILTERS, template, TaskRequirements.of(template), info)
-    probes = {task.id: successor(task) for task in group.tasks}
+    probes = {task.id: _next_version(task, state) for task in group.tasks}
     for task_id, probe in probes.items():
         probe.id, probe.node_id, probe.status.state = task_id, info.id, TASK_STATE_PENDING
     actions = place(probes.values(), infos, state.context)
@@ -293,6 +308,14 @@ def _check_placement(
     finally:
         for probe in placed:
             info.remove(probe)
+
+
+def _next_version(task: Task, state: ClusterState) -> Task:
+    """Return the task that will run in a task's slot once its service is updated."""
+    service = state.services.get(task.service_id)
+    if service is None or is_current_version(service, task) or update_pause_reason(service):
+        return successor(task)
+    return new_task(service, slot=task.slot) if task.slot else successor(task)
 
 
 def _require(

@@ -13,6 +13,7 @@ from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
+from swarmpy.core.stack.volume_notes import VolumeNote
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InUse, NotFound, StateConflict
@@ -24,7 +25,7 @@ from swarmpy.manager.api.service_changes import (
     set_spec,
     warn_of_takeover,
 )
-from swarmpy.manager.api.volumes import remove_stack_volumes
+from swarmpy.manager.api.volumes import redeclare_volume, remove_stack_volumes
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.manager.queries import stack_revisions
@@ -33,6 +34,7 @@ from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_state import PRUNE_ALL, Pruning, current_state
+from swarmpy.manager.volumes.plain import planned_volumes
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -50,6 +52,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Network, Stack
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -182,7 +185,7 @@ def _write(
     for network_id, network_spec in planned.update_networks:
         with tx.networks.edit(network_id) as edited:
             edited.spec.CopyFrom(network_spec)
-    _write_volumes(tx, planned, stack_id)
+    _write_volumes(tx, planned, stack_id, ctx.now_ms)
     for config in planned.create_configs:
         tx.configs.create(config)
     for secret in planned.create_secrets:
@@ -205,16 +208,16 @@ def _write(
     apply_actions(tx, planned.delete, ctx.ids, ctx.now_ms)
 
 
-def _write_volumes(tx: Transaction, planned: StackPlan, stack_id: str) -> None:
+def _write_volumes(tx: Transaction, planned: StackPlan, stack_id: str, now_ms: int) -> None:
     for volume in planned.create_volumes:
         tx.volumes.create(volume)
     for volume_id, spec in planned.update_volumes:
-        previous_stack_id = tx.view.volumes.get(volume_id).stack_id
-        with tx.volumes.edit(volume_id) as volume:
-            volume.spec.CopyFrom(spec)
-        for row in tx.view.volumes.by("stack_id", previous_stack_id):
-            with tx.volumes.edit(row.id) as adopted:
-                adopted.stack_id = stack_id
+        stored = tx.view.volumes.get(volume_id)
+        redeclare_volume(tx, stored, spec, now_ms)
+        adopted = tx.view.volumes.by("stack_id", stored.stack_id) if stored.stack_id else [stored]
+        for row in adopted:
+            with tx.volumes.edit(row.id) as edited:
+                edited.stack_id = stack_id
 
 
 def _write_rules(tx: Transaction, planned: ObjectPlan) -> None:
@@ -264,12 +267,17 @@ class Stacks:
                 edited.source = spec.source
             planned = changes.apply(spec, stack.id, digests=digests)
             stack_revisions.record(self._ctx, tx, stack, spec, planned, request.reason)
-            forecasts = self._forecast(tx, planned) if request.dry_run else []
+            notes = planned_volumes(tx, spec)
+            for note in notes:
+                if note.is_warning and not request.dry_run:
+                    warn(note.text)
+            forecasts = self._forecast(tx, planned, notes) if request.dry_run else []
             return DeployStackResponse(
                 stack=stack,
                 changes=planned.changes,
                 index=index,
                 forecasts=forecasts,
+                volume_notes=[note.text for note in notes if note.text and request.dry_run],
                 kept_content=bool(request.keep_content),
             )
 
@@ -287,7 +295,9 @@ class Stacks:
         )
         return response
 
-    def _forecast(self, tx: Transaction, planned: StackPlan) -> list[TaskForecast]:
+    def _forecast(
+        self, tx: Transaction, planned: StackPlan, notes: Sequence[VolumeNote]
+    ) -> list[TaskForecast]:
         """Predict the effect on tasks of a plan that is written to `tx` but will not be
         committed.
         """
@@ -295,14 +305,14 @@ class Stacks:
         ids += [row_id for row_id, _ in planned.update_services]
         rows = [tx.services.find(row_id) for row_id in (*ids, *planned.remove_services)]
         view = tx.view
-        created = {row.spec.name: row for row in planned.create_volumes}
+        volumes = {note.volume.spec.name: note.volume for note in notes}
         find = volume_finder(view)
         swarm = ClusterSnapshot(
             list(view.nodes),
             list(view.tasks),
             scheduling_context(view),
             self._ctx.now_ms,
-            lambda name: created.get(name) or find(name),
+            lambda name: volumes.get(name) or find(name),
         )
         return forecast([row for row in rows if row is not None], swarm)
 

@@ -14,13 +14,21 @@ from swarmpy.core.model.events import task_name
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.service import desired_slots
 from swarmpy.core.model.task import is_live
-from swarmpy.core.model.volumes import is_before_switch, is_slot_volume, mounted_volumes
+from swarmpy.core.model.volumes import (
+    follows_tasks,
+    is_before_switch,
+    is_slot_volume,
+    mounted_volumes,
+)
+from swarmpy.core.stack.volumes import reject_immutable_change
 from swarmpy.core.validation.files import validate_volume
+from swarmpy.core.volumes.binding import redeclared
 from swarmpy.core.volumes.hold import check_available
 from swarmpy.errors import AlreadyExists, InUse, WrongState
 from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
+from swarmpy.manager.queries.volume_users import volume_users
 from swarmpy.pb.control_pb2 import (
     CreateVolumeRequest,
     GetVolumeRequest,
@@ -32,6 +40,7 @@ from swarmpy.pb.control_pb2 import (
     VolumeSummary,
 )
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
+from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_READY,
     TASK_STATE_NEW,
@@ -52,13 +61,18 @@ class Volumes:
         validate_volume(request.spec)
         volume = Volume(id=self._ctx.ids.new_id(), spec=request.spec, has_sub_paths=True)
 
-        def decide(tx: Transaction) -> None:
-            if volume_finder(tx.view)(request.spec.name) is not None:
+        def decide(tx: Transaction) -> str:
+            stored = volume_finder(tx.view)(request.spec.name)
+            if stored is None:
+                return tx.volumes.create(volume).id
+            if not stored.implicit:
                 raise AlreadyExists.named("volume", request.spec.name)
-            tx.volumes.create(volume)
+            reject_immutable_change(stored.spec, request.spec)
+            redeclare_volume(tx, stored, request.spec, self._ctx.now_ms)
+            return stored.id
 
-        await self._ctx.write(decide)
-        return self._ctx.store.view.volumes.get(volume.id)
+        volume_id = await self._ctx.write(decide)
+        return self._ctx.store.view.volumes.get(volume_id)
 
     async def list_volumes(self, request: ListVolumesRequest) -> ListVolumesResponse:
         """Return the volumes that match every filter, with their users."""
@@ -97,6 +111,8 @@ class Volumes:
                     spec=row.spec,
                     stack_id=row.stack_id,
                     has_sub_paths=row.has_sub_paths,
+                    binding=row.binding,
+                    implicit=row.implicit,
                 )
                 tx.volumes.create(replacement)
 
@@ -116,8 +132,8 @@ class Volumes:
             row = find_volume(view, request.volume)
             if not can_be_reattached(row):
                 raise WrongState(
-                    f"volume {row.spec.name!r} cannot be reattached: it must be a pinned or "
-                    "per-slot volume that is not being removed",
+                    f"volume {row.spec.name!r} cannot be reattached: it must be bound to one "
+                    "node, and not be being removed",
                     remedy="choose one that has a NODE in swarmpy volume ls",
                 )
             node, owner = _find_holder(view, row, request.node), owner_id(row)
@@ -158,10 +174,20 @@ def find_volume(view: View, reference: str) -> Volume:
     return volume_finder(view)(reference) or view.volumes.resolve(reference)
 
 
+def redeclare_volume(tx: Transaction, row: Volume, spec: VolumeSpec, now_ms: int) -> None:
+    """Give a volume a new spec. Raises as `binding.redeclared`."""
+    changed = redeclared(row, spec, volume_users(tx.view, spec.name), now_ms)
+    with tx.volumes.edit(row.id) as volume:
+        volume.CopyFrom(changed)
+
+
 def mark_volume_removing(tx: Transaction, row: Volume) -> None:
     """Mark a volume for removal, and replace the pending tasks that wait for its node."""
     with tx.volumes.edit(row.id) as volume:
         volume.removing = True
+        if follows_tasks(row):  # a later volume of this name must not find an unused copy
+            volume.node_ids.extend(row.candidate_node_ids)
+            del volume.candidate_node_ids[:]
     for node_id in row.node_ids:
         for task in tx.view.tasks.by("node_id", node_id):
             is_waiting = task.status.state in _WAITING and task.desired_state < TASK_STATE_SHUTDOWN

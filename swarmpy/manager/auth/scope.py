@@ -109,10 +109,12 @@ class Scope:
         cluster = self.cluster
         name, variable, _ = self.expanded(source).partition(VARIABLE)
         if variable:
-            rows = cluster.view.volumes
-            return [row for row in rows if f"{row.spec.name}.{row.id}".startswith(name)]
+            return [
+                row for row in cluster.view.volumes if f"{row.spec.name}.{row.id}".startswith(name)
+            ]
         by_id = cluster.tx.volumes.find(name.rpartition(".")[2])
-        return [*cluster.named("volumes", name), *filter(None, [by_id])]
+        rows = [*cluster.named("volumes", name), *filter(None, [by_id])]
+        return [row for row in rows if not row.implicit]  # those still belong to no namespace
 
     def foreign(self, table: str) -> Iterator[tuple[str, Any]]:
         """Yield (namespace, object) for the stored objects of other namespaces."""

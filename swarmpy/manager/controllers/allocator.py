@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import ClassVar, TypeVar
 
 from swarmpy.core.allocator.addresses import HeldAddresses
@@ -19,10 +19,12 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.task import is_terminated, occupies_slot
+from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.volumes.plain import binding_actions
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, NodeSubnet, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
 from swarmpy.store.store import Store
@@ -103,12 +105,14 @@ class Allocator(Controller):
             services={service.id: service for service in services},
             networks=view.networks.by_id(),
             tasks=view.tasks,
-            new_tasks=view.tasks.by("to_allocate", "yes"),
+            new_tasks=_allocatable_tasks(view, now_ms),
             held=self._held,
             balancers=balancers,
             nodes=view.nodes,
             pools=tuple(pools),
             find_volume=volume_finder(view),
+            users_of=partial(view.services.by, "volume"),
+            tasks_of=partial(view.tasks.by, "service_id"),
             stranded_tasks=_stranded_tasks(view),
             holdings=self._holdings,
         )
@@ -135,6 +139,13 @@ class Allocator(Controller):
         )
         changing.update(row.id for row in balancers if not row.allocated)
         self._unsettled = {key: None for key in self._unsettled if key in changing}
+
+
+def _allocatable_tasks(view: View, now_ms: int) -> list[Task]:
+    """Return the new tasks, except those whose volume is about to be bound or unbound."""
+    is_undecided = cache(lambda name: bool(binding_actions(view, name, now_ms)))
+    tasks = view.tasks.by("to_allocate", "yes")
+    return [task for task in tasks if not any(map(is_undecided, mounted_volumes(task.spec)))]
 
 
 def _oldest_first(table: Table[R], ids: Iterable[str]) -> list[R]:

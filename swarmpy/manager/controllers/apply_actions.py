@@ -22,6 +22,7 @@ from swarmpy.core.model.actions import (
     AllocateVirtualAddresses,
     AllocateVxlanId,
     AssignTask,
+    BindVolume,
     CreateRun,
     CreateTask,
     DeleteRow,
@@ -41,6 +42,7 @@ from swarmpy.core.model.actions import (
     SetRevisionOutcome,
     SetRollout,
     SetVolumeCopies,
+    SetVolumeError,
     SetVolumeHold,
     SetVolumeMove,
     SetVolumeNodes,
@@ -53,6 +55,7 @@ from swarmpy.core.model.service import NO_STACK, resize
 from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import (
     VolumeLookup,
+    empty_copy_warning,
     is_held,
     is_per_node,
     is_slot_volume,
@@ -172,7 +175,7 @@ def apply_actions(tx: Transaction, actions: Iterable[Action], ids: IdSource, now
         match action:
             case AssignTask():
                 _assign(tx, action.task_id, action.node_id, ids, now_ms)
-            case CreateTask() | CreateRun() | RecordEvent():
+            case CreateTask() | CreateRun() | RecordEvent() | BindVolume():
                 _create(tx, action, ids)
             case RecordSchedule():
                 _record_schedule(tx, action)
@@ -197,6 +200,7 @@ def apply_actions(tx: Transaction, actions: Iterable[Action], ids: IdSource, now
                 | SetRollout()
                 | SetReplicas()
                 | SetJobStatus()
+                | SetVolumeError()
                 | RemoveService()
             ):
                 _edit_service(tx, action, ids)
@@ -215,7 +219,9 @@ def apply_actions(tx: Transaction, actions: Iterable[Action], ids: IdSource, now
                 assert_never(action)
 
 
-def _create(tx: Transaction, action: CreateTask | CreateRun | RecordEvent, ids: IdSource) -> None:
+def _create(
+    tx: Transaction, action: CreateTask | CreateRun | RecordEvent | BindVolume, ids: IdSource
+) -> None:
     match action:
         case CreateTask(task):
             task.sequence = tx.view.index
@@ -230,6 +236,8 @@ def _create(tx: Transaction, action: CreateTask | CreateRun | RecordEvent, ids: 
             tx.cron_jobs.check(run.cron_job_id)
         case RecordEvent(event):
             tx.events.create(_with_id(event, ids))
+        case BindVolume():
+            _store_binding(tx, action, ids)
 
 
 def _delete(tx: Transaction, action: DeleteTask | DeleteRow) -> None:
@@ -304,6 +312,19 @@ def _edit_volume(tx: Transaction, action: SetVolumeHold | SetVolumeMove | SetVol
                 volume.copies.extend(copies)
 
 
+def _store_binding(tx: Transaction, action: BindVolume, ids: IdSource) -> None:
+    volume = action.volume
+    if volume.id:
+        with tx.volumes.edit(volume.id) as stored:
+            stored.CopyFrom(volume)
+    else:
+        volume.id = ids.new_id()
+        tx.volumes.create(volume)
+    for task_id in action.task_ids:
+        with tx.tasks.edit(task_id) as task:
+            task.volumes[volume.spec.name] = volume.id
+
+
 def _edit_other(
     tx: Transaction,
     action: (
@@ -361,6 +382,7 @@ def _edit_service(
         | SetRollout
         | SetReplicas
         | SetJobStatus
+        | SetVolumeError
         | RemoveService
     ),
     ids: IdSource,
@@ -384,6 +406,8 @@ def _edit_service(
                 resize(service.spec, replicas)
             case SetJobStatus(_, job):
                 service.job.CopyFrom(job)
+            case SetVolumeError(_, error):
+                service.volume_error = error
             case RemoveService():
                 service.removing = True
 
@@ -437,15 +461,25 @@ def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: 
     """Assign a task to a node, or shut it down if one of its volumes is now unavailable there."""
     with tx.tasks.edit(task_id) as task:
         assert task.node_id in {"", node_id}, "a task never moves"
+        warning = _empty_copy_warning(tx, task, node_id) if task.slot else None
         if not claim_volumes(tx, task, node_id, ids):
             task.desired_state = TASK_STATE_SHUTDOWN
             _replace_if_held(tx, task, ids)
             return
+        if warning is not None:
+            _create(tx, warning, ids)
         task.node_id = node_id
         task.pending_reason = ""
         task.nominated_node_id = ""
         _set_state(task, TASK_STATE_ASSIGNED, now_ms)
         _set_service_variables(tx, task)
+
+
+def _empty_copy_warning(tx: Transaction, task: Task, node_id: str) -> RecordEvent | None:
+    if not (task.preferred_node_ids or tx.view.volumes):
+        return None
+    used = volume_uses(task, volume_finder(tx.view))
+    return empty_copy_warning(task, node_id, used, tx.view.nodes.find)
 
 
 def _replace_if_held(tx: Transaction, task: Task, ids: IdSource) -> None:

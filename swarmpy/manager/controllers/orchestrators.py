@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
+from swarmpy.core.allocator.volume_reattach import owner_id
 from swarmpy.core.model.actions import NO_ACTION, Decision
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import (
@@ -24,7 +25,7 @@ from swarmpy.core.model.task import (
     is_being_stopped,
     is_terminated,
 )
-from swarmpy.core.model.volumes import is_bound
+from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.orchestrator.cron import reconcile as reconcile_cron
 from swarmpy.core.orchestrator.eviction import orphan_tasks
 from swarmpy.core.orchestrator.global_mode import reconcile as reconcile_global_mode
@@ -34,8 +35,10 @@ from swarmpy.core.orchestrator.restart import restart
 from swarmpy.core.orchestrator.standalone import reconcile as reconcile_bare
 from swarmpy.core.orchestrator.stateful import reconcile as reconcile_stateful
 from swarmpy.core.update.rollout import is_rollout_idle, roll_out
+from swarmpy.core.volumes.relocation import delays_update
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
+from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import (
     ServiceController,
@@ -43,7 +46,7 @@ from swarmpy.manager.controllers.service_base import (
     nodes_of,
     tasks_of,
 )
-from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
@@ -129,7 +132,14 @@ class JobController(SlotController):
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
         may_start = self.may_start(view, service, tasks)
-        return reconcile_jobs(service, tasks, view.nodes.by_id(), now_ms, may_start=may_start)
+        return reconcile_jobs(
+            service,
+            tasks,
+            view.nodes.by_id(),
+            now_ms,
+            may_start=may_start,
+            find_volume=view.volumes.find,
+        )
 
 
 class OrphanController(Controller):
@@ -181,33 +191,26 @@ class ReplicatedController(SlotController):
         tasks = tasks_of(view, service)
         may_start = self.may_start(view, service, tasks)
         return reconcile_replicated(
-            service, tasks, nodes_of(view, tasks), now_ms, may_start=may_start
+            service,
+            tasks,
+            nodes_of(view, tasks),
+            now_ms,
+            may_start=may_start,
+            find_volume=view.volumes.find,
         )
 
 
 class StatefulController(SlotController):
     """Keeps stateful services at their replica count, slot by slot. One key per service."""
 
-    tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes", "volumes")
     modes = frozenset({STATEFUL})
-
-    def affected_keys(self, change: RowChange) -> Iterable[str]:
-        if change.table == "volumes":
-            return [(change.new or change.old).service_id]
-        return super().affected_keys(change)
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        may_start = self.may_start(view, service, tasks)
-        bound = {task.id for task in tasks if _is_bound(view, task)}
-        nodes = nodes_of(view, tasks)
-        return reconcile_stateful(service, tasks, nodes, now_ms, may_start=may_start, bound=bound)
-
-
-def _is_bound(view: View, task: Task) -> bool:
-    """Return whether a task has a volume that is bound to its node and not being removed."""
-    used = (view.volumes.find(volume_id) for volume_id in task.volumes.values())
-    return any(volume is not None and is_bound(volume) and not volume.removing for volume in used)
+        may_start, nodes = self.may_start(view, service, tasks), nodes_of(view, tasks)
+        return reconcile_stateful(
+            service, tasks, nodes, now_ms, may_start=may_start, find_volume=view.volumes.find
+        )
 
 
 class RolloutController(ServiceController):
@@ -237,7 +240,11 @@ class RolloutController(ServiceController):
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        decision = roll_out(service, tasks, nodes_of(view, tasks), now_ms)
+        volumes = filter(None, map(volume_finder(view), mounted_volumes(service.spec.task)))
+        is_delayed = any(
+            delays_update(service, volume, view.nodes.find(owner_id(volume))) for volume in volumes
+        )
+        decision = roll_out(service, tasks, nodes_of(view, tasks), now_ms, is_delayed=is_delayed)
         if decision == NO_ACTION and is_rollout_idle(service, tasks):
             self._converged.add(service.id)
         else:

@@ -29,6 +29,7 @@ from swarmpy.manager.controllers.routes import RouteController
 from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
 from swarmpy.manager.volumes.controllers import VolumeHoldController, VolumeMoveController
+from swarmpy.manager.volumes.plain import VolumeBindingController, VolumeRelocationController
 
 PLACEMENT_CONTROLLERS: tuple[type[Controller], ...] = (Allocator, Scheduler, PreemptionController)
 
@@ -49,6 +50,8 @@ ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
     StackReaper,
     StackOutcomeController,
     VolumeController,
+    VolumeBindingController,
+    VolumeRelocationController,
     VolumeHoldController,
     VolumeMoveController,
     RouteController,

@@ -16,10 +16,12 @@ from swarmpy.core.model.task import (
     readiness_changed,
     slot_occupancy_changed,
 )
+from swarmpy.core.model.volumes import follows_tasks
 from swarmpy.core.orchestrator.depends_on import may_satisfy_dependency, unmet_dependencies
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.queries.volume_users import services_mounting
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
@@ -29,7 +31,7 @@ from swarmpy.store.watch import RowChange
 class ServiceController(Controller):
     """Reconciles one service at a time, for the service modes in `modes`."""
 
-    tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes")
+    tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes", "volumes")
     modes: ClassVar[frozenset[str]]
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
@@ -56,8 +58,16 @@ class ServiceController(Controller):
                     return ()
                 return (change.id,)
             case "nodes":
-                tasks = self.store.view.tasks.by("node_id", change.id) if self.service_ids else ()
-                return [task.service_id for task in tasks if task.service_id in self.service_ids]
+                if not self.service_ids:
+                    return ()
+                view = self.store.view
+                ids = [task.service_id for task in view.tasks.by("node_id", change.id)]
+                volumes = filter(follows_tasks, view.volumes.by("node_id", change.id))
+                ids += (row.id for volume in volumes for row in services_mounting(view, volume))
+                return [key for key in ids if key in self.service_ids]
+            case "volumes":
+                users = services_mounting(self.store.view, change.new or change.old)
+                return [service.id for service in users if service.id in self.service_ids]
             case _:
                 raise AssertionError(change.table)
 
@@ -86,7 +96,12 @@ class DependencyAwareController(ServiceController):
         affected = super().affected_keys(change)
         if change.table == "services":
             return (*affected, *self._dependents_of((change.new or change.old).spec.name))
-        if is_down(change.old) and change.new is not None and not is_down(change.new):
+        if (
+            change.table == "nodes"
+            and is_down(change.old)
+            and change.new is not None
+            and not is_down(change.new)
+        ):
             node_tasks = self.store.view.tasks.by("node_id", change.id)
             names = {task.service_name for task in node_tasks}
             return (

@@ -10,17 +10,19 @@ from swarmpy.core.auth.resources import RESOURCES, is_built_in, object_permissio
 from swarmpy.core.cluster.dashboard import dashboard_route
 from swarmpy.core.model.events import format_utc_time, node_name
 from swarmpy.core.model.node import is_down, is_drained, is_incompatible, is_ready
-from swarmpy.core.model.service import is_job
+from swarmpy.core.model.service import desired_slots, is_job
 from swarmpy.core.network.node_problems import address_problems, closed_port_problems
 from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.service import STARTUP_GRACE_MS, ServiceStatus
+from swarmpy.core.status.volume import volume_problems
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
 from swarmpy.manager.health.certificates import certificate_states, expiry_problems
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.manager.queries.service_status import service_statuses
+from swarmpy.manager.queries.volume_users import services_mounting
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.monitoring_pb2 import (
     SEVERITY_CRITICAL,
@@ -47,6 +49,7 @@ def health_of(
     if services is None:
         services = service_statuses(snapshot.view, snapshot.now_ms)
     summary.add_services(services)
+    summary.add_volumes(services)
     summary.add_waiting_workloads()
     summary.add_traffic()
     summary.add_dashboard()
@@ -102,6 +105,20 @@ class _Summary:
             if self._may_read("cronjobs", cron_job):
                 runs = self._view.services.by("cron_job_id", cron_job.id)
                 self._add_for_row(cron_job_status(cron_job, runs).problems, "cron job", cron_job)
+
+    def add_volumes(self, statuses: Iterable[ServiceStatus]) -> None:
+        view, nodes = self._view, self._view.nodes.by_id()
+        wanted = {item.service.id for item in statuses if item.needs_tasks}
+        for volume in view.volumes:
+            users = [
+                row.spec.name
+                for row in services_mounting(view, volume)
+                if row.id in wanted
+                and (row.id != volume.service_id or volume.slot in desired_slots(row))
+            ]
+            problems = list(volume_problems(volume, sorted(users), nodes))
+            if problems and self._may_read("persistentvolumeclaims", volume):
+                self._add_for_row(problems, "volume", volume)
 
     def add_waiting_workloads(self) -> None:
         """Add the Kubernetes workloads that have not taken effect, and so may have no service."""

@@ -63,6 +63,7 @@ def _read_volume(volume: Reader, stored: str) -> VolumeSpec:
     extension = volume.section(EXTENSION)
     if extension is not None:
         spec.scope = extension.choice("scope", SCOPES, VOLUME_SCOPE_NODE)
+        spec.per_node = spec.scope == VOLUME_SCOPE_NODE and extension.has("scope")
         _read_retention(extension, spec)
         extension.done()
     return spec

@@ -144,7 +144,7 @@ def _network(network: NetworkSpec) -> dict[str, Any]:
 def _volume(volume: VolumeSpec) -> dict[str, Any]:
     retained = {key: getattr(volume, key) for key in ("when_deleted", "when_scaled")}
     retain = {key: keyword_for(RETENTIONS, value) for key, value in retained.items() if value}
-    scope = keyword_for(SCOPES, volume.scope) if volume.scope else ""
+    scope = keyword_for(SCOPES, volume.scope) if volume.scope or volume.per_node else ""
     return non_empty(
         {
             "driver": volume.driver,
