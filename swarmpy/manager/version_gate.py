@@ -65,7 +65,7 @@ def managers_lacking(view: View, leader_id: str, capability: Capability) -> list
     lacking = [
         node
         for node in view.nodes
-        if node.id != leader_id and _gets_raft_log(node) and capability.name not in _confirmed(node)
+        if node.id != leader_id and gets_raft_log(node) and capability.name not in _confirmed(node)
     ]
     return [] if lacking and capability.name in required_capabilities(view) else lacking
 
@@ -123,6 +123,6 @@ def _confirmed(node: Node) -> Collection[str]:
     return (capabilities_of if is_current else implied_capabilities)(node.description)
 
 
-def _gets_raft_log(node: Node) -> bool:
+def gets_raft_log(node: Node) -> bool:
     """Return whether a node is a manager, is about to become one, or is still being demoted."""
     return NODE_ROLE_MANAGER in {node.spec.role, node.role} or node.HasField("manager")

@@ -15,6 +15,13 @@ from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import environment_for, release_tree
 
 SAFE_TO_IGNORE = {
+    "ClusterSpec.per_node_volumes": "0.2 binds no plain volume",
+    "VolumeSpec.per_node": "0.2 binds no plain volume",
+    "Service.volume_error": "set only for bound plain volumes",
+    "Task.preferred_node_ids": "0.2 schedules as it always did",
+    "Task.resumes_on_node": "it acts only with bound plain volumes",
+    "Task.volume_constraints": "0.2 schedules as it always did",
+    "TaskStatus.local_volumes": "0.2 binds no plain volume",
     "Cluster.required_capabilities": "0.2 keeps it, and cannot run once it names what 0.2 lacks",
     "NodeDescription.capabilities": "0.2 replaces the whole description, so it cannot get stale",
 }

@@ -64,6 +64,11 @@ ACME_EXTERNAL_ACCOUNT: Final = _register(
     # A manager that does not know the field would return its key to clients.
     fields=("Cluster.acme_external_account", "UpdateClusterRequest.acme_external_account"),
 )
+BOUND_VOLUMES: Final = _register(
+    "bound-volumes",
+    "bind a plain volume to a node, or change the scope of a volume",
+    fields=("Volume.binding", "Volume.engine_name", "Volume.implicit"),
+)
 CA_ROTATION: Final = _register("ca-rotation", "rotate the CA", fields=("Cluster.ca_rotation",))
 CREDENTIAL_REVOCATION: Final = _register(
     "credential-revocation", "revoke a credential", fields=("Credential.revoked_at_ms",)

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
+from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, VOLUME_MOVES, has_capability
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetVolumeError
 from swarmpy.core.model.events import service_event
 from swarmpy.core.model.volumes import follows_tasks, is_moving, mounted_volumes
@@ -18,6 +19,7 @@ from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.manager.queries.volume_users import services_mounting, volume_users
+from swarmpy.manager.version_gate import gets_raft_log, managers_lacking
 from swarmpy.manager.volumes.controllers import cluster_state
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -27,14 +29,16 @@ from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
 
-def can_bind(view: View) -> bool:
-    """Return whether every manager knows bound plain volumes."""
-    return True
-
-
 def binds_volumes(view: View) -> bool:
     """Return whether plain volumes are bound in this swarm."""
-    return not cluster_settings(view).per_node_volumes and can_bind(view)
+    return not cluster_settings(view).per_node_volumes and _can_bind(view)
+
+
+def _can_bind(view: View) -> bool:
+    """Return whether every manager, including the leader, has reported the capability."""
+    if any(BOUND_VOLUMES.name in cluster.required_capabilities for cluster in view.clusters):
+        return True
+    return not managers_lacking(view, "", BOUND_VOLUMES)
 
 
 def binding_actions(view: View, name: str, now_ms: int) -> tuple[Action, ...]:
@@ -48,7 +52,7 @@ def binding_actions(view: View, name: str, now_ms: int) -> tuple[Action, ...]:
     if volume is None:
         return ()
     actions = binding.reconcile(volume, users, view.nodes.by_id(), now_ms, is_enabled=is_enabled)
-    return actions if actions and can_bind(view) else ()
+    return actions if actions and _can_bind(view) else ()
 
 
 def planned_volumes(tx: Transaction, spec: StackSpec) -> list[VolumeNote]:
@@ -97,7 +101,9 @@ class VolumeBindingController(Controller):
             case "services":
                 return [*_mounted_names(change.old), *_mounted_names(change.new)]
             case _:
-                view = self.store.view
+                view, rows = self.store.view, filter(None, (change.old, change.new))
+                if change.table == "nodes" and not any(map(gets_raft_log, rows)):
+                    return ()
                 return self.keys(view) if binds_volumes(view) != self._was_enabled else ()
 
     def affected_keys_for_tasks(
@@ -154,7 +160,8 @@ class VolumeRelocationController(Controller):
         reported = view.services.by("has_volume_error", "yes")
         if not self._suspects and not reported:
             return NO_ACTION
-        state, targets = cluster_state(view, now_ms), list(view.nodes)
+        state = cluster_state(view, now_ms)
+        targets = [node for node in view.nodes if has_capability(node, VOLUME_MOVES)]
         moves = {row.move.id for row in view.volumes.by("has_copies", "yes") if is_moving(row)}
         errors, requeues = {service.id: "" for service in reported}, []
         for volume_id in list(self._suspects):
