@@ -228,6 +228,7 @@ def _check_usable(before: Settings, after: Settings) -> None:
         raise InvalidInput(
             "a node cannot move between a loopback address and a network address: its container "
             "networks are of different kinds",
-            remedy="swarmpy leave, then join with the new address; for the only manager, "
+            remedy="drain the node, delete its swarm state with swarmpy leave, and join with the "
+            "new address; for the only manager, "
             "swarmpy backup and swarmpy restore",
         )

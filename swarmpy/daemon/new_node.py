@@ -39,7 +39,8 @@ def check_preconditions(settings: Settings, disk: Disk) -> None:
     if is_member(settings.state_dir):
         raise WrongState(
             f"this host is already in a swarm (state directory {settings.state_dir})",
-            remedy="run swarmpy leave first, or use another --state-dir",
+            remedy="use another --state-dir; or run swarmpy leave, which stops the node's tasks "
+            "and deletes its swarm state",
         )
     if disk.list_dir(settings.state_dir) and not holds_only_volumes(settings.state_dir):
         raise WrongState(

@@ -70,7 +70,8 @@ def _identity_of(settings: Settings) -> StoredIdentity:
     if identity is None:
         raise WrongState(
             f"{settings.state_dir} contains no certificate",
-            remedy="swarmpy leave --force, then join again with a new token",
+            remedy="restore the file from a copy; or delete the node's swarm state with swarmpy "
+            "leave --force and join again, which for the only manager needs a swarmpy backup",
         )
     return identity
 

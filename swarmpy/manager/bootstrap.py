@@ -48,7 +48,8 @@ async def bootstrap_cluster(  # noqa: PLR0913  the initial cluster state
     assert hello.HasField("manager"), "the first node is a manager"
     if len(store.view.clusters):
         raise WrongState(
-            "this node already belongs to a swarm", remedy="run swarmpy leave --force first"
+            "this node already belongs to a swarm",
+            remedy="start it with swarmpy start; swarmpy leave --force deletes its swarm state",
         )
     cluster = Cluster(
         id=cluster_id,

@@ -169,5 +169,6 @@ def _is_valid_at(certificate_pem: bytes, now_s: float) -> bool:
 def _damaged(path: Path, error: InvalidInput) -> StorageCorrupt:
     return StorageCorrupt(
         f"{path} is damaged: {error.message}",
-        remedy="swarmpy leave --force, then join again with a new token",
+        remedy="restore the file from a copy; or delete the node's swarm state with swarmpy "
+        "leave --force and join again, which for the only manager needs a swarmpy backup",
     )

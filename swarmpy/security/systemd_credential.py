@@ -76,7 +76,8 @@ def create(rng: random.Random) -> bytes:
     if exists():
         raise WrongState(
             f"{STORE} already exists and may be the key of another node",
-            remedy="run swarmpy leave to remove that node and its key, or choose another source",
+            remedy="choose another source; or run swarmpy leave, which deletes that node's key "
+            "and swarm state",
         )
     data = NODE_KEY.format(NODE_KEY.create(rng)).encode()
     STORE.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

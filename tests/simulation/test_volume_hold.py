@@ -33,6 +33,7 @@ def simulate(scenario, spec, scope):
             spec.task.placement.constraints.append("node.role == worker")
             spec.task.restart.condition = RESTART_CONDITION_NONE
             declared = api.CreateVolumeRequest(spec=VolumeSpec(name="data", scope=scope))
+            declared.spec.per_node = scope == VOLUME_SCOPE_NODE
             await client.CreateVolume(declared, timeout=15)
             await client.CreateService(api.CreateServiceRequest(spec=spec), timeout=15)
             await swarm.run_for(5)

@@ -87,7 +87,7 @@ class Scene:
         await self.swarm.run_for(5)
 
     async def declare(self, name, scope):
-        spec = VolumeSpec(name=name, scope=scope)
+        spec = VolumeSpec(name=name, scope=scope, per_node=scope == VOLUME_SCOPE_NODE)
         await self.call("CreateVolume", api.CreateVolumeRequest(spec=spec))
 
     async def scale(self, replicas):
@@ -391,7 +391,7 @@ async def test_a_task_with_a_node_scoped_volume_moves_only_with_force(scene):
     await scene.deploy(service_spec("reader"), "records", "cache")
     with pytest.raises(WrongState, match="reader would start with an empty volume cache"):
         await scene.move()
-    with pytest.raises(WrongState, match="must be a pinned volume"):
+    with pytest.raises(WrongState, match="not bound to one node"):
         await scene.move("cache")
     await scene.move(force=True)
     await scene.settles_on(scene.target)

@@ -174,6 +174,8 @@ class NodeImages:
             if await self._holds(subject):
                 return 0
             sources = [node_id for node_id in node_ids if node_id != self._node_id]
+            if not sources and await self._recover(subject):
+                return 0
             errors = []
             for node_id in self._rng.sample(sources, len(sources)):
                 try:
@@ -290,6 +292,27 @@ class NodeImages:
             await self._engine.tag(offer.engine_tag, engine_reference(subject))
         await on_disk(self._directory.finish, subject)
         return True
+
+    async def _recover(self, subject: str) -> bool:
+        """Record an image that only the engine has, as after a restore. Return if it has it."""
+        directory, reference = self._directory, engine_reference(subject)
+        if await self._engine.layers(reference) is None:
+            return False
+
+        def read_config(path: Path) -> bytes:
+            with path.open("rb") as file:
+                return ImageArchive(file).config_data
+
+        await on_disk(directory.begin, subject, b"", 0)
+        path = await on_disk(directory.temporary, subject)
+        try:
+            await self._engine.save(reference, path)
+            config = await on_disk(read_config, path)
+        finally:
+            await on_disk(path.unlink)
+        await on_disk(directory.begin, subject, config, 0)
+        await on_disk(directory.finish, subject)
+        return await self._holds(subject)  # it is false for other content under this tag
 
     async def _export(self, subject: str, config: bytes) -> None:
         """Copy an image's missing layers from the engine into the directory."""

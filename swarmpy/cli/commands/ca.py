@@ -109,7 +109,8 @@ def _wait(client: SyncClient, timeout_s: float | None, *, quiet: bool) -> Cluste
         if timeout_s is not None and clock.monotonic() - started_s >= timeout_s:
             raise TimedOut(
                 f"not finished after {timeout_s:g} s; it continues in the background. {line}",
-                remedy="start the nodes that are down, or remove them: swarmpy node rm --force",
+                remedy="start the nodes that are down; or remove those that are lost, with the "
+                "data of their volumes: swarmpy node rm",
             )
         client.run(clock.sleep(POLL_S))
 

@@ -28,6 +28,7 @@ from swarmpy.cli.output.prompts import confirm_drain
 from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
+from swarmpy.cli.output.volumes import listed_volumes, report_left_behind
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
 from swarmpy.core.model.node import is_incompatible
 from swarmpy.pb.control_pb2 import NodeGossip
@@ -269,7 +270,8 @@ def drain(
 ) -> None:
     """Drain one or more nodes.
 
-    Their tasks are rescheduled on other nodes, and they receive no new tasks.
+    Their tasks are rescheduled on other nodes, and they receive no new tasks. A volume without a
+    scope moves with its tasks, which keep running until it has been copied.
     """
     with SyncClient.connect() as client:
         if move_volumes:
@@ -327,8 +329,10 @@ def rm(
     """Remove one or more nodes that are down."""
     with SyncClient.connect() as client:
         for node in nodes:
+            volumes = listed_volumes(client, node=node)
             client.remove_node(node, force=force)
             render.echo(node)
+            report_left_behind(node, volumes)
 
 
 def _set_role(nodes: list[str], role: NodeRole.ValueType) -> None:

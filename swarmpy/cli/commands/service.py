@@ -20,6 +20,7 @@ from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
+from swarmpy.cli.output.volumes import listed_volumes, report_removed
 from swarmpy.pb.objects_pb2 import Revision
 
 app = group_app(
@@ -174,10 +175,11 @@ def rm(
     Unless --detach is given, the names can be reused when the command returns.
     """
     with SyncClient.connect() as client:
-        removed_ids = []
+        removed_ids, rows = [], listed_volumes(client) if volumes else []
         for service in services:
             removed_ids.append(client.remove_service(service, volumes=volumes))
             render.echo(service)
+            report_removed(client, (row for row in rows if row.service_id == removed_ids[-1]))
         if not flags.detach:
             client.wait_gone(services=removed_ids, timeout_s=flags.timeout)
 

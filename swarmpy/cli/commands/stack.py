@@ -34,6 +34,7 @@ from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
+from swarmpy.cli.output.volumes import listed_volumes, report_removed
 from swarmpy.cli.stack_images import build_images, push_images
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
@@ -175,8 +176,10 @@ def rm(
     """
     with SyncClient.connect() as client:
         for stack in stacks:
+            rows = listed_volumes(client, stack=stack) if volumes else []
             client.remove_stack(stack, volumes=volumes)
             render.echo(stack)
+            report_removed(client, rows)
         if not flags.detach:
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
 

@@ -17,6 +17,7 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
+from swarmpy.cli.output.volumes import report_removed
 from swarmpy.core.model.volumes import is_before_switch
 from swarmpy.pb.control_pb2 import VolumeSummary
 from swarmpy.pb.specs_pb2 import (
@@ -196,7 +197,7 @@ def reattach(
     volume: Annotated[str, typer.Argument(metavar="VOLUME")],
     node: Annotated[str, typer.Argument(metavar="NODE")],
 ) -> None:
-    """Bind a pinned or slot volume to another node that holds its data.
+    """Bind a volume to another node that holds its data.
 
     swarmpy volume ls lists these nodes under ALSO ON. No data is copied or removed.
     """
@@ -219,5 +220,7 @@ def rm(
     """Remove one or more volumes and their data."""
     with SyncClient.connect() as client:
         for volume in volumes:
+            row = client.volume(volume).volume
             client.remove_volume(volume, force=force)
             render.echo(volume)
+            report_removed(client, [row])

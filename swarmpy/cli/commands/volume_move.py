@@ -54,7 +54,7 @@ def move(
     ] = False,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Suppress progress output.")] = False,
 ) -> None:
-    """Move a pinned or slot volume and its tasks to another node.
+    """Move a bound volume and its tasks to another node.
 
     The data is copied while the tasks run. They are then stopped until the changes are copied and
     verified. The old copy is removed when they are healthy on NODE. Their other volumes move too.
@@ -73,7 +73,7 @@ def move(
 
 
 def move_off_nodes(client: SyncClient, nodes: Sequence[str], *, force: bool) -> None:
-    """Move every pinned and slot volume to a node other than these, one group at a time.
+    """Move every bound volume to a node other than these, one group at a time.
 
     Volumes with external storage stay, and the drain then asks for confirmation.
     """

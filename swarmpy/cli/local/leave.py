@@ -35,7 +35,8 @@ def leave(
         raise WrongState(
             "this node is a manager: leaving can cost the swarm its quorum, and the "
             "swarm's state is lost when the last manager leaves",
-            remedy="run swarmpy node demote on another manager first, or use swarmpy leave --force",
+            remedy="run swarmpy node demote on another manager first; or save the state with "
+            "swarmpy backup FILE, and use swarmpy leave --force",
         )
     bootstrap.leave(settings)
     render.echo("✔ this node has left the swarm")

@@ -91,7 +91,8 @@ class Host:
             except SwarmPyError as error:
                 raise WrongState(
                     f"{self.address.host}: the node in {STATE_DIR} has no valid certificate",
-                    remedy="run swarmpy doctor on that host, or swarmpy leave --force",
+                    remedy="run swarmpy doctor on that host; swarmpy leave --force there stops its "
+                    "tasks and deletes its swarm state",
                 ) from error
         return HostFacts("has-engine" in lines, "has-installation" in lines, node)
 

@@ -8,18 +8,20 @@ from swarmpy import SyncClient
 from swarmpy.cli.local.locate import local_node_id
 from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.host import Host, log_in, report
+from swarmpy.cli.machine.volumes import awaits_moves, check_moved, check_volumes, stuck_services
 from swarmpy.cli.output import render
 from swarmpy.client import contexts
 from swarmpy.client.address import selected_context, selected_target
 from swarmpy.client.targets import ADDRESSES_LIMIT, SshAddress, SshManagers
-from swarmpy.errors import DaemonUnreachable, InUse, TimedOut, WrongState
+from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.task import is_live
+from swarmpy.errors import DaemonUnreachable, TimedOut, WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,
     NODE_ROLE_MANAGER,
     NODE_ROLE_WORKER,
     NODE_STATE_READY,
-    TASK_STATE_RUNNING,
 )
 
 DEMOTE_TIMEOUT_S = 120.0
@@ -54,10 +56,12 @@ def remove(text: str, *, force: bool, uninstall: bool, timeout_s: float) -> None
             _require_stopped(client, host, node)
         is_last = node is not None and _is_last_node(node, client, force=force)
         if node is not None and not is_last:
-            _check_volumes(client, node, force=force)
+            will_move = bool(found and timeout_s) and is_ready(node)
+            check_volumes(client, node, force=force, will_move=will_move)
             if node.HasField("manager"):
                 client = stack.enter_context(_connect_elsewhere(node, address, cluster_id))
-            _evacuate(client, node, address, timeout_s if found else 0)
+                _warn_about_quorum(client, node)
+            _evacuate(client, node, address, timeout_s if found else 0, force=force)
         if host and found:
             host.report("Leaving the swarm")
             host.swarmpy("leave", "--force")
@@ -116,17 +120,15 @@ def _is_last_node(node: Node, client: SyncClient, *, force: bool) -> bool:
     return True
 
 
-def _check_volumes(client: SyncClient, node: Node, *, force: bool) -> None:
-    volumes = [summary.volume for summary in client.volumes(node=node.id)]
-    names = ", ".join(sorted(volume.spec.name for volume in volumes if not volume.removing))
-    name = inventory.node_name(node)
-    if names and not force:
-        raise InUse(
-            f"{name} holds volumes, whose data would leave the swarm with it: {names}",
-            remedy=f"move them first with swarmpy node drain --move-volumes {name}, or add --force",
+def _warn_about_quorum(client: SyncClient, node: Node) -> None:
+    managers = [
+        one for one in client.nodes().nodes if one.HasField("manager") and one.id != node.id
+    ]
+    if len(managers) == 2:
+        render.warn(
+            "two managers remain, and the swarm cannot be changed while either is down; add a "
+            "third with swarmpy machine add --role manager, or swarmpy node promote"
         )
-    if names:
-        render.warn(f"the data of these volumes stays on {name}: {names}")
 
 
 def _connect_elsewhere(node: Node, address: SshAddress, cluster_id: str) -> SyncClient:
@@ -154,17 +156,21 @@ def _connect_elsewhere(node: Node, address: SshAddress, cluster_id: str) -> Sync
     return client
 
 
-def _evacuate(client: SyncClient, node: Node, address: SshAddress, timeout_s: float) -> None:
-    """Demote and drain the node. With a timeout of 0, do not wait for its tasks to stop."""
+def _evacuate(
+    client: SyncClient, node: Node, address: SshAddress, timeout_s: float, *, force: bool
+) -> None:
+    """Demote and drain the node. With a timeout of 0, do not wait for its tasks and volumes."""
     name = inventory.node_name(node)
 
     def is_worker() -> bool:
         return not client.node(node.id).HasField("manager")
 
     def is_empty() -> bool:
-        if client.node(node.id).status.state != NODE_STATE_READY:
+        if not is_ready(client.node(node.id)):
             return True  # it reports no task as stopped
-        return all(task.status.state > TASK_STATE_RUNNING for task in client.tasks(node=node.id))
+        stuck = stuck_services(client, node, force=force)
+        tasks = (task for task in client.tasks(node=node.id) if task.service_name not in stuck)
+        return not any(map(is_live, tasks)) and not awaits_moves(client, node, stuck)
 
     if node.spec.role == NODE_ROLE_MANAGER:  # first, because the swarm may refuse it
         report(address, "Demoting the node")
@@ -175,10 +181,11 @@ def _evacuate(client: SyncClient, node: Node, address: SshAddress, timeout_s: fl
     client.update_node(node.id, availability=AVAILABILITY_DRAIN)
     if timeout_s:
         late = TimedOut(
-            f"{name} still runs tasks after {timeout_s:g} s, and stays drained",
+            f"{name} still has tasks or volumes after {timeout_s:g} s, and stays drained",
             remedy=f"see swarmpy node ps {name}, then run this command again",
         )
         inventory.wait_until(is_empty, timeout_s, late)
+        check_moved(client, node, force=force)
 
 
 def _delete(client: SyncClient, node: Node, *, is_last: bool) -> None:

@@ -72,6 +72,11 @@ def _warn_about_volumes(client: SyncClient, node: str) -> bool:
             f"volume {name} stays on {node}: on another node, {services} will start "
             "with an empty volume"
         )
+    if moving := sorted(item.volume.spec.name for item in found if follows_tasks(item.volume)):
+        render.note(
+            f"these volumes move with their tasks: {', '.join(moving)}; keep {node} running until "
+            f"swarmpy volume ls --node {node} no longer lists them"
+        )
     bound = [item for item in found if is_bound(item.volume) and not follows_tasks(item.volume)]
     for summary in bound:
         waiting = f": {', '.join(summary.tasks)} will be down until the node is active again"

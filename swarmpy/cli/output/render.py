@@ -54,6 +54,11 @@ def echo(text: str) -> None:
     write(f"{text}\n", sys.stdout)
 
 
+def note(text: str) -> None:
+    """Print information on stderr, where it does not disturb scripts."""
+    write(f"{escape_controls(text)}\n", sys.stderr)
+
+
 def warn(text: str) -> None:
     """Print a warning on stderr."""
     write(f"{styled('warning: ', sys.stderr, fg='yellow')}{escape_controls(text)}\n", sys.stderr)

@@ -172,7 +172,10 @@ def check_reattach(volume: Volume, node: Node, owner: Node | None, tasks: Iterab
         return
     remedy = f"stop it first: swarmpy service scale {task.service_name}=0"
     if is_down(owner):
-        remedy = f"make sure that nothing runs on that node, then: swarmpy node rm {owner.id}"
+        remedy = (
+            "start that node; or make sure that nothing runs on it, and give up what was written "
+            f"there: swarmpy node rm {owner.id}"
+        )
     raise InUse(
         f"volume {name!r} may still be written by {events.task_name(task)} on {_names([owner])}",
         remedy=remedy,

@@ -145,7 +145,7 @@ def missing_capability(
         f"{capability.name}, because they run an older version or are not connected: "
         + ", ".join(sorted(node_names)),
         remedy="upgrade and start them (docs/operations/upgrades.md), "
-        "or remove them: swarmpy node rm",
+        "or drain and remove those that you no longer need: swarmpy node rm",
     )
 
 

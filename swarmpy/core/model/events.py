@@ -19,6 +19,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +106,13 @@ def node_name(node: Node | None, node_id: str) -> str:
 def node_display_name(node: Node) -> str:
     """Return a node's hostname, or its id if it has not reported one yet."""
     return node_name(node, node.id)
+
+
+def removal_commands(node: Node) -> str:
+    """Return the commands that remove a lost node. A manager has to be demoted first."""
+    name = node_display_name(node)
+    is_manager = node.HasField("manager") or node.spec.role == NODE_ROLE_MANAGER
+    return f"swarmpy node demote {name}, then " * is_manager + f"swarmpy node rm {name}"
 
 
 def port_name(protocol: int, number: int) -> str:

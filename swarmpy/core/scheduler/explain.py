@@ -9,7 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from swarmpy.core.model.events import format_ms_as_seconds, task_name, termination_reason
+from swarmpy.core.model.events import (
+    format_ms_as_seconds,
+    removal_commands,
+    task_name,
+    termination_reason,
+)
+from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import desired_replicas, is_bare, is_stateful, update_pause_reason
 from swarmpy.core.model.slots import slot_key
 from swarmpy.core.model.task import (
@@ -19,6 +25,7 @@ from swarmpy.core.model.task import (
     is_terminated,
     is_up,
     occupies_slot,
+    should_run,
     since_ms,
 )
 from swarmpy.core.network.ports import closed_ports
@@ -107,6 +114,11 @@ def _wait_reasons(
         yield f"on {info.name} {info.node.status.engine_silence}"
     elif info is not None and info.node.status.state != NODE_STATE_READY:
         yield f"{info.name} is not responding"
+        if task.volumes and task.slot and should_run(task) and is_down(info.node):
+            yield (
+                f"it waits for its data there; if {info.name} is lost, run "
+                f"{removal_commands(info.node)}, and then swarmpy volume restore"
+            )
 
 
 def _at_most_one_waits(
@@ -123,7 +135,8 @@ def _at_most_one_waits(
         else:
             yield (
                 f"starts when {task.name} on {name}, which is down, is known to have stopped: "
-                f"bring {name} back, or, if it is gone, run swarmpy node rm --force {name}"
+                f"bring {name} back; or, if it is permanently off, run "
+                f"{removal_commands(info.node)}"
             )
 
 

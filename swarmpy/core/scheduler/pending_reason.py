@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import Action, SetPendingReason
-from swarmpy.core.model.events import RecordEvent, task_event
+from swarmpy.core.model.events import RecordEvent, removal_commands, task_event
 from swarmpy.core.model.node import is_down
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.node import Ready
@@ -59,7 +59,7 @@ def volume_bound_reason(requirements: TaskRequirements, task: Task, info: NodeIn
         return (
             f"{volumes} on node {task.node_id}, which is no longer in the swarm; join the "
             "host that has the data and stop its old containers; if this task stays pending, run "
-            f"{reattach}"
+            f"{reattach}; if the host is lost: `swarmpy volume restore {names[0]} FILE`"
         )
     where = f"{volumes} on node {info.name}"
     if not _READY.passes(requirements, info):
@@ -69,7 +69,8 @@ def volume_bound_reason(requirements: TaskRequirements, task: Task, info: NodeIn
         )
         may_have_left = is_down(info.node) and not info.node.status.engine_silence
         return (
-            f"{message}, or, if it rejoined as a new node, run {reattach}"
+            f"{message}, or, if it rejoined as a new node, run {reattach}; if it is lost: "
+            f"{removal_commands(info.node)}, and `swarmpy volume restore {names[0]} FILE`"
             if may_have_left
             else message
         )

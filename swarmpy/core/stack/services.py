@@ -322,7 +322,8 @@ def _reject_service_conflict(stored: Service, stack_id: str) -> None:
     if stored.stack_id != stack_id:
         raise AlreadyExists(
             f"service {stored.spec.name!r} already exists outside this stack",
-            remedy=f"rename it in the stack, or remove it: swarmpy service rm {stored.spec.name}",
+            remedy="rename it in the stack, or stop and remove the existing one: "
+            f"swarmpy service rm {stored.spec.name}",
         )
     reject_if_removing(stored)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from swarmpy.core.model.events import node_name
+from swarmpy.core.model.events import node_name, removal_commands
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.volumes import is_per_node
 from swarmpy.core.status.problem import Problem
@@ -33,10 +33,10 @@ def volume_problems(
         yield Problem(severity, "VolumeMissing", volume.missing + waiting, remedy)
     elif not users:
         return
-    elif is_down(owner):
+    elif owner is not None and is_down(owner):
         remedy = (
-            f"start {where} and wait; if it is lost, swarmpy node rm {where} and then {restore}; "
-            f"{start_empty}"
+            f"start {where} and wait; if it is lost, run {removal_commands(owner)}, and "
+            f"restore a backup: {restore}; {start_empty}"
         )
         cause = f"its data is on {where}, which is down{waiting}"
         yield Problem(SEVERITY_CRITICAL, "VolumeUnreachable", cause, remedy)

@@ -61,7 +61,10 @@ def validate_service_update(old: ServiceSpec, new: ServiceSpec) -> None:
     _check_same_name(old.name, new.name, "service", errors)
     old_mode, new_mode = old.WhichOneof("mode"), new.WhichOneof("mode")
     if new_mode is not None and new_mode != old_mode:
-        remedy = f"remove it first: swarmpy service rm {old.name}"
+        remedy = (
+            "use another name; or remove it first, which stops its tasks and deletes its anonymous "
+            f"volumes: swarmpy service rm {old.name}"
+        )
         errors.reject(
             "mode", f"of service {old.name!r} cannot change from {old_mode} to {new_mode}", remedy
         )

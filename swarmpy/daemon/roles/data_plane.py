@@ -73,7 +73,8 @@ def claim_kernel() -> socket.socket:
     except OSError as error:
         raise WrongState(
             "another node on this host is using the kernel's tables",
-            remedy="use --data-plane mesh, or run swarmpy leave for the other node",
+            remedy="use --data-plane mesh; or run swarmpy leave for the other node, which stops "
+            "its tasks and deletes its swarm state",
         ) from error
 
 

@@ -305,7 +305,7 @@ async def _missing_volumes(client: Client, result: Conversion) -> list[VolumeSpe
             if found is None:
                 yield volume
             elif (volume.driver or volume.options) and _driver(found) != _driver(volume):
-                reason = f"it exists with other settings; see swarmpy volume rm {volume.name}"
+                reason = "it exists with other settings; give the new volume another name"
                 result.ignore(f"DriverConfig of volume {volume.name!r}", reason)
 
     return list(missing())

@@ -207,7 +207,8 @@ def _check_node(node: Node, name: str) -> None:
     if node.status.state != NODE_STATE_DOWN:
         raise WrongState(
             f"{name} is not down",
-            remedy=f"run swarmpy leave on it, or swarmpy node rm --force {name}",
+            remedy="drain it and run swarmpy leave on it; or, leaving its containers and the data "
+            f"of its volumes behind: swarmpy node rm --force {name}",
         )
 
 

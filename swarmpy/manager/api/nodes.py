@@ -183,5 +183,6 @@ class Nodes:
         if node.status.state != NODE_STATE_DOWN and not force:
             raise WrongState(
                 f"{name} is not down, and its tasks would keep running unmanaged",
-                remedy=f"run swarmpy leave on it, or swarmpy node rm --force {name}",
+                remedy="drain it and run swarmpy leave on it; or, leaving its containers and the "
+                f"data of its volumes behind: swarmpy node rm --force {name}",
             )

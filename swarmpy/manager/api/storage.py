@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import SwarmPyError
+from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
 from swarmpy.pb.objects_pb2 import Node
@@ -58,6 +59,6 @@ class Storage:
     async def _nodes(self, references: Sequence[str]) -> list[Node]:
         """Return the named nodes, or else all, sorted by name. Raises NotFound."""
         view = await self._ctx.read()
-        nodes = map(view.nodes.resolve, references) if references else view.nodes
+        nodes = [find_node(view, name) for name in references] if references else view.nodes
         unique = {node.id: node for node in nodes}
         return sorted(unique.values(), key=lambda node: (node_display_name(node), node.id))

@@ -249,7 +249,10 @@ def _raise_in_use(summary: VolumeSummary) -> None:
     name = summary.volume.spec.name
     users = ", ".join(summary.users or summary.tasks)
     first = "scale or remove" if is_slot_volume(summary.volume) else "update or remove"
-    remedy = f"{first} these first, or discard the data: swarmpy volume rm --force {name}"
+    remedy = (
+        f"{first} these first; to have them start empty and lose the data, save it with swarmpy "
+        f"volume backup, then: swarmpy volume rm --force {name}"
+    )
     raise InUse(f"volume {name!r} is used by {users}", remedy=remedy)
 
 

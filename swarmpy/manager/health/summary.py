@@ -8,7 +8,7 @@ from typing import Any
 from swarmpy.core.auth.rbac import READ, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, is_built_in, object_permission, resource_of
 from swarmpy.core.cluster.dashboard import dashboard_route
-from swarmpy.core.model.events import format_utc_time, node_name
+from swarmpy.core.model.events import format_utc_time, node_name, removal_commands
 from swarmpy.core.model.node import is_down, is_drained, is_incompatible, is_ready
 from swarmpy.core.model.service import desired_slots, is_job
 from swarmpy.core.network.node_problems import address_problems, closed_port_problems
@@ -214,7 +214,10 @@ def _node_problems(node: Node) -> Iterator[Problem]:
         yield Problem(SEVERITY_CRITICAL, "NodeIncompatible", status.incompatibility, remedy)
     elif is_down(node) and not is_drained(node):
         cause = f"down since {format_utc_time(status.since_ms)}"
-        remedy = f"run swarmpy status on that host; if it is gone: swarmpy node rm {name}"
+        remedy = (
+            "run swarmpy status on that host; if it is permanently lost, and with it the data of "
+            f"its volumes: {removal_commands(node)}"
+        )
         detail = f": {status.message}" if status.message else ""
         yield Problem(SEVERITY_CRITICAL, "NodeDown", cause + detail, remedy)
     if is_down(node):

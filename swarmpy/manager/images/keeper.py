@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from weakref import WeakValueDictionary
 
 import structlog
@@ -25,7 +25,7 @@ from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
 from swarmpy.manager.images.queries import as_source, expired_ids, stack_id_of
-from swarmpy.pb.images_pb2 import ImageCopyReport, ImageSweep, ImageSweepReport
+from swarmpy.pb.images_pb2 import ImageCopyReport, ImageSweep, ImageSweepReport, PushedImage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -91,12 +91,34 @@ class ImageKeeper:
         """Run one round, and return whether every node did its part."""
         ctx = self._ctx
         await ctx.write(lambda tx: _remove_stale(tx, ctx.now_ms))
+        await self._recover_lost()
         reports = await self.sweep(list(ctx.store.view.nodes))
         is_complete = not any(isinstance(report, SwarmPyError) for report in reports.values())
         for image_id in [image.id for image in ctx.store.view.pushed_images]:
             _, errors = await self.replicate(image_id)
             is_complete = is_complete and not errors
         return is_complete
+
+    async def _recover_lost(self) -> None:
+        """Have the nodes look in their engines for the images that no ready node holds.
+
+        A host that was restored or has joined again has an empty state directory, but its engine
+        may still have the images that it ran. The next sweep records the holder.
+        """
+        view = self._ctx.store.view
+        nodes = [node.id for node in view.nodes if is_ready(node) and can_store(node)]
+        for image in [row for row in view.pushed_images if set(row.node_ids).isdisjoint(nodes)]:
+            for node_id in nodes:
+                with suppress(SwarmPyError):  # it does not have the image
+                    await self._request_copy(
+                        node_id, PushedImage(name=image.name), subject_of(image)
+                    )
+                    break
+
+    async def _request_copy(self, node_id: str, source: PushedImage, subject: str) -> bytes:
+        async with self._transfers.open(node_id, "image.copy", subject) as stream:
+            await stream.send(source.SerializeToString())
+            return await next_frame(stream)
 
     @contextmanager
     def uploading(self, subject: str) -> Iterator[None]:
@@ -143,9 +165,7 @@ class ImageKeeper:
         view = self._ctx.store.view
         image = as_source(view, view.pushed_images.get(image_id))
         try:
-            async with self._transfers.open(node_id, "image.copy", subject_of(image)) as stream:
-                await stream.send(image.SerializeToString())
-                frame = await next_frame(stream)
+            frame = await self._request_copy(node_id, image, subject_of(image))
         except SwarmPyError:
             await self._ctx.write(lambda tx: mark(tx, [], []))
             raise

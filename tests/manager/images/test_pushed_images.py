@@ -281,6 +281,27 @@ async def test_the_second_copy_is_restored(swarm, loss):
     assert (swarm.directory / f"w3/v1/a/{ONE.digests[0][7:]}.layer").exists()
 
 
+async def test_an_image_that_only_an_engine_has_is_found_after_a_restore(swarm):
+    await swarm.push(ONE)
+    await swarm.deploy()
+    await swarm.images["w3"].provide(await swarm.assign("w3"), None)
+    for name in WORKERS:
+        shutil.rmtree(swarm.directory / name)
+    async with swarm.store.update() as tx:
+        with tx.pushed_images.edit(next(iter(tx.view.pushed_images)).id) as row:
+            row.node_ids[:] = ["removed"]
+    await swarm.edit_node("w2", lambda node: setattr(node.spec, "availability", AVAILABILITY_DRAIN))
+
+    await until(lambda: swarm.holders() == ["w1", "w3"])
+    await swarm.images["w1"].provide(await swarm.assign("w1"), None)
+    assert swarm.engines["w1"].archives.keys() == swarm.engines["w3"].archives.keys()
+
+
+async def test_disk_usage_finds_a_node_by_its_hostname(swarm):
+    await swarm.edit_node("m2", lambda node: setattr(node.description, "hostname", "second"))
+    assert [usage.node_id for usage in await swarm.admin.disk_usage(["second"])] == ["m2"]
+
+
 async def test_an_account_reaches_only_the_images_of_its_namespace(swarm):
     await swarm.push(ONE, namespace="b")
     for call in (

@@ -232,7 +232,7 @@ class DiskPressure(Filter):
         return f"its disk is full: {pressure}" if pressure else "has free disk space"
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
-        return f"free up disk space on {info.name}: docker system prune"
+        return f"remove unused images and old task logs: swarmpy system prune {info.name}"
 
 
 class DiskReservations(Filter):

@@ -1,0 +1,84 @@
+"""Keeps `machine rm` from taking the data of volumes out of the swarm unnoticed."""
+
+from __future__ import annotations
+
+from swarmpy import SyncClient
+from swarmpy.cli.machine import inventory
+from swarmpy.cli.output import render
+from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.volumes import (
+    follows_tasks,
+    has_external_storage,
+    has_separate_copies,
+    is_bound,
+)
+from swarmpy.errors import InUse
+from swarmpy.pb.objects_pb2 import Node, Volume
+
+
+def check_volumes(client: SyncClient, node: Node, *, force: bool, will_move: bool) -> None:
+    """Raise InUse if data would leave with the node. With `will_move`, a drain is yet to come."""
+    staying = [
+        volume
+        for volume in _volumes_on(client, node)
+        if (is_bound(volume) or has_separate_copies(volume))
+        and not (will_move and follows_tasks(volume))
+    ]
+    names = ", ".join(sorted(volume.spec.name for volume in staying))
+    name = inventory.node_name(node)
+    if names and not force:
+        is_movable = is_ready(node) and any(
+            is_bound(volume) and not has_external_storage(volume) for volume in staying
+        )
+        raise InUse(
+            f"{name} holds volumes, whose data would leave the swarm with it: {names}",
+            remedy=f"move them first with swarmpy node drain --move-volumes {name}"
+            if is_movable
+            else "these cannot be moved; save what you need with swarmpy volume backup --node "
+            f"{name}, then add --force",
+        )
+    if names:
+        render.warn(f"the data of these volumes stays on {name}: {names}")
+
+
+def _volumes_on(client: SyncClient, node: Node) -> list[Volume]:
+    return [item.volume for item in client.volumes(node=node.id) if not item.volume.removing]
+
+
+def check_moved(client: SyncClient, node: Node, *, force: bool) -> None:
+    """Raise InUse if a drain has left a volume behind that it was expected to move."""
+    left = ", ".join(
+        sorted(row.spec.name for row in _volumes_on(client, node) if follows_tasks(row))
+    )
+    name = inventory.node_name(node)
+    if left and not force:
+        raise InUse(
+            f"these volumes have not moved off {name}: {left}",
+            remedy="move them with swarmpy volume move; or add --force, and their data leaves "
+            "the swarm",
+        )
+    if left:
+        render.warn(f"the data of these volumes stays on {name}: {left}")
+
+
+def stuck_services(client: SyncClient, node: Node, *, force: bool) -> set[str]:
+    """Return the services whose volumes cannot leave the node. Raises InUse without `force`."""
+    summaries = client.volumes(node=node.id)
+    users = {name for item in summaries if follows_tasks(item.volume) for name in item.users}
+    services = client.services().services if users else ()
+    stuck = [row for row in services if row.volume_error and row.spec.name in users]
+    if stuck and not force:
+        raise InUse(
+            f"{stuck[0].spec.name}: {stuck[0].volume_error}",
+            remedy="correct that and run this command again; or add --force, and the data leaves "
+            "the swarm",
+        )
+    return {row.spec.name for row in stuck}
+
+
+def awaits_moves(client: SyncClient, node: Node, stuck: set[str]) -> bool:
+    """Return whether the drain is still moving a volume. It moves those that have users."""
+    return any(
+        follows_tasks(item.volume) and item.users and stuck.isdisjoint(item.users)
+        for item in client.volumes(node=node.id)
+    )
