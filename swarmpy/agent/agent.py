@@ -41,7 +41,7 @@ from swarmpy.agent.volume_moves import VolumeMoveHandlers
 from swarmpy.agent.volumes import VolumeSync
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.network.gossip_endpoints import node_announcement
-from swarmpy.errors import NotLeader, SwarmPyError
+from swarmpy.errors import NotLeader, PermissionDenied, SwarmPyError
 from swarmpy.interfaces import (
     ApiRelay,
     Clock,
@@ -400,9 +400,10 @@ class Agent:
         try:
             with self.session_state.tracking(session, address), self.transfers.using_leader(target):
                 await session.run(hello)
-        except NotLeader as error:
-            return error.leader, session.was_accepted
         except SwarmPyError as error:
+            components.worker.end_session(is_denied=isinstance(error, PermissionDenied))
+            if isinstance(error, NotLeader):
+                return error.leader, session.was_accepted
             log.info("session_ended", manager=address, reason=error.message)
             return "", session.was_accepted
         finally:

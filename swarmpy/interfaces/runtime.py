@@ -174,7 +174,7 @@ class Runtime(Protocol):
         """Start a container unless it was started before; return its state and bound ports."""
 
     async def restart(self, task_id: str, container: str) -> Container:
-        """Restart an exited container of a pod. Does nothing if it is running."""
+        """Start an exited container again. Does nothing if it is running."""
 
     async def inspect(self, task_id: str) -> Container | None:
         """Return the container of a plain task."""

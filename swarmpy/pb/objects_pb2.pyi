@@ -1130,6 +1130,7 @@ class TaskStatus(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     HAS_ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
     LOCAL_VOLUMES_FIELD_NUMBER: _builtins.int
+    OFFLINE_RESTARTS_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     """observed; written from the agent's reports only"""
     since_ms: _builtins.int
@@ -1168,6 +1169,10 @@ class TaskStatus(_message.Message):
     def local_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """mount sources that no volume declares, and that are plain local volumes on its node"""
 
+    @_builtins.property
+    def offline_restarts(self) -> Global___OfflineRestarts:
+        """unset unless a container exited without a leader"""
+
     def __init__(
         self,
         *,
@@ -1188,14 +1193,62 @@ class TaskStatus(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         has_anonymous_volumes: _builtins.bool = ...,
         local_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        offline_restarts: Global___OfflineRestarts | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "image_digests", b"image_digests", "local_volumes", b"local_volumes", "message", b"message", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "image_digests", b"image_digests", "local_volumes", b"local_volumes", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TaskStatus: _TypeAlias = TaskStatus  # noqa: Y015
+
+@_typing.final
+class OfflineRestarts(_message.Message):
+    """The restarts in place that an agent performed while it had no session with a leader."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COUNT_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    ATTEMPTS_MS_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    RESTARTED_AT_MS_FIELD_NUMBER: _builtins.int
+    EXITED_RUN_ID_FIELD_NUMBER: _builtins.int
+    EXITED_AT_MS_FIELD_NUMBER: _builtins.int
+    count: _builtins.int
+    failures: _builtins.int
+    """consecutive ones, including those of the task's predecessors"""
+    reason: _builtins.str
+    """of the latest exit"""
+    restarted_at_ms: _builtins.int
+    """the latest restart"""
+    exited_run_id: _builtins.str
+    """the run that has exited and awaits its restart; empty: none"""
+    exited_at_ms: _builtins.int
+    """when that run exited"""
+    @_builtins.property
+    def attempts_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """the latest exits that led to a restart; only with max_attempts"""
+
+    def __init__(
+        self,
+        *,
+        count: _builtins.int = ...,
+        failures: _builtins.int = ...,
+        attempts_ms: _abc.Iterable[_builtins.int] | None = ...,
+        reason: _builtins.str = ...,
+        restarted_at_ms: _builtins.int = ...,
+        exited_run_id: _builtins.str = ...,
+        exited_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempts_ms", b"attempts_ms", "count", b"count", "exited_at_ms", b"exited_at_ms", "exited_run_id", b"exited_run_id", "failures", b"failures", "reason", b"reason", "restarted_at_ms", b"restarted_at_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OfflineRestarts: _TypeAlias = OfflineRestarts  # noqa: Y015
 
 @_typing.final
 class PreviousAttempt(_message.Message):
@@ -1211,6 +1264,8 @@ class PreviousAttempt(_message.Message):
     STARTED_AT_MS_FIELD_NUMBER: _builtins.int
     ENDED_AT_MS_FIELD_NUMBER: _builtins.int
     DELAY_MS_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    ATTEMPTS_MS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     restarts: _builtins.int
     """consecutive tasks of the slot that ran and were replaced, including it"""
@@ -1221,6 +1276,12 @@ class PreviousAttempt(_message.Message):
     ended_at_ms: _builtins.int
     delay_ms: _builtins.int
     """the back-off before its replacement starts"""
+    failures: _builtins.int
+    """the consecutive failures that this back-off is based on"""
+    @_builtins.property
+    def attempts_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """the slot's exits that count for max_attempts, if that is set"""
+
     def __init__(
         self,
         *,
@@ -1232,10 +1293,12 @@ class PreviousAttempt(_message.Message):
         started_at_ms: _builtins.int = ...,
         ended_at_ms: _builtins.int = ...,
         delay_ms: _builtins.int = ...,
+        failures: _builtins.int = ...,
+        attempts_ms: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delay_ms", b"delay_ms", "ended_at_ms", b"ended_at_ms", "error", b"error", "exit_code", b"exit_code", "restarts", b"restarts", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempts_ms", b"attempts_ms", "delay_ms", b"delay_ms", "ended_at_ms", b"ended_at_ms", "error", b"error", "exit_code", b"exit_code", "failures", b"failures", "restarts", b"restarts", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1514,6 +1577,7 @@ class Task(_message.Message):
     POD_FIELD_NUMBER: _builtins.int
     PREVIOUS_FIELD_NUMBER: _builtins.int
     STACK_NAME_FIELD_NUMBER: _builtins.int
+    OFFLINE_RESTART_BAN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1555,6 +1619,8 @@ class Task(_message.Message):
     """copied from its service at creation; if set, it runs only in a container"""
     stack_name: _builtins.str
     """copied from its service at creation; empty if that has no stack"""
+    offline_restart_ban: _builtins.str
+    """why its agent must not restart it without a leader; empty: it may. Set only in assignments"""
     @_builtins.property
     def spec(self) -> _specs_pb2.TaskSpec: ...
     @_builtins.property
@@ -1644,12 +1710,15 @@ class Task(_message.Message):
         pod: Global___PodIdentity | None = ...,
         previous: Global___PreviousAttempt | None = ...,
         stack_name: _builtins.str = ...,
+        offline_restart_ban: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["eviction", b"eviction", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban", "eviction", b"eviction", "offline_restart_ban", b"offline_restart_ban", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__offline_restart_ban: _TypeAlias = _typing.Literal["offline_restart_ban"]  # noqa: Y015
+    _WhichOneofArgType__offline_restart_ban: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__offline_restart_ban) -> _WhichOneofReturnType__offline_restart_ban | None: ...
 
 Global___Task: _TypeAlias = Task  # noqa: Y015
 

@@ -358,4 +358,6 @@ class FakeRuntime:
             raise TaskRefused(fake.label("refuse_start"))
         self.starts[f"{task_id}/{name}" if name else task_id] += 1
         self.on_start(fake.task)
+        if fake.runs and not name:  # a pod's ports belong to its sandbox, which keeps running
+            fake.ports = self._ports.bind(fake.task)
         fake.start(self._clock.monotonic())

@@ -66,7 +66,7 @@ class Daemon:
         self.manager: Manager | None = None
         self._neighbours = FakeNeighbours(FakeGossip(host.clock), host.name, f"{host.name}:7947")
         """It has no keys and is therefore inactive. gossip_sim simulates gossip separately."""
-        self._running_agent: Agent | None = None
+        self.running_agent: Agent | None = None
         self._known_managers = [f"{name}:{API_PORT}" for name in world.managers]
 
     async def run(self, *, found: bool) -> None:
@@ -80,12 +80,12 @@ class Daemon:
         async with contextlib.AsyncExitStack() as cleanup, TaskGroup() as group:
             if host.is_manager:
                 await self._start_manager(group, cleanup, transport, found=found)
-            self._running_agent = self._agent(transport)
-            group.create_task(self._running_agent.run(), name=f"{host.name}/agent")
+            self.running_agent = self._agent(transport)
+            group.create_task(self.running_agent.run(), name=f"{host.name}/agent")
 
     async def prepare_restart(self) -> None:
         """Transfer leadership, end the session and announce the restart, as a real daemon does."""
-        raft, agent = self.raft, self._running_agent
+        raft, agent = self.raft, self.running_agent
         if raft is not None and raft.leadership.is_self and len(raft.members()) > 1:
             with contextlib.suppress(SwarmPyError, TimeoutError):
                 async with asyncio.timeout(TRANSFER_S):

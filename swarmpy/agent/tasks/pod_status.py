@@ -12,7 +12,7 @@ from swarmpy.core.container.pod_container import (
 )
 from swarmpy.core.container.step import ObservedState, Report
 from swarmpy.core.model.pod import SANDBOX, all_containers
-from swarmpy.pb.objects_pb2 import Task, TaskStatus
+from swarmpy.pb.objects_pb2 import OfflineRestarts, Task, TaskStatus
 from swarmpy.pb.types_pb2 import (
     CONTAINER_STATE_ENDED,
     CONTAINER_STATE_WAITING,
@@ -126,17 +126,23 @@ def report_container(
 
 
 def status_of(
-    task: Task, observed: ObservedState, statuses: Sequence[ContainerStatus], now_ms: int
-) -> TaskStatus:
-    """Return the status of a task that should be running and has not terminated."""
+    task: Task, observed: ObservedState, statuses: Sequence[ContainerStatus], now_ms: int,
+    *, offline: OfflineRestarts | None = None,
+) -> TaskStatus:  # fmt: skip
+    """Return the status of a task that should be running and has not terminated.
+
+    `offline` is given when a container is down and awaits its restart without a leader.
+    """
     before = observed.status
     status = TaskStatus()
     status.CopyFrom(before)
     status.error = ""
     _set_containers(status, statuses)
+    if offline is not None:
+        status.offline_restarts.CopyFrom(offline)
     mains = [entry for entry in statuses if not entry.init]
     if before.state < TASK_STATE_RUNNING:
-        if all(entry.started or is_done(task.spec, entry) for entry in mains):
+        if offline is None and all(entry.started or is_done(task.spec, entry) for entry in mains):
             status.state, status.started_at_ms = TASK_STATE_RUNNING, now_ms
         elif any(entry.run_id for entry in statuses):
             status.state = TASK_STATE_STARTING
@@ -144,7 +150,9 @@ def status_of(
         status.since_ms = now_ms
     ports = ports_of(observed)
     if status.state == TASK_STATE_RUNNING:
-        unready = not all(entry.ready or is_done(task.spec, entry) for entry in mains)
+        unready = offline is not None or not all(
+            entry.ready or is_done(task.spec, entry) for entry in mains
+        )
         if status.state != before.state or unready != before.unready:
             status.readiness_since_ms = now_ms
         status.unready = unready

@@ -14,6 +14,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.agent.tasks import pod_status
+from swarmpy.core.container.offline_restart import (
+    may_restart_offline,
+    record_exit,
+    record_restart,
+    restart_due_ms,
+)
 from swarmpy.core.container.pod_container import (
     back_off_deadline_ms,
     count_restart,
@@ -156,7 +162,8 @@ def _reconcile_containers(task: Task, observed: ObservedState, now_ms: int) -> S
     statuses = pod_status.current_statuses(task, observed, now_ms)
     ending = _outcome(task, statuses)
     if ending is not None:
-        return pod_status.report_end(observed, ending, statuses, now_ms)
+        step = _offline_restart_step(task, observed, ending, statuses, now_ms)
+        return step or pod_status.report_end(observed, ending, statuses, now_ms)
     current = pod_status.status_of(task, observed, statuses, now_ms)
     if current != observed.status:
         return Report(current)
@@ -179,6 +186,33 @@ def _reconcile_containers(task: Task, observed: ObservedState, now_ms: int) -> S
         ):
             break
     return Wait(min(due)) if due else AwaitExit()
+
+
+def _offline_restart_step(
+    task: Task, observed: ObservedState, ending: ContainerStatus, statuses: list[ContainerStatus],
+    now_ms: int,
+) -> Step | None:  # fmt: skip
+    """Return the step towards restarting the container whose exit would end the task; None unless
+    the agent has no leader and the pod leaves restarts to the task's restart policy.
+    """
+    since_ms, record = observed.offline_since_ms, observed.status.offline_restarts
+    has_own_policy = task.spec.container_restart or task.spec.HasField("pod")
+    if since_ms is None or has_own_policy or not may_restart_offline(task):
+        return None
+    run_id, failed = f"{ending.name}/{ending.run_id}", has_failed(task.spec, ending)
+    if record.exited_run_id != run_id:
+        new = record_exit(
+            task, observed.status, run_id, ending.message, failed=failed, now_ms=now_ms
+        )
+    elif now_ms < (due_ms := restart_due_ms(task, record, since_ms)):
+        return Wait(due_ms)
+    else:
+        new = record_restart(task, record, now_ms)
+        counted = count_restart(ending, now_ms + observed.clock_offset_ms)
+        statuses = [counted if entry is ending else entry for entry in statuses]
+    if new is None:
+        return None
+    return Report(pod_status.status_of(task, observed, statuses, now_ms, offline=new))
 
 
 def _container_step(

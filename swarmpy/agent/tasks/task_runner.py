@@ -54,6 +54,14 @@ DISK_RETRY_S = 2.0
 """The delay before a failed disk write is retried."""
 
 
+@dataclass(slots=True)
+class LeaderContact:
+    """Whether the node is without a leader. The worker keeps it current."""
+
+    lost_at_ms: int | None = None
+    """When the last session ended. None during a session, and before the daemon's first one."""
+
+
 @dataclass(frozen=True, slots=True)
 class RunnerContext:
     """The dependencies that all task runners of a node share."""
@@ -70,6 +78,7 @@ class RunnerContext:
     changed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a task's status or assignment has changed."""
     gate: StartGate = field(default_factory=StartGate)
+    contact: LeaderContact = field(default_factory=LeaderContact)
     images: PushedImages | None = None
     """None if the runtime has no images."""
 
@@ -175,6 +184,9 @@ class TaskRunner:
                     self._pod_executor.watch_all(watchers)
                 elif step == AwaitExit() and (watching is None or watching.done()):
                     watching = watchers.create_task(self._watch())
+                elif step == Restart() and watching is not None:
+                    watching.cancel()  # it may have missed the exit, and stopped watching health
+                    watching = None
                 await self._execute(step, watchers)
             self._pod_executor.cancel_all()
             if watching is not None:
@@ -192,6 +204,7 @@ class TaskRunner:
             self._dirty = not self._try_checkpoint(self.status)
         has_dependencies = not self._context.dependencies.missing(self._task)
         await self._observer.refresh(self._task, has_dependencies=has_dependencies)
+        self._observer.update(offline_since_ms=self._context.contact.lost_at_ms)
         return next_step(self._task, self._observer.observed, self._context.time.now_ms())
 
     async def _execute(self, step: Step, group: TaskGroup) -> None:
@@ -209,6 +222,8 @@ class TaskRunner:
                 self._starting = True
                 await observer.change("start", runtime.start(task_id), may_refuse=True)
                 self._starting = False
+            case Restart():
+                await self._restart()
             case Stop(grace_s, reason):
                 observer.update(failed=reason or observer.observed.failed)
                 await observer.change("stop", runtime.stop(task_id, grace_s))
@@ -218,6 +233,15 @@ class TaskRunner:
                 await self._wait_for_wakeup((until_ms - self._context.time.now_ms()) / 1000)
             case _:
                 await self._wait_for_wakeup(None)
+
+    async def _restart(self) -> None:
+        """Start the exited container of a plain task again."""
+        reason = self.status.offline_restarts.reason
+        log.warning("task_restarting_offline", task=self._task.id, reason=reason)
+        self._starting = True
+        restart = self._context.runtime.restart(self._task.id, "")
+        await self._observer.change("restart", restart, may_refuse=True)
+        self._starting = False
 
     async def _prepare_unless_stopped(self) -> None:
         """Prepare the task, which can take minutes. Cancel that if the task should stop."""
@@ -275,6 +299,8 @@ class TaskRunner:
                 state=TaskState.Name(status.state).removeprefix("TASK_STATE_").lower(),
                 error=status.error,
             )
+        if status.offline_restarts.count > self.status.offline_restarts.count:
+            self._observer.update(failed="")  # that was the reason to stop the previous run
         self._observer.update(status=status)
         self._context.changed.set()
         self._context.reporter.report(self._task.id, status)

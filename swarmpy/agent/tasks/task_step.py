@@ -6,12 +6,21 @@
 
 The only persistent state is the last checkpointed status. A restarted agent resumes from it and
 learns everything else by inspecting the container.
+
+While the agent has no leader, an exit may lead to a restart in place instead of a terminal state
+(core/container/offline_restart.py).
 """
 
 from __future__ import annotations
 
 from swarmpy.agent.tasks.pod_step import next_pod_step
 from swarmpy.core.container.messages import describe_exit, describe_stop
+from swarmpy.core.container.offline_restart import (
+    may_restart_offline,
+    record_exit,
+    record_restart,
+    restart_due_ms,
+)
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.container.step import (
     ENGINE_STEPS,
@@ -21,6 +30,7 @@ from swarmpy.core.container.step import (
     Prepare,
     Remove,
     Report,
+    Restart,
     Start,
     Step,
     Stop,
@@ -67,7 +77,12 @@ def _step(task: Task, observed: ObservedState, now_ms: int) -> Step:
         return Wait(observed.retry_at_ms)
     if state > TASK_STATE_RUNNING:
         return _clean_up(task, observed)
-    if should_stop(task):
+    record, run_id = observed.status.offline_restarts, _run_id(observed)
+    if record.exited_run_id and run_id not in {"", record.exited_run_id}:
+        report = _report(observed, state, now_ms)
+        report.status.offline_restarts.CopyFrom(record_restart(task, record, now_ms))
+        return report
+    if should_stop(task) and not record.exited_run_id:
         return _shut_down(task, observed, now_ms)
     return _toward_running(task, observed, now_ms)
 
@@ -82,7 +97,7 @@ def _toward_running(task: Task, observed: ObservedState, now_ms: int) -> Step:
     if observed.container.running:
         return _while_running(task, observed, observed.container, now_ms)
     if observed.container.exit is not None:
-        return _once_exited(observed, observed.container, observed.container.exit, now_ms)
+        return _once_exited(task, observed, observed.container, observed.container.exit, now_ms)
     return _before_start(task, observed, now_ms)
 
 
@@ -116,16 +131,36 @@ def _while_running(task: Task, observed: ObservedState, container: Container, no
         if state < TASK_STATE_STARTING:
             return _report(observed, TASK_STATE_STARTING, now_ms)
         return AwaitExit()
-    if state < TASK_STATE_RUNNING or tuple(observed.status.ports) != container.ports:
+    status = observed.status
+    has_changed = tuple(status.ports) != container.ports or (
+        status.unready and container.healthy is not False
+    )
+    if state < TASK_STATE_RUNNING or has_changed:
         return _report(observed, TASK_STATE_RUNNING, now_ms)
     return AwaitExit()
 
 
-def _once_exited(observed: ObservedState, container: Container, ended: Exit, now_ms: int) -> Step:
+def _once_exited(
+    task: Task, observed: ObservedState, container: Container, ended: Exit, now_ms: int
+) -> Step:
     reason = observed.failed or container.unhealthy_reason
-    if reason or ended.code or ended.oom_killed or ended.error or ended.interrupted:
-        return _report(observed, TASK_STATE_FAILED, now_ms, error=reason or describe_exit(ended))
-    return _report(observed, TASK_STATE_COMPLETE, now_ms)
+    failed = bool(reason or ended.code or ended.oom_killed or ended.error or ended.interrupted)
+    reason = reason or describe_exit(ended)
+    status, record = observed.status, observed.status.offline_restarts
+    since_ms = observed.offline_since_ms
+    may_restart = container.run_id and may_restart_offline(task) and not should_stop(task)
+    if since_ms is not None and may_restart:
+        if record.exited_run_id:
+            due_ms = restart_due_ms(task, record, since_ms)
+            return Wait(due_ms) if now_ms < due_ms else Restart()
+        if new := record_exit(task, status, container.run_id, reason, failed=failed, now_ms=now_ms):
+            report = _report(observed, max(status.state, TASK_STATE_STARTING), now_ms)
+            report.status.offline_restarts.CopyFrom(new)
+            return report
+    ended_ms = record.exited_at_ms or now_ms
+    if failed:
+        return _report(observed, TASK_STATE_FAILED, ended_ms, error=reason)
+    return _report(observed, TASK_STATE_COMPLETE, ended_ms)
 
 
 def _shut_down(task: Task, observed: ObservedState, now_ms: int) -> Step:
@@ -169,6 +204,12 @@ def _report(
         image_digests=before.image_digests,
         warnings=before.warnings or (container.warnings if container else ()),
     )
+    if before.HasField("offline_restarts"):
+        status.offline_restarts.CopyFrom(before.offline_restarts)
+    if state == TASK_STATE_RUNNING and container is not None:
+        status.unready = not container.running or (before.unready and container.healthy is False)
+    has_flipped = status.unready != before.unready
+    status.readiness_since_ms = now_ms if has_flipped else before.readiness_since_ms
     if container is not None:
         status.container_id = container.container_id
         status.image_digests.update(container.image_digests)
@@ -183,6 +224,10 @@ def _report(
     if state == TASK_STATE_RUNNING and not status.started_at_ms:
         status.started_at_ms = now_ms
     return Report(status)
+
+
+def _run_id(observed: ObservedState) -> str:
+    return "" if observed.container is None else observed.container.run_id
 
 
 def _grace_s(task: Task) -> float:

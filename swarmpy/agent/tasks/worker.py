@@ -48,6 +48,7 @@ class Worker:
         self._orphans: set[str] = set()
         """Ids of the unassigned tasks whose containers are being removed."""
         self._version = 0
+        self._has_leader = False
         self._group: TaskGroup | None = None
         self._sweep_due = asyncio.Event()
         self.files_due = asyncio.Event()
@@ -98,6 +99,7 @@ class Worker:
             objects.clear()
         self._routes.is_synced = True
         self._context.gate.is_synced = True
+        self._context.contact.lost_at_ms, self._has_leader = None, True
         self._routes.assigned_index = max(self._routes.assigned_index, assigned.routes_index)
         tasks = self._apply_items(assigned.items)
         for task in tasks:
@@ -130,6 +132,19 @@ class Worker:
             self._apply_removal(removal)
         if networks != self._tables["networks"]:
             self._context.overlays.refresh()
+
+    def end_session(self, *, is_denied: bool = False) -> None:
+        """Record that a session, or an attempt to open one, has ended.
+
+        Offline restarts begin only after a session that sent assignments: before that, the node
+        has neither routes nor network policies for a container. They end if the managers deny
+        that the node is a member, because its tasks have then been replaced.
+        """
+        if is_denied:
+            self._context.contact.lost_at_ms = None
+        elif self._has_leader:
+            self._context.contact.lost_at_ms = self._context.time.now_ms()
+        self._has_leader = False
 
     def mark_unrouted(self, task_ids: Iterable[str]) -> None:
         """Record that no node routes new traffic to these tasks."""

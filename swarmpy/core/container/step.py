@@ -63,6 +63,8 @@ class ObservedState:
     """The latest one; None before the first."""
     clock_offset_ms: int = 0
     """How far the node's own clock is ahead of the managers'."""
+    offline_since_ms: int | None = None
+    """When the agent lost its session; None unless it may restart containers for that reason."""
     pod: PodObservation = field(default_factory=PodObservation)
     """The state of a pod's containers. For a pod, `container` is None."""
 
@@ -106,9 +108,10 @@ class Stop:
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """Restart an exited container of a pod."""
+    """Restart an exited container in place."""
 
-    container: str
+    container: str = ""
+    """As in `Start`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -73,7 +73,7 @@ def restart_count(task: Task) -> int:
     if is_pod(task.spec):
         return restarts_of(task.status.containers)
     has_started = TASK_STATE_REJECTED != task.status.state >= TASK_STATE_STARTING
-    return max(0, task.previous.restarts - (not has_started))
+    return max(0, task.previous.restarts - (not has_started)) + task.status.offline_restarts.count
 
 
 def awaits_delayed_restart(task: Task) -> bool:

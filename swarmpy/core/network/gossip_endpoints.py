@@ -58,7 +58,8 @@ def node_announcement(node_id: str, address: str) -> GossipEndpoint:
 def apply_gossip(
     balancers: Iterable[ServiceEndpoints], gossiped: GossipedEndpoints
 ) -> list[ServiceEndpoints]:
-    """Remove dead endpoints, and add those that the managers have not reported yet.
+    """Remove dead endpoints, add those that the managers have not reported yet, and correct the
+    ports of those that were restarted in place.
 
     Gossip never removes all endpoints of a service. In that case the managers' list is kept.
     """
@@ -83,7 +84,11 @@ def _apply_to_service(
     new = [endpoint for endpoint in candidates if endpoint.task_id not in listed]
     frontends = []
     for frontend in balancer.frontends:
-        backends = [backend for backend in frontend.backends if _is_alive(backend, gossiped)]
+        backends = [
+            _rebound(backend, frontend.port, gossiped)
+            for backend in frontend.backends
+            if _is_alive(backend, gossiped)
+        ]
         backends.extend(_backends(frontend.port, new, gossiped))
         frontends.append(Frontend(port=frontend.port, backends=backends or frontend.backends))
     members = [member for member in balancer.members if _keeps_member(member, balancer, gossiped)]
@@ -92,9 +97,9 @@ def _apply_to_service(
 
 
 def _all_alive(balancer: ServiceEndpoints, gossiped: GossipedEndpoints) -> bool:
-    """Return whether every endpoint that the managers reported is still alive."""
+    """Return whether every endpoint that the managers reported is alive and unchanged."""
     return all(
-        _is_alive(backend, gossiped)
+        _is_alive(backend, gossiped) and _rebound(backend, frontend.port, gossiped) is backend
         for frontend in balancer.frontends
         for backend in frontend.backends
     ) and all(_keeps_member(member, balancer, gossiped) for member in balancer.members)
@@ -121,6 +126,20 @@ def _is_alive(endpoint: Backend | ServiceMember, gossiped: GossipedEndpoints) ->
     if endpoint.node_id in gossiped.down_nodes:
         return False
     return endpoint.task_id in gossiped.endpoints or endpoint.task_id not in gossiped.ever_seen
+
+
+def _rebound(backend: Backend, port: PortConfig, gossiped: GossipedEndpoints) -> Backend:
+    """Return a backend with the binding that its node announces. Each start gets a new one."""
+    for endpoint in gossiped.endpoints.get(backend.task_id, ()):
+        for binding in endpoint.ports[:]:
+            is_same_port = (binding.protocol, binding.target) == (port.protocol, backend.target)
+            has_moved = (binding.host_port, binding.address) != (backend.port, backend.address)
+            if is_same_port and has_moved:
+                rebound = Backend()
+                rebound.CopyFrom(backend)
+                rebound.port, rebound.address = binding.host_port, binding.address
+                return rebound
+    return backend
 
 
 def _members(endpoints: Iterable[GossipEndpoint]) -> Iterable[ServiceMember]:

@@ -14,6 +14,11 @@ def pod_events(task: Task, status: TaskStatus) -> Iterator[RecordEvent]:
     for warning in status.warnings:
         if warning not in task.status.warnings:
             yield task_event(task, "EngineWarning", warning, warning=True)
+    offline = status.offline_restarts
+    if (restarts := offline.count - task.status.offline_restarts.count) > 0:
+        times = "once" if restarts == 1 else f"{restarts} times"
+        message = f"restarted {times} while its node had no leader: {offline.reason}"
+        yield task_event(task, "TaskRestartedOffline", message, warning=True)
     before = {container.name: container for container in task.status.containers}
     for current in status.containers:
         previous = before.get(current.name, ContainerStatus())

@@ -15,6 +15,7 @@
 All state is derived from the slot's tasks of the same service version: a delay is the
 replacement's `start_after_ms`, and a count is a number of stored tasks. A new leader therefore
 continues where the previous one stopped. The reaper keeps the tasks needed (`history_needed`).
+An agent without a leader applies the same policy in place (container/offline_restart.py).
 
 A terminated task either gets a replacement and the desired state SHUTDOWN, or gets COMPLETE. In
 that case it keeps its slot, and only an update fills the slot again.
@@ -22,7 +23,7 @@ that case it keeps its slot, and only an update fills the slot again.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from math import ceil, log2
 
@@ -101,6 +102,27 @@ def delay_ms(policy: RestartPolicy, failures: int) -> int:
     return int(min(doubled, _max_delay_s(policy)) * 1000)
 
 
+def count_failure(failures: int, duration_ms: int) -> int:
+    """Return the number of consecutive failures after one more run of this duration has ended."""
+    return 1 if duration_ms >= BACKOFF_RESET_MS else failures + 1
+
+
+def policy_refusal(policy: RestartPolicy, attempts_ms: Iterable[int], ended_ms: int) -> str:
+    """Return why the policy does not allow a restart after an exit at `ended_ms`, or "".
+
+    `attempts_ms` are the times of the earlier exits that led to a restart.
+    """
+    if policy.condition == RESTART_CONDITION_NONE:
+        return "the restart condition is none"
+    if not policy.max_attempts:
+        return ""
+    oldest_ms = ended_ms - int(policy.window_s * 1000) if policy.window_s else 0
+    attempts = sum(at_ms >= oldest_ms for at_ms in attempts_ms)
+    if attempts < policy.max_attempts:
+        return ""
+    return f"the restart limit was reached (attempts: {attempts})"
+
+
 @dataclass(frozen=True, slots=True)
 class _TerminatedTask:
     """A terminated task whose restart has not been decided yet."""
@@ -137,7 +159,7 @@ def _decide_restart(
     waited = task.status.state == TASK_STATE_REJECTED
     wait_ms = 0 if waited else delay_ms(task.spec.restart, failures)
     replacement = successor(task, start_after_ms=now_ms + wait_ms)
-    replacement.previous.CopyFrom(_as_previous_attempt(task, wait_ms))
+    replacement.previous.CopyFrom(_as_previous_attempt(terminated, wait_ms))
     return (
         SetDesiredState(task.id, TASK_STATE_SHUTDOWN),
         CreateTask(hold_for_predecessors(replacement, terminated.slot_tasks)),
@@ -145,16 +167,21 @@ def _decide_restart(
     )
 
 
-def _as_previous_attempt(task: Task, wait_ms: int) -> PreviousAttempt:
+def _as_previous_attempt(terminated: _TerminatedTask, wait_ms: int) -> PreviousAttempt:
+    task, limit = terminated.task, terminated.task.spec.restart.max_attempts
+    runs = task.status.offline_restarts.count + (task.status.state != TASK_STATE_REJECTED)
+    attempts_ms = [*_attempts_ms(task, terminated.earlier), since_ms(task)]
     return PreviousAttempt(
         task_id=task.id,
-        restarts=task.previous.restarts + (task.status.state != TASK_STATE_REJECTED),
+        restarts=task.previous.restarts + runs,
         state=task.status.state,
         exit_code=task.status.exit_code,
         error=task.status.error,
         started_at_ms=task.status.started_at_ms,
         ended_at_ms=since_ms(task),
         delay_ms=wait_ms,
+        failures=terminated.failures,
+        attempts_ms=attempts_ms[-limit:] if limit else (),
     )
 
 
@@ -182,22 +209,21 @@ def _bare_reason(service: Service, task: Task) -> str:
 
 def _no_restart_reason(task: Task, before: list[Task]) -> str:
     """Return why the policy does not allow another restart, or ""."""
-    policy = task.spec.restart
-    if policy.condition == RESTART_CONDITION_NONE:
-        return "the restart condition is none"
-    if not policy.max_attempts:
-        return ""
-    oldest_ms = since_ms(task) - int(policy.window_s * 1000) if policy.window_s else 0
-    attempts = sum(since_ms(other) >= oldest_ms for other in before)
-    if attempts < policy.max_attempts:
-        return ""
-    return f"the restart limit was reached (attempts: {attempts})"
+    return policy_refusal(task.spec.restart, _attempts_ms(task, before), since_ms(task))
+
+
+def _attempts_ms(task: Task, before: Iterable[Task]) -> Iterator[int]:
+    """Yield the times of the exits before the task's termination that led to a restart."""
+    for other in before:
+        yield from other.status.offline_restarts.attempts_ms
+        yield since_ms(other)
+    yield from task.status.offline_restarts.attempts_ms
 
 
 def _consecutive_failures(terminated: Iterable[Task]) -> int:
     failures = 0
     for task in terminated:
-        failures = 1 if ran_ms(task) >= BACKOFF_RESET_MS else failures + 1
+        failures = count_failure(failures, ran_ms(task))
     return failures
 
 

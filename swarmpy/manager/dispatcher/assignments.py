@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import NamedTuple, TypeAlias, TypeVar
 
 from swarmpy.core.container.images import images_of, registry_of
+from swarmpy.core.container.offline_restart import offline_restart_ban
 from swarmpy.core.model.file_versions import (
     config_references,
     is_live,
@@ -107,15 +108,31 @@ def _task_with_identity(
 ) -> Iterator[tuple[tuple[str, str], Item]]:
     """Yield a task, and the secret with its service account's files if it has one."""
     if tokens is None or not task.spec.HasField("service_account"):
-        yield ("tasks", task.id), with_pushed_images(task, view)
+        yield ("tasks", task.id), _as_assigned(task, view)
         return
     identity = tokens.identity_of(task, view)
-    yield ("tasks", task.id), with_pushed_images(identity.assigned, view)
+    yield ("tasks", task.id), _as_assigned(identity.assigned, view)
     if (secret := identity.secret) is not None:
         reference = FileReference(name=secret.spec.name)
         newest = NewestFile(id=newest_id("secrets", reference), row_id=secret.id)
         yield ("secrets", secret.id), secret
         yield ("newest", newest.id), newest
+
+
+def _as_assigned(task: Task, view: View) -> Task:
+    """Return a task with the fields that only its agent gets. Most tasks need no copy for that."""
+    assigned = with_pushed_images(task, view)
+    if task.status.state > TASK_STATE_RUNNING:
+        return assigned
+    service = view.services.find(task.service_id)
+    volumes = filter(None, map(view.volumes.find, task.volumes.values()))
+    ban = offline_restart_ban(task, service, volumes) if service else "its service was removed"
+    if not ban:
+        return assigned
+    banned = Task()
+    banned.CopyFrom(assigned)
+    banned.offline_restart_ban = ban
+    return banned
 
 
 def _policies_for(
@@ -317,7 +334,10 @@ def _changed_items(
 def _put(add: Callable[[], Assignment], entries: Iterable[tuple[tuple[str, str], Item]]) -> None:
     """Fill messages in place, because assignments are copied thousands of times per second."""
     for (table, _), item in entries:
-        getattr(add(), _FIELD_OF[table]).CopyFrom(item)
+        message = getattr(add(), _FIELD_OF[table])
+        message.CopyFrom(item)
+        if isinstance(item, Task):  # present even if empty, unlike in an older leader's assignments
+            message.offline_restart_ban = item.offline_restart_ban
 
 
 def _same(before: Item, after: Item) -> bool:

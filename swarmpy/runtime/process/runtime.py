@@ -269,6 +269,7 @@ class ProcessRuntime:
         directory = self._directory(task_id, container)
         if not self._container(directory).running:
             directory.reset()
+            self._health.pop(directory.path.name, None)
         return await self.start(task_id, container)
 
     async def start(self, task_id: str, container: str = "") -> Container:

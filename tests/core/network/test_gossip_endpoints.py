@@ -182,3 +182,11 @@ def test_a_member_unknown_to_managers_has_all_its_addresses() -> None:
         ("back", "10.5.0.3/24"),
         ("front", "10.6.0.3/24"),
     ]
+
+
+def test_a_task_that_was_restarted_in_place_is_reached_at_its_new_port() -> None:
+    listed = balancer(a="n1", b="n2")
+    for backend in listed.frontends[0].backends:
+        backend.target = 80
+    [corrected] = apply_gossip([listed], gossiped(endpoint("a", "n1")))
+    assert [backend.port for backend in corrected.frontends[0].backends] == [5000, 4000]

@@ -132,7 +132,11 @@ def test_applying_a_set_and_a_diff_gives_the_current_assignments(
             agent["tasks", item.task.id] = item
         for removed in diff.removed:
             del agent[removed.table, removed.id]
-    assert {key: item.task for key, item in agent.items()} == _assignments(after)
+    expected = _assignments(after)
+    for task in expected.values():
+        assert isinstance(task, Task)
+        task.offline_restart_ban = ""
+    assert {key: item.task for key, item in agent.items()} == expected
 
 
 @given(

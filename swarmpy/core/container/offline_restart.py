@@ -1,0 +1,112 @@
+"""Decides which tasks an agent restarts in place while it has no leader, and when.
+
+    session  ──────┤ lost          ├ OFFLINE_AFTER_MS                            ├── back
+    container  ──────── exit ······ restart ──── exit ·· back-off ·· restart ────────────
+    task       RUNNING ──────────────────────────────────────────────────────────────────
+
+An exit without a session does not end the task, because a terminal state is final. It is recorded
+in `TaskStatus.offline_restarts`, and the task is unready. If the session returns before the restart
+is due, as it does after a leader change, the task ends and the leader replaces it as usual.
+
+The agent cannot tell lost quorum from a partition behind which the task has been replaced.
+`offline_restart_ban` therefore excludes every task for which a second instance could do harm.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from swarmpy.core.container.docker_socket import is_engine_socket
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.service import is_bare, is_job
+from swarmpy.core.model.volumes import has_external_storage, is_bound
+from swarmpy.core.orchestrator.restart import count_failure, delay_ms, policy_refusal
+from swarmpy.core.orchestrator.stop_first import is_at_most_one
+from swarmpy.core.scheduler.constraint import HOSTNAME, parse
+from swarmpy.pb.objects_pb2 import OfflineRestarts, Service, Task, TaskStatus, Volume
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, RESTART_CONDITION_ANY
+
+OFFLINE_AFTER_MS = 15_000
+"""How long a session must have been lost. An election and the reconnect take up to about 5 s."""
+RECORDED_ATTEMPTS = 1000
+"""Limits the size of a status."""
+
+
+def offline_restart_ban(task: Task, service: Service, volumes: Iterable[Volume]) -> str:
+    """Return why an agent without a leader must not restart a task, or "" if it may.
+
+    `volumes` are those that the task mounts. The leader sends the result with the task.
+    """
+    if is_job(service) or is_bare(service):
+        return "it runs to completion"
+    mounted = list(volumes)
+    if any(map(_may_be_shared, mounted)):
+        return "other nodes may share its volume"
+    is_unique = is_at_most_one(task)
+    if not (is_unique or _writes_to_host_path(task)) or not _may_fail_over(task, mounted):
+        return ""
+    if is_unique:
+        return "it must not run twice, and may be replaced on another node"
+    return "other nodes may share its host path, and it may be replaced on one of them"
+
+
+def _may_be_shared(volume: Volume) -> bool:
+    return has_external_storage(volume) and volume.spec.options.get("type") != "tmpfs"
+
+
+def _writes_to_host_path(task: Task) -> bool:
+    """A host path can be a network file system that every node has mounted."""
+    return any(
+        mount.type == MOUNT_TYPE_BIND and not mount.read_only and not is_engine_socket(mount.source)
+        for container in all_containers(task.spec)
+        for mount in container.mounts[:]
+    )
+
+
+def _may_fail_over(task: Task, volumes: Iterable[Volume]) -> bool:
+    is_global = not task.slot
+    is_constrained = any(
+        rule.key in {"node.id", HOSTNAME} and rule.operator == "==" and not rule.alternatives
+        for rule in map(parse, task.spec.placement.constraints)
+    )
+    return not (is_global or is_constrained or any(map(is_bound, volumes)))
+
+
+def may_restart_offline(task: Task) -> bool:
+    """Return whether the leader has allowed it. One that predates offline restarts never does."""
+    return task.HasField("offline_restart_ban") and not task.offline_restart_ban
+
+
+def record_exit(
+    task: Task, status: TaskStatus, run_id: str, reason: str, *, failed: bool, now_ms: int
+) -> OfflineRestarts | None:
+    """Return the record of a run's exit; None if the restart policy allows no further restart."""
+    policy, before = task.spec.restart, status.offline_restarts
+    attempts_ms = [*task.previous.attempts_ms, *before.attempts_ms]
+    is_complete = not failed and policy.condition != RESTART_CONDITION_ANY
+    if is_complete or policy_refusal(policy, attempts_ms, now_ms):
+        return None
+    started_ms = before.restarted_at_ms or status.started_at_ms or now_ms
+    record = OfflineRestarts()
+    record.CopyFrom(before)
+    record.failures = count_failure(before.failures or task.previous.failures, now_ms - started_ms)
+    record.exited_run_id, record.exited_at_ms, record.reason = run_id, now_ms, reason
+    return record
+
+
+def restart_due_ms(task: Task, record: OfflineRestarts, offline_since_ms: int) -> int:
+    """Return when the container whose exit is recorded is restarted."""
+    back_off_ms = delay_ms(task.spec.restart, record.failures)
+    return max(record.exited_at_ms + back_off_ms, offline_since_ms + OFFLINE_AFTER_MS)
+
+
+def record_restart(task: Task, before: OfflineRestarts, now_ms: int) -> OfflineRestarts:
+    """Return the record once the exited container has been restarted."""
+    kept = min(task.spec.restart.max_attempts, RECORDED_ATTEMPTS)
+    return OfflineRestarts(
+        count=before.count + 1,
+        failures=before.failures,
+        attempts_ms=[*before.attempts_ms, before.exited_at_ms][-kept:] if kept else (),
+        reason=before.reason,
+        restarted_at_ms=now_ms,
+    )
