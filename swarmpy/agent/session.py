@@ -22,6 +22,7 @@ from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.storage import serve_storage_request
 from swarmpy.agent.stream import Stream
 from swarmpy.agent.swarm_time import SwarmTime
+from swarmpy.agent.tasks.slot_cleanup import clean_up_slots
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.transfers import NodeTransfers
 from swarmpy.agent.usage import measure_usage
@@ -174,6 +175,7 @@ class Session:
                 group.create_task(self._send_heartbeats(heartbeat_s))
                 group.create_task(self._components.reporter.run(self._call.send))
                 group.create_task(self._send_descriptions())
+                group.create_task(self._clean_up_slots())
                 group.create_task(
                     self._send_changes("closed_ports", self._components.routes.closed_ports)
                 )
@@ -336,6 +338,10 @@ class Session:
             check.result().MergeFrom(host)
             found.probes.append(check.result())
         return found
+
+    async def _clean_up_slots(self) -> None:
+        parts = self._components
+        await clean_up_slots(self._stub, parts.runtime, parts.clock, parts.worker.slots)
 
     async def _send_descriptions(self) -> None:
         while True:

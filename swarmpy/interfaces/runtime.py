@@ -9,6 +9,7 @@ from typing import Protocol
 from swarmpy.core.container.mount_conflicts import MountConflict
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.file_versions import is_live, newest_id
+from swarmpy.core.model.slots import SlotId
 from swarmpy.interfaces.overlay import Bridge
 from swarmpy.interfaces.volume_data import VolumeData
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
@@ -43,6 +44,8 @@ class Dependencies:
     """The local bridge of each overlay network, by network id."""
     registries: Mapping[str, RegistryCredential] = field(default_factory=dict)
     """Credentials by registry."""
+    concurrent_task_ids: frozenset[str] = frozenset()
+    """The other tasks of the slot on this node that keep running, as in a start-first update."""
 
     def find(self, kind: str, reference: FileReference) -> ConfigSpec | SecretSpec | None:
         """Return the current target of a reference; `kind` is "config" or "secret"."""
@@ -192,7 +195,16 @@ class Runtime(Protocol):
         """Send the stop signal, kill after the grace period, and wait for the exit."""
 
     async def remove(self, task_id: str) -> None:
-        """Force-remove the task's containers, with their anonymous and ephemeral volumes."""
+        """Force-remove the task's containers and ephemeral volumes.
+
+        Anonymous volumes stay for the next task of the slot, except those of a Kubernetes pod.
+        """
+
+    async def anonymous_volume_slots(self) -> frozenset[SlotId]:
+        """Return the slots that have anonymous volumes here. Raises EngineUnavailable."""
+
+    async def remove_anonymous_volumes(self, slot: SlotId) -> None:
+        """Remove those of a slot that no container mounts. Raises EngineUnavailable."""
 
     def remove_files(self, task_id: str) -> None:
         """Remove the configs and secrets of a task whose containers will not run again."""

@@ -96,6 +96,11 @@ class DispatcherStub:
                 request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkResponse.FromString,
                 _registered_method=True)
+        self.ListRemovedSlots = channel.unary_unary(
+                '/swarmpy.v1.Dispatcher/ListRemovedSlots',
+                request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.ListRemovedSlotsRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.ListRemovedSlotsResponse.FromString,
+                _registered_method=True)
 
 
 class DispatcherServicer:
@@ -186,6 +191,13 @@ class DispatcherServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListRemovedSlots(self, request, context):
+        """Returns those of the slots that no longer exist, whose anonymous volumes a node then removes.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_DispatcherServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -248,6 +260,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.DetachNetwork,
                     request_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkResponse.SerializeToString,
+            ),
+            'ListRemovedSlots': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListRemovedSlots,
+                    request_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.ListRemovedSlotsRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.ListRemovedSlotsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -574,6 +591,33 @@ class Dispatcher:
             '/swarmpy.v1.Dispatcher/DetachNetwork',
             swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkRequest.SerializeToString,
             swarmpy_dot_pb_dot_dispatcher__pb2.DetachNetworkResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListRemovedSlots(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Dispatcher/ListRemovedSlots',
+            swarmpy_dot_pb_dot_dispatcher__pb2.ListRemovedSlotsRequest.SerializeToString,
+            swarmpy_dot_pb_dot_dispatcher__pb2.ListRemovedSlotsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -59,6 +59,8 @@ class DispatcherStub:
     """Reserves an address on an attachable network for a standalone container on the calling node."""
     DetachNetwork: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.DetachNetworkRequest, _dispatcher_pb2.DetachNetworkResponse]
     """Releases such an address."""
+    ListRemovedSlots: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.ListRemovedSlotsRequest, _dispatcher_pb2.ListRemovedSlotsResponse]
+    """Returns those of the slots that no longer exist, whose anonymous volumes a node then removes."""
 
 @_typing.type_check_only
 class DispatcherAsyncStub(DispatcherStub):
@@ -89,6 +91,8 @@ class DispatcherAsyncStub(DispatcherStub):
     """Reserves an address on an attachable network for a standalone container on the calling node."""
     DetachNetwork: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.DetachNetworkRequest, _dispatcher_pb2.DetachNetworkResponse]  # type: ignore[assignment]
     """Releases such an address."""
+    ListRemovedSlots: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.ListRemovedSlotsRequest, _dispatcher_pb2.ListRemovedSlotsResponse]  # type: ignore[assignment]
+    """Returns those of the slots that no longer exist, whose anonymous volumes a node then removes."""
 
 class DispatcherServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -188,5 +192,13 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_dispatcher_pb2.DetachNetworkResponse, _abc.Awaitable[_dispatcher_pb2.DetachNetworkResponse]]:
         """Releases such an address."""
+
+    @_abc_1.abstractmethod
+    def ListRemovedSlots(
+        self,
+        request: _dispatcher_pb2.ListRemovedSlotsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dispatcher_pb2.ListRemovedSlotsResponse, _abc.Awaitable[_dispatcher_pb2.ListRemovedSlotsResponse]]:
+        """Returns those of the slots that no longer exist, whose anonymous volumes a node then removes."""
 
 def add_DispatcherServicer_to_server(servicer: DispatcherServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

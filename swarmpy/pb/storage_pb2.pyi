@@ -102,7 +102,7 @@ class StoredContainer(_message.Message):
     image_id: _builtins.str
     running: _builtins.bool
     has_own_volumes: _builtins.bool
-    """anonymous or ephemeral volumes, which are removed with it"""
+    """anonymous or ephemeral volumes, which may be removed with it"""
     size_bytes: _builtins.int
     """its writable layer; 0 unless measured"""
     log_bytes: _builtins.int

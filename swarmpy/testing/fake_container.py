@@ -37,7 +37,7 @@ from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.pb.types_pb2 import PortBinding
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, PortBinding
 
 SIGTERM_CODE = 143
 SIGKILL_CODE = 137
@@ -68,6 +68,10 @@ class FakeContainer:
     def has_check(self) -> bool:
         check = self.spec.health_check
         return self.spec.HasField("health_check") and list(check.test) != ["NONE"]
+
+    @property
+    def has_anonymous_volumes(self) -> bool:
+        return any(one.type == MOUNT_TYPE_VOLUME and not one.source for one in self.spec.mounts[:])
 
     @property
     def is_bad_run(self) -> bool:
@@ -108,6 +112,7 @@ class FakeContainer:
             run_id=str(self.runs) if self.runs else "",
             pid=1 if running else 0,
             stop_grace_s=stop_grace_period_s(self.spec),
+            has_anonymous_volumes=self.has_anonymous_volumes,
         )
 
     def says(self, question: str, now: float) -> bool:

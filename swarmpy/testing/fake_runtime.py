@@ -13,6 +13,7 @@ from swarmpy.core.container.images import images_of
 from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
@@ -48,6 +49,8 @@ class FakeRuntime:
         """`ensure_images` takes `pull_s`, and fails for these images."""
         self.volumes: dict[str, str] = {}
         """Id -> name of each volume that was created for a container and not removed."""
+        self.anonymous_slots: set[SlotId] = set()
+        """The slots that have anonymous volumes here."""
         self.volume_data = FakeVolumeData(self, self._check_available)
         self.space = DiskSpace("/var/lib/fake", 50 * GIBIBYTE, 100 * GIBIBYTE)
         self.images: dict[str, StoredImage] = {}
@@ -155,6 +158,8 @@ class FakeRuntime:
         self.prepared[task.id] = needs
         self.volumes.update((fake.id, fake.spec.name) for fake in needs.volumes.values())
         self.made[task.id] = task
+        if any(fake.has_anonymous_volumes for fake in created) and not task.spec.HasField("pod"):
+            self.anonymous_slots.add(slot_id(task))
 
     async def ensure_images(self, task: Task, needs: Dependencies) -> None:
         self._check_available()
@@ -243,6 +248,15 @@ class FakeRuntime:
             self.lose(task_id, fake.name)
         self.prepared.pop(task_id, None)
         self.remove_files(task_id)
+
+    async def anonymous_volume_slots(self) -> frozenset[SlotId]:
+        self._check_available()
+        return frozenset(self.anonymous_slots)
+
+    async def remove_anonymous_volumes(self, slot: SlotId) -> None:
+        self._check_available()
+        if all(slot_id(fake.task) != slot for fake in self._containers.values()):
+            self.anonymous_slots.discard(slot)
 
     def remove_files(self, task_id: str) -> None:
         self.files.discard(task_id)

@@ -215,6 +215,10 @@ class FakeManager(DispatcherServicer):
         """Refuse it, as a manager of the first release does."""
         raise WrongState("the node does not support this call")
 
+    async def ListRemovedSlots(self, request: Any, context: Any) -> Any:  # noqa: N802
+        """Refuse it, as a manager of an earlier release does."""
+        raise WrongState("the node does not support this call")
+
     async def RenewCertificate(self, request: Any, context: Any) -> Any:  # noqa: N802
         raise AssertionError("an agent does not request certificates")
 

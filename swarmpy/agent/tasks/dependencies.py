@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from swarmpy.agent.network.overlays import OverlaySync
+from swarmpy.agent.tasks.start_gate import StartGate
 from swarmpy.core.container.images import images_of, registry_of
 from swarmpy.core.container.projected_files import expand_task, expand_volume, uses_templates
 from swarmpy.core.container.template import values_of
@@ -125,7 +126,7 @@ class DependencyCache:
 
 
 async def prepare(
-    runtime: Runtime, cache: DependencyCache, overlays: OverlaySync, task: Task
+    runtime: Runtime, cache: DependencyCache, overlays: OverlaySync, gate: StartGate, task: Task
 ) -> None:
     """Expand a task's environment and templates, then have the runtime prepare it.
 
@@ -138,7 +139,9 @@ async def prepare(
         source: expand_volume(volume, task, dependencies.values)
         for source, volume in dependencies.volumes.items()
     }
-    dependencies = replace(dependencies, volumes=volumes)
+    dependencies = replace(
+        dependencies, volumes=volumes, concurrent_task_ids=gate.concurrent_task_ids(task)
+    )
     await runtime.prepare(expand_task(task, dependencies.find, dependencies.values), dependencies)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from typing import Protocol
 
 from swarmpy.core.container.mount_conflicts import is_same_slot, wait_reason
+from swarmpy.core.model.slots import slot_id
 from swarmpy.interfaces import Runtime
 from swarmpy.pb.objects_pb2 import Task
 
@@ -35,6 +36,14 @@ class StartGate:
         """Ids of the nodes that gossip considers alive."""
         self.is_synced = False
         """A manager has sent a full assignment set. Desired states read from disk can be stale."""
+
+    def concurrent_task_ids(self, task: Task) -> frozenset[str]:
+        """Return the other tasks of a task's slot that it does not wait for."""
+        return frozenset(
+            key
+            for key, other in self.tasks.items()
+            if key != task.id and slot_id(other.assigned) == slot_id(task) and other.is_wanted
+        )
 
     async def wait_reason(self, task: Task, runtime: Runtime) -> str:
         """Return why a prepared task cannot start yet, or "" if it can.

@@ -262,7 +262,9 @@ class TaskRunner:
         async def preparing() -> None:
             if context.images is not None:
                 await context.images.provide(task, context.dependencies.node)
-            await prepare(context.runtime, context.dependencies, context.overlays, task)
+            await prepare(
+                context.runtime, context.dependencies, context.overlays, context.gate, task
+            )
 
         await self._observer.change("prepare", preparing(), may_refuse=True)
 

@@ -36,6 +36,7 @@ from swarmpy.core.container.step import (
     Stop,
     Wait,
     drain_deadline_ms,
+    keeps_anonymous_volumes,
     should_stop,
     stop_grace_period_s,
     wait_for_mounts,
@@ -66,7 +67,21 @@ def next_step(task: Task, observed: ObservedState, now_ms: int) -> Step:
     step = decide(task, observed, now_ms)
     if now_ms < observed.retry_at_ms and isinstance(step, ENGINE_STEPS):
         return Wait(observed.retry_at_ms)
-    return step
+    return _with_anonymous_volumes(task, observed, step)
+
+
+def _with_anonymous_volumes(task: Task, observed: ObservedState, step: Step) -> Step:
+    """Add the fact to the next report. A running task of an earlier release needs its own."""
+    is_reported = observed.status.has_anonymous_volumes
+    if is_reported or not keeps_anonymous_volumes(task, observed):
+        return step
+    is_steady = observed.status.state == TASK_STATE_RUNNING and isinstance(step, AwaitExit | Wait)
+    if not (is_steady or isinstance(step, Report)):
+        return step
+    status = TaskStatus()
+    status.CopyFrom(step.status if isinstance(step, Report) else observed.status)
+    status.has_anonymous_volumes = True
+    return Report(status)
 
 
 def _step(task: Task, observed: ObservedState, now_ms: int) -> Step:
@@ -202,6 +217,7 @@ def _report(
         ports=before.ports,
         started_at_ms=before.started_at_ms,
         image_digests=before.image_digests,
+        has_anonymous_volumes=before.has_anonymous_volumes,
         warnings=before.warnings or (container.warnings if container else ()),
     )
     if before.HasField("offline_restarts"):

@@ -50,6 +50,7 @@ class Container:
     """What the engine warned of when it created the container, and what the runtime ignores."""
     stop_grace_s: float = 0.0
     """The grace period it was created with; 0 if the runtime has no record of it."""
+    has_anonymous_volumes: bool = False
 
     @property
     def unhealthy_reason(self) -> str:

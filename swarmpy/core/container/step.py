@@ -179,13 +179,21 @@ def stop_grace_period_s(container: ContainerSpec) -> float:
     return container.stop_grace_s or (0.0 if container.no_stop_grace else DEFAULT_GRACE_S)
 
 
+def keeps_anonymous_volumes(task: Task, observed: ObservedState) -> bool:
+    """Return whether a task has anonymous volumes that the next task of its slot inherits."""
+    containers = filter(None, (observed.container, *observed.pod.containers.values()))
+    has_any = any(container.has_anonymous_volumes for container in containers)
+    return has_any and not task.spec.HasField("pod")
+
+
 def wait_for_mounts(task: Task, observed: ObservedState, now_ms: int) -> Step | None:
     """Return the step of a task that is due to start and may share its data with an earlier
     container; None when it may start.
     """
     check = observed.mount_check
     if check is None:
-        return CheckMounts() if persistent_sources(task.spec) else None
+        has_data = persistent_sources(task.spec) or keeps_anonymous_volumes(task, observed)
+        return CheckMounts() if has_data else None
     if not check.wait_reason:
         return None
     if observed.status.message != check.wait_reason:

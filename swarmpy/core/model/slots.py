@@ -9,13 +9,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from swarmpy.core.model.task import is_live, is_ready, occupies_slot
 from swarmpy.pb.objects_pb2 import Task
 
 SlotKey: TypeAlias = tuple[int, str]
 """(number, "") or (0, node id)."""
+
+
+class SlotId(NamedTuple):
+    """Identifies a slot among those of one node."""
+
+    service_id: str
+    number: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +55,10 @@ class Slot:
 
 def slot_key(task: Task) -> SlotKey:
     return (task.slot, "" if task.slot else task.node_id)
+
+
+def slot_id(task: Task) -> SlotId:
+    return SlotId(task.service_id, task.slot)
 
 
 def slots_of(tasks: Iterable[Task]) -> list[Slot]:

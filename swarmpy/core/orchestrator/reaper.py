@@ -31,8 +31,8 @@ from swarmpy.core.model.claims import outlives_claim
 from swarmpy.core.model.file_versions import config_references, family_of, secret_references
 from swarmpy.core.model.job_status import failures_to_retain
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.model.service import desired_slots, is_stateful
-from swarmpy.core.model.slots import Slot, slots_of
+from swarmpy.core.model.service import desired_replicas, desired_slots, is_stateful
+from swarmpy.core.model.slots import Slot, occupied_slots, slots_of
 from swarmpy.core.model.task import has_node, is_terminated, occupies_slot
 from swarmpy.core.model.volumes import is_slot_volume
 from swarmpy.core.orchestrator.restart import history_needed
@@ -87,6 +87,22 @@ def _is_scaled_away(volume: Volume, service: Service, tasks: Iterable[Task]) -> 
     if service.removing or not is_stateful(service) or volume.slot in desired_slots(service):
         return False
     return not any(task.slot == volume.slot for task in tasks)
+
+
+def is_slot_removed(number: int, service: Service | None, tasks: Collection[Task]) -> bool:
+    """Return whether a slot was scaled away or its service removed. `tasks` are the service's.
+
+    A slot without tasks still exists if it is about to be filled. Those of global services and jobs
+    last as long as the service.
+    """
+    if service is None or service.removing:
+        return True
+    replicas = desired_replicas(service)
+    if replicas is None or any(task.slot == number for task in tasks):
+        return False
+    if is_stateful(service):
+        return number not in desired_slots(service)
+    return number > replicas or len(occupied_slots(tasks)) >= replicas
 
 
 StackOwnedObject: TypeAlias = Network | Config | Secret | StackRevision | StackObject

@@ -1,4 +1,4 @@
-"""Handles the `Session` RPC: registers a node, sends its assignments and processes its reports."""
+"""Serves agents: registers a node, sends its assignments and processes its reports."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import structlog
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.model.events import node_display_name, port_name
 from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY, subnet_conflicts
+from swarmpy.core.orchestrator.reaper import is_slot_removed
 from swarmpy.errors import InvalidInput, TimedOut
 from swarmpy.manager.auth.credential_check import require_valid
 from swarmpy.manager.auth.permission import require_node
@@ -26,6 +27,8 @@ from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
     Hello,
+    ListRemovedSlotsRequest,
+    ListRemovedSlotsResponse,
     ManagerMessage,
     VolumesRemoved,
     Welcome,
@@ -55,6 +58,21 @@ class SessionHandler:
         async with self._versions.admitted(peer, hello):
             await self._serve(leader_state, peer, hello, messages, send)
         log.info("session_ended", node=peer.node_id)
+
+    async def list_removed_slots(
+        self, peer: Peer, request: ListRemovedSlotsRequest
+    ) -> ListRemovedSlotsResponse:
+        """Read after a barrier, because the node deletes data based on the answer."""
+        self._leader_state()
+        view = await self._ctx.read()
+        require_node(view, peer)
+        require_valid(view, peer.certificate)
+        response = ListRemovedSlotsResponse()
+        for asked in request.slots:
+            tasks = view.tasks.by("service_id", asked.service_id)
+            if is_slot_removed(asked.slot, view.services.find(asked.service_id), tasks):
+                response.slots.append(asked)
+        return response
 
     async def _serve(
         self,

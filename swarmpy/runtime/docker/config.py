@@ -137,6 +137,7 @@ Json: TypeAlias = dict[str, Any]
 NODE_LABEL = "swarmpy.node"
 TASK_LABEL = "swarmpy.task"
 SERVICE_LABEL = "swarmpy.service"
+SERVICE_ID_LABEL = "com.docker.swarm.service.id"
 SLOT_LABEL = "swarmpy.slot"
 PORTS_LABEL = "swarmpy.ports"
 IMAGE_LABEL = "swarmpy.image"
@@ -266,7 +267,7 @@ def swarm_labels(task: Task, node_id: str) -> dict[str, str]:
     """
     return {
         "com.docker.swarm.node.id": node_id,
-        "com.docker.swarm.service.id": task.service_id,
+        SERVICE_ID_LABEL: task.service_id,
         "com.docker.swarm.service.name": task.service_name,
         "com.docker.swarm.task": "",
         "com.docker.swarm.task.id": task.id,

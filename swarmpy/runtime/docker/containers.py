@@ -26,6 +26,7 @@ from swarmpy.errors import EngineUnavailable, TaskRefused
 from swarmpy.interfaces import Clock, Dependencies, NameServer
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.runtime.docker.anonymous_volumes.inheritance import AnonymousVolumes
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import (
     NODE_LABEL,
@@ -106,10 +107,10 @@ def _existing_id(client: APIClient, plan: ContainerPlan) -> str:
     return str(found["Id"]) if found and same else ""
 
 
-def remove(client: APIClient, container_id: str) -> None:
-    """Force-remove a container and its anonymous volumes."""
+def remove(client: APIClient, container_id: str, *, keep_volumes: bool = False) -> None:
+    """Force-remove a container and, by default, its anonymous volumes."""
     try:
-        client.remove_container(container_id, v=True, force=True)
+        client.remove_container(container_id, v=not keep_volumes, force=True)
     except NotFound:
         return
     except APIError as error:
@@ -151,6 +152,9 @@ class Containers:
         self._networks = Networks(engine, node_id, clock, dns_server)
         self._pod_volumes = PodVolumes(self._files.with_name(f"{self._files.name}-subpaths"))
         self._pods = Pods(engine, node_id, address, self._files, self._networks, self._pod_volumes)
+        self.anonymous_volumes = AnonymousVolumes(
+            engine, node_id, directory / "anonymous-volumes.json", clock, self.inspect
+        )
         self._ids: dict[str, dict[str, str]] | None = None
         """Container ids by task id and name; None if they must be listed again."""
         self._listing = asyncio.Lock()
@@ -297,11 +301,14 @@ class Containers:
             return await self._engine.change("start the container", start)
 
     async def remove(self, task_id: str) -> None:
-        """Force-remove a task's containers, files, and anonymous and ephemeral volumes."""
+        """Force-remove a task's containers, files, and the volumes that its slot does not keep."""
         names = await self.names(task_id)
         inspected = [await self.inspect(task_id, name) for name in names]
-        for name in names:
-            await self._remove(task_id, name)
+        for name, found in zip(names, inspected, strict=True):
+            keep_volumes = found is not None and await self.anonymous_volumes.release(found)
+            await self._remove(task_id, name, keep_volumes=keep_volumes)
+            if keep_volumes:
+                await self.anonymous_volumes.remove_superseded()
         await self._networks.release(task_id, inspected)
         if SANDBOX in names:
             await self._pod_volumes.remove(task_id)
@@ -317,10 +324,12 @@ class Containers:
         remove_trees(*(path for path in self._files.glob("*") if path.name not in known))
 
     async def remove_leftovers(self) -> None:
-        """Remove files, ephemeral volumes and unused networks, after all containers are removed."""
+        """Remove files, unnamed volumes and unused networks, after all containers are removed."""
         remove_trees(self._files)
         await self._pod_volumes.remove_all()
         await self.remove_orphaned_volumes()
+        for slot in await self.anonymous_volumes.slots():
+            await self.anonymous_volumes.remove_slot(slot)
         await self._networks.remove_unused()
 
     async def remove_orphaned_volumes(self) -> None:
@@ -343,13 +352,13 @@ class Containers:
             await self._clock.sleep(ADDRESS_POLL_S)
         return await self._engine.change("start the container", start)
 
-    async def _remove(self, task_id: str, name: str) -> None:
+    async def _remove(self, task_id: str, name: str, *, keep_volumes: bool) -> None:
         container_id = (await self._container_ids()).get(task_id, {}).get(name)
         if container_id is None:
             return
         await self._engine.change(
             "remove a container",
-            lambda client: remove(client, container_id),
+            lambda client: remove(client, container_id, keep_volumes=keep_volumes),
             pool=self._engine.removals,
         )
         await self._wait_until_removed(container_id)
@@ -415,14 +424,36 @@ class Containers:
                     "inspect an image", lambda c: image_entrypoint(c, image.reference)
                 )
             await self.log_limits.apply(plan.body)
-        if await self._create(task, name, plan) is None:
+        if spec is None or task.spec.HasField("pod"):
+            created_id = await self._create(task, name, plan, [])
+        else:
+            created_id = await self._create_in_slot(task, name, plan, dependencies)
+        if created_id is None:
             raise EngineUnavailable(
                 f"image {plan.body['Image']} was removed before it could be used"
             )
 
-    async def _create(self, task: Task, name: str, plan: ContainerPlan) -> str | None:
-        """Create and connect a container. Return its id, or None if its image is missing."""
-        warnings: list[str] = []
+    async def _create_in_slot(
+        self, task: Task, name: str, plan: ContainerPlan, dependencies: Dependencies
+    ) -> str | None:
+        """Like `_create`, for a container that gets the anonymous volumes of its slot."""
+        volumes = self.anonymous_volumes
+        warnings = await volumes.inherit(task, name, plan.body, dependencies.concurrent_task_ids)
+        try:
+            created_id = await self._create(task, name, plan, warnings)
+            await volumes.record(task, name)
+        except BaseException:
+            volumes.rescan()
+            raise
+        return created_id
+
+    async def _create(
+        self, task: Task, name: str, plan: ContainerPlan, warnings: list[str]
+    ) -> str | None:
+        """Create and connect a container. Return its id, or None if its image is missing.
+
+        `warnings` are reported together with the engine's.
+        """
         if name in {"", SANDBOX}:  # once for each task
             on_host = plan.body["HostConfig"]["NetworkMode"] == "host"
             warnings += DOCKER.task_warnings(task.spec, on_host_network=on_host)

@@ -79,7 +79,9 @@ class ExitCauses:
         known, key = self._of_task(inspected), _run_key(inspected)
         if key not in known:
             state = inspected["State"]
-            run = _Run(inspected["Id"], _seconds(state["StartedAt"]), _seconds(state["FinishedAt"]))
+            run = _Run(
+                inspected["Id"], parse_time_s(state["StartedAt"]), parse_time_s(state["FinishedAt"])
+            )
             if ended.code:
                 has_limit = bool(inspected["HostConfig"].get("Memory"))
                 found = replace(ended, oom_killed=await self._was_oom(run, has_limit=has_limit))
@@ -137,7 +139,7 @@ class ExitCauses:
 def _engine_start_s(client: APIClient, socket_path: Path | None) -> float:
     """The API has no start time, but an engine recreates its default network when it starts."""
     try:
-        return _seconds(client.inspect_network("bridge")["Created"])
+        return parse_time_s(client.inspect_network("bridge")["Created"])
     except NotFound:  # dockerd --bridge=none
         return 0.0 if socket_path is None else socket_path.stat().st_mtime
 
@@ -178,7 +180,7 @@ def _run_key(inspected: Json) -> tuple[str, str]:
     return inspected["Id"], inspected["State"]["StartedAt"]
 
 
-def _seconds(timestamp: str) -> float:
+def parse_time_s(timestamp: str) -> float:
     """Parse an RFC 3339 time with any number of decimals."""
     whole = re.sub(r"\.\d+", "", timestamp).replace("Z", "+00:00")
     fraction = re.search(r"\.\d+", timestamp)

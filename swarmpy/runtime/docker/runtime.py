@@ -22,6 +22,7 @@ from swarmpy.core.container.devices import plugin_name
 from swarmpy.core.container.mount_conflicts import MountConflict
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import SANDBOX
+from swarmpy.core.model.slots import SlotId
 from swarmpy.errors import EngineUnavailable, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
@@ -247,6 +248,12 @@ class DockerRuntime:
         await self._containers.remove(task_id)
         self._exits.forget(task_id)
         self._events.wake(task_id)
+
+    async def anonymous_volume_slots(self) -> frozenset[SlotId]:
+        return await self._containers.anonymous_volumes.slots()
+
+    async def remove_anonymous_volumes(self, slot: SlotId) -> None:
+        await self._containers.anonymous_volumes.remove_slot(slot)
 
     def remove_files(self, task_id: str) -> None:
         self._containers.remove_files(task_id)

@@ -11,6 +11,7 @@ from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.errors import EngineUnavailable
 from swarmpy.interfaces import Usage
 from swarmpy.pb.types_pb2 import PortBinding
+from swarmpy.runtime.docker.anonymous_volumes.records import anonymous_mounts
 from swarmpy.runtime.docker.client import open_stream
 from swarmpy.runtime.docker.config import DIGEST_LABEL, IMAGE_LABEL, PORTS_LABEL, TASK_LABEL
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
@@ -84,6 +85,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
         pid=state["Pid"],
         image_digests=_image_digests(config["Labels"]),
         stop_grace_s=float(config.get("StopTimeout") or 0),
+        has_anonymous_volumes=bool(anonymous_mounts(inspected)),
     )
 
 

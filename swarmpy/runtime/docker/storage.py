@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 import socket
 import struct
 import tomllib
@@ -29,6 +28,7 @@ from swarmpy.pb.storage_pb2 import (
     UsageTotal,
 )
 from swarmpy.runtime.disk_space import disk_space
+from swarmpy.runtime.docker.anonymous_volumes.records import GENERATED_NAME
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, Json
 from swarmpy.runtime.docker.images.pull import engine_url, error_text
@@ -41,7 +41,6 @@ CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 CONTAINERD_CONFIG = Path("/etc/containerd/config.toml")
 CONTAINERD_ROOT = "/var/lib/containerd"
 CONTAINERD_DATABASE = "/io.containerd.metadata.v1.bolt/meta.db"
-_ANONYMOUS_VOLUME = re.compile(r"[0-9a-f]{64}")
 
 
 class EngineStorage:
@@ -179,7 +178,7 @@ def _stored(container: Json, size_bytes: int, log_bytes: int) -> StoredContainer
         image_id=container["ImageID"],
         running=container["State"] not in STOPPED,
         has_own_volumes=any(
-            _ANONYMOUS_VOLUME.fullmatch(name) or name.startswith(f"swarmpy-{task_id}-")
+            GENERATED_NAME.fullmatch(name) or name.startswith(f"swarmpy-{task_id}-")
             for name in volumes
         ),
         size_bytes=size_bytes,

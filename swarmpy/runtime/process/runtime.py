@@ -25,6 +25,7 @@ from swarmpy import __version__
 from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.slots import SlotId
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
@@ -353,6 +354,12 @@ class ProcessRuntime:
             cgroup.remove(cgroup.find(directory.path.name))
             self._health.pop(directory.path.name, None)
         task_files.remove_trees(self._ephemeral(task_id))
+
+    async def anonymous_volume_slots(self) -> frozenset[SlotId]:
+        return frozenset()
+
+    async def remove_anonymous_volumes(self, slot: SlotId) -> None:
+        """Do nothing, because a process has none."""
 
     def remove_files(self, task_id: str) -> None:
         for directory in directories_of(self._root, task_id):

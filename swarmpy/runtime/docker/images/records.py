@@ -87,18 +87,23 @@ class PullRecords:
     def _save(self) -> None:
         """Replace the file atomically. On a full disk the records are kept in memory."""
         images = {key: asdict(record) for key, record in self._records().items()}
-        temporary = self._path.with_suffix(".new")
         try:
-            self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            with temporary.open("w") as file:
-                json.dump({"format": FORMAT, "images": images}, file, sort_keys=True)
-                file.flush()
-                os.fsync(file.fileno())
-            temporary.replace(self._path)
+            replace_json(self._path, {"format": FORMAT, "images": images})
         except OSError as error:
             log.warning("image_records_not_saved", path=str(self._path), error=str(error))
         else:
             self._saved_at_s = self._clock.now()
+
+
+def replace_json(path: Path, content: object) -> None:
+    """Replace a file atomically. Raises OSError."""
+    temporary = path.with_suffix(".new")
+    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    with temporary.open("w") as file:
+        json.dump(content, file, sort_keys=True)
+        file.flush()
+        os.fsync(file.fileno())
+    temporary.replace(path)
 
 
 def _decode(data: bytes) -> dict[str, PullRecord]:

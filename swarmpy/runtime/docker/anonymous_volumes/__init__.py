@@ -1,0 +1,1 @@
+"""Keeps the anonymous volumes of a slot for its next task."""

@@ -1,0 +1,79 @@
+"""Records which slot each anonymous volume belongs to, because such a volume has no labels."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+import structlog
+
+from swarmpy.core.model.slots import SlotId
+from swarmpy.runtime.docker.config import Json
+from swarmpy.runtime.docker.images.records import replace_json
+
+log = structlog.get_logger()
+
+FORMAT = 1
+INHERITED_LABEL = "swarmpy.inherited-volumes"
+"""On a container: the comma-separated anonymous volumes that it mounts by name."""
+GENERATED_NAME = re.compile(r"[0-9a-f]{64}")
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeRecord:
+    name: str
+    service_id: str
+    slot: int
+    container: str
+    """The container's name in a pod; "" for a plain task."""
+    target: str
+    task_id: str
+    """The last task that was given the volume."""
+    used_at_s: float
+    """When that task got it; once its container is removed, when that last ran."""
+
+    @property
+    def slot_id(self) -> SlotId:
+        return SlotId(self.service_id, self.slot)
+
+    @property
+    def place(self) -> tuple[SlotId, str, str]:
+        """Where it is mounted. Start-first updates leave several volumes with the same place."""
+        return self.slot_id, self.container, self.target
+
+
+def anonymous_mounts(inspected: Json) -> dict[str, str]:
+    """Return a container's anonymous volumes by target. One that its spec names is not included."""
+    named = {mount.get("Source") for mount in inspected["HostConfig"].get("Mounts") or ()}
+    named -= set(inspected["Config"]["Labels"].get(INHERITED_LABEL, "").split(","))
+    return {
+        mount["Destination"]: mount["Name"]
+        for mount in inspected.get("Mounts") or ()
+        if GENERATED_NAME.fullmatch(mount.get("Name") or "") and mount["Name"] not in named
+    }
+
+
+def load_records(path: Path) -> list[VolumeRecord]:
+    """Return the stored records; none if the file is unreadable, so that no volume is removed."""
+    try:
+        stored = json.loads(path.read_bytes())
+        if stored["format"] == FORMAT:
+            return [VolumeRecord(**entry) for entry in stored["volumes"]]
+        error = f"unsupported format {stored['format']!r}"
+    except FileNotFoundError:
+        return []
+    except (OSError, ValueError, KeyError, TypeError) as failure:
+        error = repr(failure)
+    log.warning("anonymous_volume_records_unreadable", path=str(path), error=error)
+    return []
+
+
+def save_records(path: Path, records: Iterable[VolumeRecord]) -> None:
+    """Replace the file. A failure is only logged, because the containers also show the volumes."""
+    try:
+        replace_json(path, {"format": FORMAT, "volumes": list(map(asdict, records))})
+    except OSError as error:
+        log.warning("anonymous_volume_records_not_saved", path=str(path), error=str(error))
